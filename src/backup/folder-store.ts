@@ -1,8 +1,9 @@
 /** Backups in a folder, which may be another machine's. */
 import { createReadStream } from "node:fs";
-import { mkdir, open, readdir, rename, rm, rmdir } from "node:fs/promises";
+import { mkdir, open, readdir, rename, rmdir } from "node:fs/promises";
 import { dirname, extname, join } from "node:path";
 import { syncPath } from "../base/index.js";
+import { removeLargeFile } from "../native/index.js";
 import type { BackupStore } from "./backup-store.js";
 import { seriesForm } from "./catalog.js";
 
@@ -52,7 +53,7 @@ export class FolderStore implements BackupStore {
       await writeFlushed(partial, pieces);
       await rename(partial, path);
     } catch (error) {
-      await rm(partial, { force: true });
+      await removeLargeFile(partial);
       throw error;
     }
     syncPath(dirname(path));
@@ -61,7 +62,7 @@ export class FolderStore implements BackupStore {
 
   async remove(name: string): Promise<void> {
     const path = join(this.#folder, name);
-    await rm(path, { force: true });
+    await removeLargeFile(path);
     // The last file takes its folder along.
     await rmdir(dirname(path)).catch(() => {});
   }

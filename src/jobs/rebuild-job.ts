@@ -154,6 +154,7 @@ export class RebuildJob {
 
   async #end(): Promise<void> {
     this.#writer?.close();
+    this.#former?.emptyMaps();
     await this.#former?.close();
     if (this.#hasRoom) removeRebuild(this.#init.directory);
     this.#at("ended");

@@ -9,6 +9,7 @@ mod environment;
 mod exit_now;
 mod fault_end;
 mod held_socket;
+mod large_files;
 mod mailbox;
 mod memory;
 mod memory_lock;

@@ -9,6 +9,7 @@
 //! * [`exit_now`]: the end of a process that must not write any more.
 //! * [`heaps`]: the heaps of JavaScript threads, and their collection.
 //! * [`held_socket`]: sockets that need no file.
+//! * [`large_files`]: files and maps of gigabytes go without holding anybody up.
 //! * [`memory`]: memory that is held and not used is given back.
 //! * [`memory_lock`]: the database's file stays in memory.
 //! * [`patient_write`]: writes to logs, which no reader can hold up.
@@ -30,6 +31,7 @@ pub mod exit_now;
 pub mod fault_end;
 pub mod heaps;
 pub mod held_socket;
+pub mod large_files;
 pub mod mailbox;
 pub mod memory;
 pub mod memory_lock;

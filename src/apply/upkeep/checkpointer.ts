@@ -4,6 +4,7 @@
  */
 import { dirname } from "node:path";
 import type { Clock, Logger } from "../../base/index.js";
+import { leavingFile } from "../../native/index.js";
 import { askSpaceOf, volumeShares, type Backend } from "../../storage/backend/index.js";
 import { CheckpointWriter, type MvccStore, type MvccStoreOptions } from "../../storage/mvcc/index.js";
 import type { Compactor } from "./compactor.js";
@@ -113,7 +114,8 @@ export class Checkpointer {
       await this.#entryEnded();
       const { consistentIndex } = backend;
       await backend.flush();
-      await writer.end({ revision, records }, consistentIndex);
+      const former = leavingFile(path);
+      await writer.end({ revision, records }, consistentIndex).finally(() => former.free());
     } catch (error) {
       await writer.abandon();
       throw error;

@@ -10,13 +10,14 @@
  * Thread: main; files are written on libuv's threads and checked by a job.
  */
 import { randomUUID } from "node:crypto";
-import { mkdir, open, readdir, rename, rm } from "node:fs/promises";
+import { mkdir, open, readdir, rename } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import type { ApplyProgress } from "../../apply/index.js";
 import { writePieces, type Logger } from "../../base/index.js";
 import type { JobPool, OutgoingSnapshot, SnapshotClient } from "../../jobs/index.js";
 import { formatV2Store, memberIdText, parseConfState, parseMember } from "../../membership/index.js";
 import type { Histogram, Registry } from "../../metrics/index.js";
+import { removeLargeFile } from "../../native/index.js";
 import type { PeerNetwork, SnapshotBytes } from "../../peer/index.js";
 import type { Message } from "../../raft/index.js";
 import { askSpaceOf, isEnvironmentFile, rebuildRoom } from "../../storage/backend/index.js";
@@ -88,7 +89,7 @@ export class SnapshotFiles implements MemberSnapshots {
   }
 
   drop(index: number): Promise<void> {
-    return rm(snapshotPath(this.#options.directory, index), { force: true });
+    return removeLargeFile(snapshotPath(this.#options.directory, index));
   }
 
   /** Removes files that the store, which holds all up to `index`, does not need any more, and what was cut short. */
@@ -99,7 +100,7 @@ export class SnapshotFiles implements MemberSnapshots {
       const of = snapshotIndexOf(name);
       const isCutShort = name.includes(".snap.db.tmp-") && !this.#receiving.has(name);
       if (of > index || (of === -1 && !isCutShort)) continue;
-      await rm(join(directory, name), { force: true });
+      await removeLargeFile(join(directory, name));
     }
   }
 
@@ -119,7 +120,7 @@ export class SnapshotFiles implements MemberSnapshots {
       await syncFolder(directory);
       return size;
     } catch (error) {
-      await rm(temporary, { force: true });
+      await removeLargeFile(temporary);
       throw error;
     }
   }

@@ -21,7 +21,7 @@ import {
 } from "node:fs";
 import { dirname, join } from "node:path";
 import { keepOwner, syncPath } from "../../base/index.js";
-import { beginEnvironmentCheck, environmentFault } from "../../native/index.js";
+import { beginEnvironmentCheck, environmentFault, leavingFile } from "../../native/index.js";
 import { StoreDamagedError } from "./checks.js";
 
 const dataFile = "data.mdb";
@@ -138,9 +138,8 @@ export function environmentExists(directory: string): boolean {
 }
 
 /** Tells one environment file from another at the same place. */
-export function environmentIdentity(directory: string): string {
-  const { dev, ino } = statSync(join(directory, dataFile), { bigint: true });
-  return `${dev}:${ino}`;
+export function environmentInode(directory: string): bigint {
+  return statSync(join(directory, dataFile), { bigint: true }).ino;
 }
 
 /** Where the environment that is to replace the one in `directory` is built. */
@@ -162,9 +161,12 @@ export function removeRebuild(directory: string): void {
 export function replaceEnvironment(directory: string): void {
   const rebuilt = rebuildDirectory(directory);
   for (const name of [dataFile, lockFile]) keepOwner(join(directory, dataFile), join(rebuilt, name));
+  const former = leavingFile(join(directory, dataFile));
   renameSync(join(rebuilt, dataFile), join(directory, dataFile));
   renameSync(join(rebuilt, lockFile), join(directory, lockFile));
   syncPath(directory);
+  // Not before: a power cut could give it its name back.
+  former.free();
 }
 
 /**

@@ -5,11 +5,11 @@
  */
 import { open, type Database, type RootDatabase } from "lmdb";
 import { copyOf } from "../../base/index.js";
-import { openRecordFile, type RecordFile, type RecordState } from "../../native/index.js";
+import { emptyMaps, openRecordFile, type RecordFile, type RecordState } from "../../native/index.js";
 import { Bucket, buckets, type SmallBucket } from "./bucket.js";
 import { checksDatabase, checksKey, checkStored, damagedEntry, keyText } from "./checks.js";
 import { loadDictionaries, type Dictionary } from "./dictionaries.js";
-import { dataFileOf, environmentIdentity } from "./lmdb-file.js";
+import { dataFileOf, environmentInode } from "./lmdb-file.js";
 import { environmentOptions } from "./lmdb-stores.js";
 import { PinnedFile } from "./pinned-file.js";
 import { plainBytesOf, RecordOpener } from "./record-opener.js";
@@ -92,7 +92,7 @@ class EntryView {
 /** The environment on this thread. */
 export class PinnedReader {
   readonly #directory: string;
-  readonly #identity: string;
+  readonly #inode: bigint;
   readonly #root: RootDatabase;
   readonly #view = new EntryView();
   readonly #databases = new Map<Bucket, EntryDatabase>();
@@ -105,7 +105,7 @@ export class PinnedReader {
   /** The apply thread has the environment in `directory` open. */
   constructor(directory: string) {
     this.#directory = directory;
-    this.#identity = environmentIdentity(directory);
+    this.#inode = environmentInode(directory);
     this.#root = open(environmentOptions(directory, 0) as Parameters<typeof open>[0]);
     const { decode, readKey, writeKey } = this.#view;
     for (const name of buckets) {
@@ -122,7 +122,7 @@ export class PinnedReader {
 
   /** Another file has taken the place of the one that is open here: its own must be opened to see what is new. */
   get isReplaced(): boolean {
-    return environmentIdentity(this.#directory) !== this.#identity;
+    return environmentInode(this.#directory) !== this.#inode;
   }
 
   /** Pins what has been committed until now. */
@@ -150,6 +150,14 @@ export class PinnedReader {
     if (digests !== null && pinned !== undefined && Buffer.compare(digests, pinned) === 0) return newest;
     newest?.release();
     return null;
+  }
+
+  /**
+   * Makes the closing of a file that was replaced quick. Only for whoever has replaced it: another reader may have been
+   * opened in the midst of that, and not hold the map that is emptied.
+   */
+  emptyMaps(): void {
+    emptyMaps(dataFileOf(this.#directory), this.#inode);
   }
 
   /** All pins must have been released. */

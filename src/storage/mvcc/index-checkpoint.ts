@@ -118,8 +118,9 @@ export class CheckpointWriter {
 
   /** Leaves the former one where it is. */
   async abandon(): Promise<void> {
-    await this.#file.close();
+    // In this order its blocks are freed on another thread.
     rmSync(this.#path + unfinishedSuffix, { force: true });
+    await this.#file.close();
   }
 }
 

@@ -1,15 +1,19 @@
 //! A file's bytes in memory, only to be read.
 
+use crate::large_files;
 use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd;
 use std::ptr::{self, NonNull};
 use std::slice;
+use std::sync::Arc;
 
 /// See the module.
 pub struct Map {
     start: NonNull<u8>,
     length: usize,
+    /// Some file systems tell only by its descriptor that a file is in use; see `LeavingFile`.
+    _file: Arc<File>,
 }
 
 // SAFETY: the memory is only read, and stays mapped until the map is dropped.
@@ -19,7 +23,7 @@ unsafe impl Sync for Map {}
 
 impl Map {
     /// The first `length` bytes of the file, which may still be shorter: what is behind its end must not be read.
-    pub fn new(file: &File, length: usize) -> io::Result<Self> {
+    pub fn new(file: &Arc<File>, length: usize) -> io::Result<Self> {
         // SAFETY: a new mapping, where the system has room for it.
         let start = unsafe {
             libc::mmap(
@@ -35,6 +39,7 @@ impl Map {
             Some(place) if start != libc::MAP_FAILED => Ok(Self {
                 start: place,
                 length,
+                _file: file.clone(),
             }),
             _ => Err(io::Error::last_os_error()),
         }
@@ -58,7 +63,8 @@ impl Map {
 
 impl Drop for Map {
     fn drop(&mut self) {
+        let start = self.start.as_ptr() as usize;
         // SAFETY: mapped by `new`, and no reference to it is left.
-        unsafe { libc::munmap(self.start.as_ptr().cast(), self.length) };
+        unsafe { large_files::unmap(start..start + self.length) };
     }
 }

@@ -33,7 +33,7 @@ type RecordVisit<'v> = dyn FnMut(&[u8], &[u8]) -> Result<(), Fault> + 'v;
 
 /// The file, open beside LMDB.
 pub struct RecordFile {
-    file: File,
+    file: Arc<File>,
     map: Mutex<Option<Arc<Map>>>,
 }
 
@@ -63,7 +63,7 @@ impl RecordFile {
     /// When it cannot be opened.
     pub fn open(path: &Path) -> io::Result<Self> {
         Ok(Self {
-            file: File::open(path)?,
+            file: Arc::new(File::open(path)?),
             map: Mutex::default(),
         })
     }

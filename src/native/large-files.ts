@@ -1,0 +1,34 @@
+/**
+ * Large files go piece by piece, since at once they would hold up the log's flushes and every thread that wants memory;
+ * `native/core/src/large_files.rs` says how.
+ * Thread: any.
+ */
+import { rm } from "node:fs/promises";
+import { addon } from "./addon.js";
+
+/** As declared in native/addon/src/large_files.rs. */
+export interface LeavingFile {
+  /** Another thread frees its blocks, once it has no name and nobody else has it open. */
+  free(): void;
+}
+
+// The addon is built from this tree, or published with this version.
+const native = addon as {
+  LeavingFile: { open(path: string): LeavingFile };
+  emptyMaps(path: string, inode: bigint): void;
+};
+
+/** To be called before the file at `path`, if there is one, is removed or replaced; `free` follows. */
+export const leavingFile = (path: string): LeavingFile => native.LeavingFile.open(path);
+
+/** Removes a file, if it is there. */
+export async function removeLargeFile(path: string): Promise<void> {
+  const file = leavingFile(path);
+  await rm(path, { force: true }).finally(() => file.free());
+}
+
+/**
+ * Lets LMDB close a file quickly that was at `path` and has been replaced; nothing happens if it has not. The calling
+ * thread must have it open, and is held for up to a second.
+ */
+export const emptyMaps = (path: string, inode: bigint): void => native.emptyMaps(path, inode);
