@@ -80,11 +80,13 @@ export { writeWhatFits } from "./patient-write.js";
 export { fitsPassword, hashPassword } from "./password.js";
 export { RecordBuffer } from "./record-buffer.js";
 export {
+  newFramedRecords,
   newListAnswer,
   noRecords,
   openRecordFile,
   RecordList,
   RecordReads,
+  type FramedRecords,
   type ListAnswer,
   type ListOrder,
   type ReadReport,

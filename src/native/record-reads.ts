@@ -90,23 +90,41 @@ export interface ListAnswer {
   forsake(): void;
 }
 
+/** Records as fields of a RangeResponse, which a thread has read for the caller. */
+export interface FramedRecords {
+  /** See `RecordReads.frame`. */
+  read(
+    state: RecordState,
+    table: Uint32Array,
+    bytes: Uint8Array,
+    bytesMax: number,
+    number: number,
+    mailbox: number,
+  ): void;
+  length(): number;
+  /** Moves the bytes to the beginning of `into`; returns where the last record begins. */
+  take(into: Uint8Array): number;
+}
+
 // The addon is built from this tree, or published with this version.
 const native = addon as {
   RecordFile: { open(path: string): RecordFile };
   RecordState: new () => RecordState;
   KeptRevisions: new () => KeptRevisions;
   ListAnswer: new (callId: number, order: ListOrder | null) => ListAnswer;
+  FramedRecords: new () => FramedRecords;
 };
 
 export const openRecordFile = (path: string): RecordFile => native.RecordFile.open(path);
 /** Without an order records leave as they are named. */
 export const newListAnswer = (callId: number, order: ListOrder | null): ListAnswer =>
   new native.ListAnswer(callId, order);
+export const newFramedRecords = (): FramedRecords => new native.FramedRecords();
 /** For slices of which no record is read from the file. */
 export const noRecords: RecordState = new native.RecordState();
 
 const wordsEach = 3;
-/** In place of a revision's upper half: `RECORD` and `FIELDS` of native/core/src/reads/answer.rs. */
+/** In place of a revision's upper half: `RECORD` and `FIELDS` of native/core/src/reads/named.rs. */
 const recordMark = 0xffff_ffff;
 const fieldsMark = 0xffff_fffe;
 
@@ -202,6 +220,18 @@ export class RecordReads {
   ): void {
     const mailbox = this.#openMailbox().handle;
     answer.read(state, table, bytes, isLast, this.#expect(onRead), mailbox);
+  }
+
+  /** Has the records read into `framed`, none begun beyond `bytesMax`. The result is how many were. */
+  frame(
+    framed: FramedRecords,
+    state: RecordState,
+    { table, bytes }: RecordList,
+    bytesMax: number,
+    onRead: (report: ReadReport) => void,
+  ): void {
+    const mailbox = this.#openMailbox().handle;
+    framed.read(state, table, bytes, bytesMax, this.#expect(onRead), mailbox);
   }
 
   /** For a hash, which takes what is in it. */

@@ -2,12 +2,12 @@
 
 use etcd_core::environment::{self, Records};
 use etcd_core::mailbox::Mailbox;
-use etcd_core::reads::{self, Answer, Hash, HashRules, Kept, Order, Slice};
+use etcd_core::reads::{self, Answer, Framed, Framing, Hash, HashRules, Kept, Named, Order, Slice};
 use napi::bindgen_prelude::{Error, Result, Uint8Array, Uint8ArraySlice};
 use napi_derive::napi;
 use std::mem;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// LMDB's file, open beside LMDB.
 #[napi]
@@ -235,9 +235,7 @@ impl ListAnswer {
             answer: self.answer.clone(),
             number: self.slices,
             is_last,
-            table: table.to_vec(),
-            bytes: bytes.to_vec(),
-            records: state.records.clone(),
+            named: named(state, table, bytes),
         };
         self.slices += 1;
         reads::begin(Box::new(slice), number, find(mailbox)?);
@@ -254,6 +252,68 @@ impl ListAnswer {
     #[napi]
     pub fn forsake(&self) {
         self.answer.forsake();
+    }
+}
+
+/// See `etcd_core::reads::Framed`.
+#[napi]
+#[derive(Default)]
+pub struct FramedRecords {
+    framed: Arc<Mutex<Framed>>,
+}
+
+#[napi]
+impl FramedRecords {
+    #[napi(constructor)]
+    pub fn new() -> FramedRecords {
+        FramedRecords::default()
+    }
+
+    /// See `etcd_core::reads::Framing`.
+    #[napi]
+    pub fn read(
+        &self,
+        state: &RecordState,
+        table: &[u32],
+        bytes: &[u8],
+        bytes_max: u32,
+        number: u32,
+        mailbox: u32,
+    ) -> Result<()> {
+        let framing = Framing {
+            named: named(state, table, bytes),
+            bytes_max: bytes_max as usize,
+            into: self.framed.clone(),
+        };
+        reads::begin(Box::new(framing), number, find(mailbox)?);
+        Ok(())
+    }
+
+    #[napi]
+    pub fn length(&self) -> u32 {
+        self.lock().bytes.len() as u32
+    }
+
+    /// Moves the bytes to the beginning of `into`; returns where the last record begins.
+    #[napi]
+    pub fn take(&self, mut into: Uint8ArraySlice<'_>) -> u32 {
+        let framed = mem::take(&mut *self.lock());
+        // SAFETY: the memory is the caller's alone, and no JavaScript runs while it is written here.
+        let into = unsafe { into.as_mut() };
+        into[..framed.bytes.len()].copy_from_slice(&framed.bytes);
+        framed.last_start as u32
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Framed> {
+        self.framed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn named(state: &RecordState, table: &[u32], bytes: &[u8]) -> Named {
+    Named {
+        table: table.to_vec(),
+        bytes: bytes.to_vec(),
+        records: state.records.clone(),
     }
 }
 

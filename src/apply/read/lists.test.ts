@@ -17,6 +17,7 @@ import {
 } from "../../native/index.js";
 import {
   decodeRangeResponse,
+  decodeRangeStreamResponse,
   encodeRangeRequest,
   type PutRequestInit,
   type RangeRequestInit,
@@ -28,6 +29,7 @@ import { callRecord, concat, methods, parseReplies, Rig, type Reply, type RigOpt
 
 const seed = Number(process.env["SEED"] ?? 90_210);
 const rangeMethod = methods.indexOf("/etcdserverpb.KV/Range");
+const streamMethod = methods.indexOf("/etcdserverpb.KV/RangeStream");
 const all = { key: Buffer.from([0]), rangeEnd: Buffer.from([0]) };
 const keyOf = (i: number): Buffer => Buffer.from(`k${String(i).padStart(5, "0")}`);
 
@@ -43,10 +45,10 @@ class Caller {
     this.#answers = answers;
   }
 
-  ask(request: RangeRequestInit): number {
+  ask(request: RangeRequestInit, method = rangeMethod): number {
     const callId = this.#nextCall++;
     this.#rig.calls.beginTurn();
-    this.#rig.accept(callRecord(callId, rangeMethod, encodeRangeRequest(request)));
+    this.#rig.accept(callRecord(callId, method, encodeRangeRequest(request)));
     return callId;
   }
 
@@ -93,6 +95,21 @@ class Caller {
       between();
     }
   }
+
+  /** The messages of a RangeStream, each taken at once, and the text that it ends with. */
+  async stream(request: RangeRequestInit, between: () => void = () => {}): Promise<[Uint8Array[], string]> {
+    const callId = this.ask(request, streamMethod);
+    const messages: Uint8Array[] = [];
+    for (;;) {
+      for (const reply of await this.turn()) {
+        if (reply.callId !== callId) continue;
+        if (reply.kind === ReplyKind.End) return [messages, reply.text];
+        messages.push(reply.message);
+        this.#rig.accept(callRecord(callId, 0, new Uint8Array(0), CallKind.Writable));
+      }
+      between();
+    }
+  }
 }
 
 interface Pair {
@@ -100,6 +117,7 @@ interface Pair {
   readonly lmdb: Rig;
   readonly memory: Rig;
   readonly caller: Caller;
+  readonly memoryCaller: Caller;
   readonly both: readonly Rig[];
 }
 
@@ -120,7 +138,8 @@ async function openPair(t: TestContext, compresses = false, options: RigOptions 
     await backend.close();
     rmSync(folder, { recursive: true, force: true });
   });
-  return { directory, lmdb, memory, caller: new Caller(lmdb, answers), both: [lmdb, memory] };
+  const [caller, memoryCaller] = [new Caller(lmdb, answers), new Caller(memory, answers)];
+  return { directory, lmdb, memory, caller, memoryCaller, both: [lmdb, memory] };
 }
 
 const putOp = (value: PutRequestInit): RequestOpInit => ({ request: { case: "requestPut", value } });
@@ -155,7 +174,7 @@ for (const compresses of [false, true]) {
   test(`native threads answer as apply itself does, records ${compresses ? "compressed" : "plain"}`, async (t) => {
     t.diagnostic(`seed ${seed}`);
     const pair = await openPair(t, compresses);
-    const { lmdb, memory, caller } = pair;
+    const { lmdb, memory, caller, memoryCaller } = pair;
     const prng = new SeededPrng(seed);
     const keys = 2_000;
     for (let round = 0; round < 40; round++) {
@@ -170,6 +189,8 @@ for (const compresses of [false, true]) {
       const found = await caller.answer(caller.ask(request));
       if (typeof found === "string") assert.equal(found, expected.text);
       else assert.ok(Buffer.from(expected.message).equals(found), `round ${round}: ${JSON.stringify(request)}`);
+      const streamed = { ...request, sortOrder: 0, sortTarget: 0, minModRevision: 0, maxCreateRevision: 0 };
+      assert.deepEqual(await caller.stream(streamed), await memoryCaller.stream(streamed), JSON.stringify(streamed));
     }
   });
 }
@@ -209,6 +230,40 @@ test("a list stays what it was while puts, deletes and commits go on, until a co
     for (const rig of pair.both) rig.follow({ compaction: { revision: memory.store.currentRevision } });
   });
   assert.equal(gone, "etcdserver: mvcc: required revision has been compacted");
+});
+
+test("a stream's message is cut where values become large, and the stream stays what it was", async (t) => {
+  const messageBytes = 20_000;
+  const pair = await openPair(t, false, { streamMessageBytes: messageBytes });
+  const { lmdb, memory, both, caller } = pair;
+  const keys = 3_000;
+  const valueOf = (i: number): Buffer => (i < 2_000 ? keyOf(i) : Buffer.alloc(3_000, `${i} `));
+  for (let i = 0; i < keys; i++) for (const rig of both) rig.follow({ put: { key: keyOf(i), value: valueOf(i) } });
+  await lmdb.backend.flush();
+  const frame = t.mock.method(lmdb.backend.reads!, "frame");
+  const prng = new SeededPrng(seed + 2);
+  for (const limit of [0, 2_100]) {
+    const request = { ...all, limit, revision: keys + 1 };
+    const expected = decodeRangeResponse(memory.range(request).message);
+    const [messages, text] = await caller.stream(request, () => change(pair, prng, keys));
+    const parts = messages.map((message) => decodeRangeStreamResponse(message).rangeResponse!);
+    assert.deepEqual([{ ...parts.at(-1)!, kvs: parts.flatMap(({ kvs }) => kvs) }, text], [expected, ""]);
+    const read = frame.mock.calls.length;
+    assert.ok(read > 5, `threads have read ${read} slices`);
+    const firstLarge = messages[parts.findIndex(({ kvs }) => kvs.at(-1)!.value.length >= 3_000)]!;
+    assert.ok(firstLarge.length < 4 * messageBytes + 4_000, `a message of ${firstLarge.length} bytes`);
+  }
+});
+
+test("a stream whose caller goes while a thread reads for it leaves nothing to the next one", async (t) => {
+  const { lmdb, both, caller, memoryCaller } = await openPair(t);
+  for (let i = 0; i < 3_000; i++) for (const rig of both) rig.follow({ put: { key: keyOf(i), value: keyOf(i) } });
+  const gone = caller.ask({ ...all, limit: -1 }, streamMethod);
+  lmdb.calls.work();
+  assert.deepEqual([lmdb.calls.pendingCalls, lmdb.calls.hasWork], [1, false]);
+  caller.cancel(gone);
+  const next = { key: keyOf(2_000), rangeEnd: keyOf(2_500), limit: -1 };
+  assert.deepEqual(await caller.stream(next), await memoryCaller.stream(next));
 });
 
 test("while clients leave too much lying pages are still read, and whole lists wait", async (t) => {

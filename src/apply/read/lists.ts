@@ -8,42 +8,25 @@
  */
 import type { AuthStore } from "../../auth/index.js";
 import { ErrAuthOldRevision, ErrFutureRevision, type EtcdErrorClass, type GrpcCode } from "../../errors/index.js";
-import {
-  newListAnswer,
-  noRecords,
-  RecordList,
-  ReplyBatchWriter,
-  type ListAnswer,
-  type ListOrder,
-  type ReadReport,
-} from "../../native/index.js";
+import { newListAnswer, ReplyBatchWriter, type ListAnswer, type ListOrder } from "../../native/index.js";
 import { RangeFields, SortOrder, SortTarget, writeVarint } from "../../proto/index.js";
-import { emptyRecordView, StoreDamagedError, type Backend, type RecordPin } from "../../storage/backend/index.js";
-import type { MvccStore, RangeQuery, RangeScan, RangeSink, SliceLimits } from "../../storage/mvcc/index.js";
+import type { RangeQuery, RangeScan } from "../../storage/mvcc/index.js";
 import { refusalOf, responseBytesMax, tooLargeError } from "../requests/refusals.js";
 import { headerBytesMax, type HeaderWriter } from "../requests/response.js";
+import { NamedSlice, type NamedSliceOptions } from "./named-slice.js";
 import { hasMore, readLimit, revisionBounds } from "./range-reader.js";
 import type { LongRead } from "./read-call.js";
 import type { ReplyPressure } from "./reply-pressure.js";
 
-/** Fewer records are read by apply itself in the time that a thread takes to begin. */
-const recordsMin = 100;
 const listsMax = 4;
 const slicesMax = 4;
-/** About 0.5 ms, and what may have to be copied. */
-const slice: SliceLimits = { keys: 1024, bytes: 512 << 10 };
-/** Keys that are only counted. */
-const countSlice: SliceLimits = { keys: 32 * slice.keys, bytes: slice.bytes };
 
-export interface ListsOptions {
-  readonly store: MvccStore;
-  readonly backend: Backend;
+export interface ListsOptions extends NamedSliceOptions {
   readonly auth: AuthStore;
   readonly header: HeaderWriter;
   readonly pressure: ReplyPressure;
   /** A turn has something to do. */
   readonly wake: () => void;
-  readonly fatal: (error: unknown) => void;
   /** The read has been answered with so many bytes, or refused. */
   readonly onEnd: (read: LongRead, bytes: number, refused: boolean) => void;
 }
@@ -68,22 +51,20 @@ interface List {
   isStale: boolean;
 }
 
-export class Lists implements RangeSink {
+export class Lists {
   readonly #options: ListsOptions;
   readonly #waiting: LongRead[] = [];
   /** In turn. */
   readonly #active: List[] = [];
   readonly #idleScans: RangeScan[] = [];
-  readonly #records = new RecordList();
-  readonly #view = emptyRecordView();
+  readonly #slice: NamedSlice;
   readonly #fields = new RangeFields();
   readonly #replies = new ReplyBatchWriter();
   readonly #scratch = new Uint8Array(headerBytesMax);
-  /** The state that the slice in hand is named for. */
-  #pin: RecordPin | undefined;
 
   constructor(options: ListsOptions) {
     this.#options = options;
+    this.#slice = new NamedSlice(options);
   }
 
   get pending(): number {
@@ -97,7 +78,7 @@ export class Lists implements RangeSink {
 
   /** Whether a range of about so many records is better read here. */
   wants(records: number): boolean {
-    return records >= recordsMin && this.#options.backend.reads !== undefined;
+    return this.#slice.isWorth(records);
   }
 
   ask(read: LongRead): void {
@@ -160,7 +141,7 @@ export class Lists implements RangeSink {
       list.isStale = true;
       return this.#stop(list, null);
     }
-    this.#records.clear();
+    this.#slice.records.clear();
     if (!list.isBegun) {
       const refusal = this.#begin(list);
       if (refusal !== null) return this.#stop(list, refusal);
@@ -180,53 +161,24 @@ export class Lists implements RangeSink {
     const refusal = refusalOf(list.scan.start(queryOf(fields, currentRevision)));
     if (refusal !== null) return refusal;
     header.raftTerm = raftTerm;
-    this.#records.fields(this.#scratch, 0, header.write(currentRevision, this.#scratch, 0));
+    this.#slice.records.fields(this.#scratch, 0, header.write(currentRevision, this.#scratch, 0));
     list.compactRevision = store.compactRevision;
     list.isBegun = true;
     return null;
   }
 
+  /** Names a slice, and has a thread read it. */
   #name(list: List): void {
-    const { backend } = this.#options;
-    const { scan } = list;
-    this.#pin = backend.pinRecords!();
-    list.isNamed = scan.next(this, scan.isGiven ? countSlice : slice);
+    const slice = this.#slice;
+    list.isNamed = slice.name(list.scan);
     if (list.isNamed) this.#putTail(list);
-    if (!this.#records.isEmpty || list.isNamed) return this.#read(list);
-    this.#pin?.release();
-  }
-
-  /** Has a thread read what was named. */
-  #read(list: List): void {
-    const pin = this.#pin;
+    if (slice.records.isEmpty && !list.isNamed) return slice.drop();
     list.slices++;
-    this.#options.backend.reads!.slice(list.answer, pin?.state ?? noRecords, this.#records, list.isNamed, (report) => {
-      pin?.release();
-      this.#wasRead(list, report);
-    });
+    slice.give(
+      (state, onEnd) => this.#options.backend.reads!.slice(list.answer, state, slice.records, list.isNamed, onEnd),
+      (bytes) => this.#wasRead(list, bytes),
+    );
   }
-
-  /** Takes the next records of the list in hand. */
-  named(mains: Float64Array, subs: Uint32Array, count: number): number {
-    const endMain = this.#pin?.endMain ?? 0;
-    let copied = 0;
-    for (let i = 0; i < count; i++) {
-      if (mains[i]! < endMain) this.#records.named(mains[i]!, subs[i]!);
-      else copied += this.#copy(mains[i]!, subs[i]!);
-    }
-    return copied;
-  }
-
-  /** Of a record that is not in the file, or in none that can be read now. */
-  #copy(main: number, sub: number): number {
-    const view = this.#view;
-    this.#options.store.readNamed(main, sub, view);
-    this.#records.record(view.bytes, view.start, view.end);
-    return view.end - view.start;
-  }
-
-  /** Is not called: `named` is. */
-  record(): void {}
 
   #putTail({ limit, scan }: List): void {
     const { count } = scan;
@@ -240,27 +192,15 @@ export class Lists implements RangeSink {
       bytes[at++] = 0x20;
       at = writeVarint(count, bytes, at);
     }
-    this.#records.fields(bytes, 0, at);
+    this.#slice.records.fields(bytes, 0, at);
   }
 
-  #wasRead(list: List, { result, damagedMain, damagedSub }: ReadReport): void {
-    const { wake, fatal } = this.#options;
-    if (damagedMain > 0) return fatal(this.#damage(damagedMain, damagedSub));
+  #wasRead(list: List, bytes: number): void {
     list.slices--;
-    list.bytes += result;
-    if (result === Infinity) list.ending = tooLargeError(responseBytesMax + 1);
+    list.bytes += bytes;
+    if (bytes === Infinity) list.ending = tooLargeError(responseBytesMax + 1);
     if (list.slices === 0 && (list.isNamed || list.isStale || list.ending !== null)) this.#settle(list);
-    wake();
-  }
-
-  /** A thread could not read a record: it is read as ever, so that the error is the usual one. */
-  #damage(main: number, sub: number): unknown {
-    try {
-      this.#options.store.readNamed(main, sub, this.#view);
-      return new StoreDamagedError(`backend: revision ${main}.${sub} was damaged when it was read from the file`);
-    } catch (error) {
-      return error;
-    }
+    this.#options.wake();
   }
 
   /** Ends the list early, or lets it begin anew, once no thread reads for it any more. */

@@ -1,7 +1,7 @@
 /**
  * KV.RangeStream calls: a range at one revision in messages of about --max-request-bytes. A message is read when the
  * client has taken nearly all of the one before, so that of each call no more than one waits to be sent; and one
- * message is read at a time, in slices. Sizes are etcd's: ten keys first, then twice or half as many by the size of
+ * message is read at a time, in slices, whose records a native thread reads where they are many. Sizes are etcd's: ten keys first, then twice or half as many by the size of
  * the last message.
  *
  * Each message is a read of its own: when a compaction has passed the revision by then, the call ends as compacted, and
@@ -12,18 +12,18 @@
 import { type Clock, copyOf } from "../../base/index.js";
 import type { AuthStore } from "../../auth/index.js";
 import { ErrAuthOldRevision, ErrFutureRevision, type EtcdErrorClass } from "../../errors/index.js";
-import { ReplyKind, type ReplyBatchWriter } from "../../native/index.js";
+import { newFramedRecords, ReplyKind, type ReplyBatchWriter } from "../../native/index.js";
 import { RangeFields, sizeVarint, SortTarget, writeVarint } from "../../proto/index.js";
 import {
   KeyValueReader,
   RevisionStatus,
-  type MvccStore,
   type RangeQuery,
   type RangeScan,
   type RangeSink,
   type SliceLimits,
 } from "../../storage/mvcc/index.js";
 import type { ApplyMetrics, KvCounts } from "../requests/metrics.js";
+import { NamedSlice, type NamedSliceOptions } from "./named-slice.js";
 import { RecordSorter } from "./record-sorter.js";
 import { headerBytesMax, writeDelimited, writeWithoutValue, type HeaderWriter } from "../requests/response.js";
 import { refusalOf } from "../requests/refusals.js";
@@ -42,8 +42,7 @@ const keysCountedPerRead = 32;
 const streamsMax = 10_000;
 const requestBytesMax = 64 << 20;
 
-export interface RangeStreamsOptions {
-  readonly store: MvccStore;
+export interface RangeStreamsOptions extends NamedSliceOptions {
   readonly auth: AuthStore;
   readonly header: HeaderWriter;
   readonly replies: ReplyBatchWriter;
@@ -52,6 +51,8 @@ export interface RangeStreamsOptions {
   readonly metrics: ApplyMetrics;
   readonly counts: KvCounts;
   readonly clock: Clock;
+  /** A turn has something to do. */
+  readonly wake: () => void;
 }
 
 /** One call between its messages. */
@@ -79,7 +80,8 @@ interface Stream {
   sent: number;
 }
 
-const Phase = { Idle: 0, Keys: 1, Sorted: 2, Count: 3 } as const;
+/** Naming and Framed take turns in the place of Keys, where a thread reads. */
+const Phase = { Idle: 0, Keys: 1, Sorted: 2, Count: 3, Naming: 4, Framed: 5 } as const;
 type Phase = (typeof Phase)[keyof typeof Phase];
 
 export class RangeStreams implements RangeSink {
@@ -89,6 +91,8 @@ export class RangeStreams implements RangeSink {
   readonly #fields = new RangeFields();
   readonly #kv = new KeyValueReader();
   readonly #sorter = new RecordSorter();
+  readonly #slice: NamedSlice;
+  readonly #framed = newFramedRecords();
   /** The message being read. */
   readonly writer: ReplyBatchWriter;
   readonly #query: RangeQuery = {
@@ -119,11 +123,17 @@ export class RangeStreams implements RangeSink {
   #written = 0;
   #sortedBytes = 0;
   #more = false;
+  /** A thread reads a slice, perhaps of a call that is gone. */
+  #isFraming = false;
+  /** Records that it has read, and whether the scan has named its last ones. */
+  #framedCount = 0;
+  #isNamed = false;
 
   constructor(options: RangeStreamsOptions, writer: ReplyBatchWriter) {
     this.#options = options;
     this.#messageBytes = options.streamMessageBytes ?? defaultMessageBytes;
     this.#scan = options.store.newRangeScan();
+    this.#slice = new NamedSlice(options);
     this.writer = writer;
   }
 
@@ -135,7 +145,7 @@ export class RangeStreams implements RangeSink {
     return this.#ready.length + this.#waiting.size + (this.#stream === null ? 0 : 1);
   }
   get hasWork(): boolean {
-    return this.#stream !== null || this.#ready.length > 0;
+    return !this.#isFraming && (this.#stream !== null || this.#ready.length > 0);
   }
 
   /** Takes a RangeRequest that has passed main's checks. */
@@ -193,6 +203,7 @@ export class RangeStreams implements RangeSink {
 
   /** One slice of the message in hand. True: `writer` has something to send, to be cleared then. */
   work(limits: SliceLimits): boolean {
+    if (this.#isFraming) return false;
     if (this.#stream === null) {
       const next = this.#ready.shift();
       if (next === undefined) return false;
@@ -205,6 +216,8 @@ export class RangeStreams implements RangeSink {
     if (stream.revision < this.#options.store.compactRevision)
       return this.#refuse(refusalOf(RevisionStatus.Compacted)!);
     if (this.#phase === Phase.Keys) this.#stepKeys(stream, limits);
+    else if (this.#phase === Phase.Naming) this.#name(stream);
+    else if (this.#phase === Phase.Framed) this.#takeFramed(stream);
     else if (this.#phase === Phase.Sorted) this.#stepSorted(stream, limits);
     else if (this.#scan.next(this, { keys: limits.keys * keysCountedPerRead, bytes: limits.bytes })) this.#end(stream);
     return this.#stream === null;
@@ -244,20 +257,70 @@ export class RangeStreams implements RangeSink {
     query.limit = isSorted ? keys + 1 : keys;
     query.countOnly = countOnly;
     query.keysOnly = stream.keysOnly && sortTarget !== SortTarget.VALUE;
-    this.#phase = countOnly ? Phase.Count : Phase.Keys;
+    const isNamed = !isSorted && !stream.keysOnly && this.#slice.isWorth(keys);
+    this.#phase = countOnly ? Phase.Count : isNamed ? Phase.Naming : Phase.Keys;
     return this.#scan.start(query);
   }
 
   #stepKeys(stream: Stream, limits: SliceLimits): void {
     const isRead = this.#scan.next(this, limits);
-    const bytes = this.#at - this.#start + this.#sortedBytes;
-    const isCut = !isRead && bytes > messagesBytesFactor * this.#messageBytes;
+    const isCut = !isRead && this.#isOverfull(stream);
     if (!isRead && !isCut) return;
     const isSorted = stream.sortTarget !== SortTarget.KEY;
     this.#more = isCut || (isSorted ? this.#sorter.records > stream.keys : this.#scan.more);
     if (!isSorted) return this.#endKeys(stream);
     this.#sorter.seal();
     this.#phase = Phase.Sorted;
+  }
+
+  /** Bytes that the message may still get before it is cut. */
+  get #room(): number {
+    return messagesBytesFactor * this.#messageBytes - (this.#at - this.#start + this.#sortedBytes);
+  }
+
+  /** One that has all its keys is not cut: the scan has yet to tell whether there are more. */
+  #isOverfull(stream: Stream): boolean {
+    return this.#room < 0 && this.#written < stream.keys;
+  }
+
+  /** Names a slice, and has a thread read it. */
+  #name(stream: Stream): void {
+    const { backend, wake } = this.#options;
+    const slice = this.#slice;
+    slice.records.clear();
+    this.#isNamed = slice.name(this.#scan);
+    if (slice.records.isEmpty) {
+      slice.drop();
+      return this.#endSlice(stream);
+    }
+    this.#phase = Phase.Framed;
+    this.#isFraming = true;
+    slice.give(
+      (state, onEnd) => backend.reads!.frame(this.#framed, state, slice.records, Math.min(this.#room, 2 ** 30), onEnd),
+      (count) => {
+        this.#isFraming = false;
+        this.#framedCount = count;
+        wake();
+      },
+    );
+  }
+
+  #takeFramed(stream: Stream): void {
+    const end = this.#at + this.#framed.length();
+    this.writer.ensure(end);
+    this.#lastStart = this.#at + this.#framed.take(this.writer.bytes.subarray(this.#at, end));
+    this.#at = end;
+    this.#written += this.#framedCount;
+    this.#endSlice(stream);
+  }
+
+  /** The message has what a thread has read of the slice that was named last. */
+  #endSlice(stream: Stream): void {
+    const isRead = this.#isNamed && this.#written === this.#scan.returned;
+    this.#phase = Phase.Naming;
+    if (!isRead && !this.#isOverfull(stream)) return;
+    this.#more = !isRead || this.#scan.more;
+    this.#endKeys(stream);
   }
 
   /** Writes what is sorted, as much as a slice may. */

@@ -1,9 +1,9 @@
 //! The answer to a range of many keys. It is read in slices, several at a time, and leaves in parts, in order.
 
+use super::named::{Named, Sink, frame};
 use super::order::{Gathered, Order};
 use super::{Damaged, Read, Turn, lock};
 use crate::edge::{REPLY_HEADER_BYTES, reply_kind, reply_to_call, seal_reply};
-use crate::environment::{Finder, Records, Revision, Stored, TOGETHER};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 
@@ -11,15 +11,8 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 const PART_BYTES: usize = 256 << 10;
 /// What a slice may hold while those before it are read.
 const HELD_BYTES_MAX: usize = 2 << 20;
-/// Field 2 of a RangeResponse: a KeyValue.
-const KVS_TAG: u8 = 0x12;
 /// How long one response may be: gRPC's limit as etcd sets it.
 pub const RESPONSE_BYTES_MAX: usize = i32::MAX as usize;
-
-/// In place of a main revision's upper half: the record is the next bytes of `Slice::bytes`, as many as the lower half says.
-pub const RECORD: u32 = u32::MAX;
-/// Likewise of bytes that are fields of the response already.
-pub const FIELDS: u32 = u32::MAX - 1;
 
 /// What the slices of an answer share.
 pub struct Answer {
@@ -85,12 +78,7 @@ pub struct Slice {
     /// From 0 on; they are begun in this order.
     pub number: u32,
     pub is_last: bool,
-    /// Three words a record: lower and upper half of its main revision, and its sub revision. See `RECORD` and `FIELDS`.
-    pub table: Vec<u32>,
-    /// What is not in the file yet.
-    pub bytes: Vec<u8>,
-    /// The state that the table's records are of; `None` when all are in `bytes`.
-    pub records: Option<Arc<Records>>,
+    pub named: Named,
 }
 
 impl Read for Slice {
@@ -113,13 +101,6 @@ impl Read for Slice {
     }
 }
 
-/// Takes an answer's records, and the fields that stand between them.
-pub trait Sink {
-    /// A marshalled KeyValue.
-    fn record(&mut self, record: &[u8]);
-    fn fields(&mut self, bytes: &[u8]);
-}
-
 impl Slice {
     /// Adds the records to those of the slices before. The last slice gives all of them.
     fn gather(&self, before: &Mutex<Gathered>, parts: &mut Parts) -> Result<(), Damaged> {
@@ -138,69 +119,10 @@ impl Slice {
     }
 
     fn put_all(&self, sink: &mut impl Sink) -> Result<(), Damaged> {
-        let mut finder = Finder::default();
-        let mut rest = &self.bytes[..];
-        let mut room = Vec::new();
-        for entries in self.table.chunks(3 * TOGETHER) {
-            if self.answer.is_dropped.load(Ordering::Relaxed) {
-                return Ok(());
-            }
-            let found = self.find(&mut finder, entries)?;
-            let mut found = found.iter();
-            for entry in entries.chunks_exact(3) {
-                if is_named(entry) {
-                    let record = found.next().and_then(|stored| stored.open(&mut room));
-                    sink.record(record.ok_or_else(|| damaged(revision_of(entry)))?);
-                    continue;
-                }
-                let (bytes, behind) = rest.split_at(entry[0] as usize);
-                rest = behind;
-                if entry[1] == RECORD {
-                    sink.record(bytes);
-                } else {
-                    sink.fields(bytes);
-                }
-            }
-        }
-        Ok(())
+        let is_dropped = &self.answer.is_dropped;
+        self.named
+            .put_into(sink, |_| !is_dropped.load(Ordering::Relaxed))
     }
-
-    /// The records that the entries name, in order.
-    fn find(
-        &self,
-        finder: &mut Finder,
-        entries: &[u32],
-    ) -> Result<[Stored<'_>; TOGETHER], Damaged> {
-        let mut revisions: [Revision; TOGETHER] = [(0, 0); TOGETHER];
-        let mut count = 0;
-        for entry in entries.chunks_exact(3).filter(|entry| is_named(entry)) {
-            revisions[count] = revision_of(entry);
-            count += 1;
-        }
-        let found = match &self.records {
-            _ if count == 0 => Ok([Stored::default(); TOGETHER]),
-            Some(records) => records.find(finder, &revisions[..count]),
-            None => Err(0),
-        };
-        found.map_err(|i| damaged(revisions[i]))
-    }
-}
-
-fn damaged((main, sub): Revision) -> Damaged {
-    Damaged { main, sub }
-}
-
-/// Of an entry that names one.
-fn revision_of(entry: &[u32]) -> Revision {
-    (
-        u64::from(entry[1]) << 32 | u64::from(entry[0]),
-        entry[2].into(),
-    )
-}
-
-/// Whether an entry of the table tells where the record is.
-fn is_named(entry: &[u32]) -> bool {
-    entry[1] < FIELDS
 }
 
 /// The slice's bytes on their way to the edge.
@@ -273,16 +195,8 @@ impl<'s> Parts<'s> {
 
 impl Sink for Parts<'_> {
     fn record(&mut self, record: &[u8]) {
-        let buffer = &mut self.buffer;
-        buffer.push(KVS_TAG);
-        let mut length = record.len();
-        while length >= 0x80 {
-            buffer.push(length as u8 | 0x80);
-            length >>= 7;
-        }
-        buffer.push(length as u8);
-        buffer.extend_from_slice(record);
-        if buffer.len() >= PART_BYTES {
+        frame(&mut self.buffer, record);
+        if self.buffer.len() >= PART_BYTES {
             self.leave_if_possible();
         }
     }
@@ -304,6 +218,7 @@ mod tests {
     use crate::edge::set_gateway_mailbox;
     use crate::mailbox::{Mailbox, PREFIX_BYTES};
     use crate::reads::begin;
+    use crate::reads::named::{KVS_TAG, RECORD};
 
     /// Of the gateway, whose replies come into a mailbox.
     const CALL: u32 = 0x8000_0001;
@@ -314,9 +229,11 @@ mod tests {
             answer: answer.clone(),
             number,
             is_last: number == 49,
-            table: entry.repeat(records),
-            bytes: record.repeat(records),
-            records: None,
+            named: Named {
+                table: entry.repeat(records),
+                bytes: record.repeat(records),
+                records: None,
+            },
         }
     }
 

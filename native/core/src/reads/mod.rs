@@ -7,11 +7,15 @@
 //! damaged or not there, main and sub revision.
 
 mod answer;
+mod framed;
 mod hash;
+mod named;
 mod order;
 
-pub use answer::{Answer, FIELDS, RECORD, Slice};
+pub use answer::{Answer, Slice};
+pub use framed::{Framed, Framing};
 pub use hash::{Hash, HashRules, Kept};
+pub use named::Named;
 pub use order::Order;
 
 use crate::mailbox::Mailbox;

@@ -1,6 +1,7 @@
 //! Records of an answer that come in another order than that of their keys: they gather until all are there.
 
-use super::answer::{RESPONSE_BYTES_MAX, Sink};
+use super::answer::RESPONSE_BYTES_MAX;
+use super::named::Sink;
 use crate::protobuf::varint;
 use std::mem;
 use std::ops::Range;
