@@ -104,6 +104,7 @@ export interface FramedRecords {
   length(): number;
   /** Moves the bytes to the beginning of `into`; returns where the last record begins. */
   take(into: Uint8Array): number;
+  clear(): void;
 }
 
 // The addon is built from this tree, or published with this version.

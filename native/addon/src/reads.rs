@@ -276,7 +276,7 @@ impl FramedRecords {
         state: &RecordState,
         table: &[u32],
         bytes: &[u8],
-        bytes_max: u32,
+        bytes_max: f64,
         number: u32,
         mailbox: u32,
     ) -> Result<()> {
@@ -302,6 +302,11 @@ impl FramedRecords {
         let into = unsafe { into.as_mut() };
         into[..framed.bytes.len()].copy_from_slice(&framed.bytes);
         framed.last_start as u32
+    }
+
+    #[napi]
+    pub fn clear(&self) {
+        *self.lock() = Framed::default();
     }
 
     fn lock(&self) -> MutexGuard<'_, Framed> {

@@ -13,7 +13,7 @@ import { RangeFields, SortOrder, SortTarget, writeVarint } from "../../proto/ind
 import type { RangeQuery, RangeScan } from "../../storage/mvcc/index.js";
 import { refusalOf, responseBytesMax, tooLargeError } from "../requests/refusals.js";
 import { headerBytesMax, type HeaderWriter } from "../requests/response.js";
-import { NamedSlice, type NamedSliceOptions } from "./named-slice.js";
+import { isForThreads, NamedSlice, type NamedSliceOptions } from "./named-slice.js";
 import { hasMore, readLimit, revisionBounds } from "./range-reader.js";
 import type { LongRead } from "./read-call.js";
 import type { ReplyPressure } from "./reply-pressure.js";
@@ -78,7 +78,7 @@ export class Lists {
 
   /** Whether a range of about so many records is better read here. */
   wants(records: number): boolean {
-    return this.#slice.isWorth(records);
+    return isForThreads(records, this.#options.backend);
   }
 
   ask(read: LongRead): void {

@@ -22,6 +22,10 @@ export interface NamedSliceOptions {
   readonly fatal: (error: unknown) => void;
 }
 
+/** Whether so many records are better read by the threads. */
+export const isForThreads = (records: number, { reads }: Backend): boolean =>
+  records >= recordsMin && reads !== undefined;
+
 export class NamedSlice implements RangeSink {
   readonly records = new RecordList();
   readonly #options: NamedSliceOptions;
@@ -30,11 +34,6 @@ export class NamedSlice implements RangeSink {
 
   constructor(options: NamedSliceOptions) {
     this.#options = options;
-  }
-
-  /** Whether so many records are better read by the threads. */
-  isWorth(records: number): boolean {
-    return records >= recordsMin && this.#options.backend.reads !== undefined;
   }
 
   /** Adds the scan's next records to `records`; true when it is done. */

@@ -1,7 +1,7 @@
 /**
  * KV.RangeStream calls: a range at one revision in messages of about --max-request-bytes. A message is read when the
  * client has taken nearly all of the one before, so that of each call no more than one waits to be sent; and one
- * message is read at a time, in slices, whose records a native thread reads where they are many. Sizes are etcd's: ten keys first, then twice or half as many by the size of
+ * message is read at a time, in slices, whose records native threads read where they are many. Sizes are etcd's: ten keys first, then twice or half as many by the size of
  * the last message.
  *
  * Each message is a read of its own: when a compaction has passed the revision by then, the call ends as compacted, and
@@ -12,7 +12,7 @@
 import { type Clock, copyOf } from "../../base/index.js";
 import type { AuthStore } from "../../auth/index.js";
 import { ErrAuthOldRevision, ErrFutureRevision, type EtcdErrorClass } from "../../errors/index.js";
-import { newFramedRecords, ReplyKind, type ReplyBatchWriter } from "../../native/index.js";
+import { ReplyKind, type ReplyBatchWriter } from "../../native/index.js";
 import { RangeFields, sizeVarint, SortTarget, writeVarint } from "../../proto/index.js";
 import {
   KeyValueReader,
@@ -23,14 +23,15 @@ import {
   type SliceLimits,
 } from "../../storage/mvcc/index.js";
 import type { ApplyMetrics, KvCounts } from "../requests/metrics.js";
-import { NamedSlice, type NamedSliceOptions } from "./named-slice.js";
+import { FramedSlices, type FramedSlicesOptions } from "./framed-slices.js";
+import { isForThreads } from "./named-slice.js";
 import { RecordSorter } from "./record-sorter.js";
 import { headerBytesMax, writeDelimited, writeWithoutValue, type HeaderWriter } from "../requests/response.js";
 import { refusalOf } from "../requests/refusals.js";
 
 const firstKeys = 10;
 const defaultMessageBytes = 1.5 * 1024 * 1024;
-/** A message is cut at so many times the size that is aimed at, whatever its number of keys. */
+/** A message is cut at so many times the size that is aimed at, whatever its number of keys; its last slice may double that. */
 const messagesBytesFactor = 4;
 const responseTag = 0x0a;
 const kvsTag = 0x12;
@@ -42,7 +43,7 @@ const keysCountedPerRead = 32;
 const streamsMax = 10_000;
 const requestBytesMax = 64 << 20;
 
-export interface RangeStreamsOptions extends NamedSliceOptions {
+export interface RangeStreamsOptions extends FramedSlicesOptions {
   readonly auth: AuthStore;
   readonly header: HeaderWriter;
   readonly replies: ReplyBatchWriter;
@@ -51,8 +52,6 @@ export interface RangeStreamsOptions extends NamedSliceOptions {
   readonly metrics: ApplyMetrics;
   readonly counts: KvCounts;
   readonly clock: Clock;
-  /** A turn has something to do. */
-  readonly wake: () => void;
 }
 
 /** One call between its messages. */
@@ -80,8 +79,8 @@ interface Stream {
   sent: number;
 }
 
-/** Naming and Framed take turns in the place of Keys, where a thread reads. */
-const Phase = { Idle: 0, Keys: 1, Sorted: 2, Count: 3, Naming: 4, Framed: 5 } as const;
+/** Where threads read the records, Naming and then Named are in the place of Keys. */
+const Phase = { Idle: 0, Keys: 1, Sorted: 2, Count: 3, Naming: 4, Named: 5 } as const;
 type Phase = (typeof Phase)[keyof typeof Phase];
 
 export class RangeStreams implements RangeSink {
@@ -91,8 +90,7 @@ export class RangeStreams implements RangeSink {
   readonly #fields = new RangeFields();
   readonly #kv = new KeyValueReader();
   readonly #sorter = new RecordSorter();
-  readonly #slice: NamedSlice;
-  readonly #framed = newFramedRecords();
+  readonly #slices: FramedSlices;
   /** The message being read. */
   readonly writer: ReplyBatchWriter;
   readonly #query: RangeQuery = {
@@ -123,17 +121,12 @@ export class RangeStreams implements RangeSink {
   #written = 0;
   #sortedBytes = 0;
   #more = false;
-  /** A thread reads a slice, perhaps of a call that is gone. */
-  #isFraming = false;
-  /** Records that it has read, and whether the scan has named its last ones. */
-  #framedCount = 0;
-  #isNamed = false;
 
   constructor(options: RangeStreamsOptions, writer: ReplyBatchWriter) {
     this.#options = options;
     this.#messageBytes = options.streamMessageBytes ?? defaultMessageBytes;
     this.#scan = options.store.newRangeScan();
-    this.#slice = new NamedSlice(options);
+    this.#slices = new FramedSlices(options);
     this.writer = writer;
   }
 
@@ -145,7 +138,9 @@ export class RangeStreams implements RangeSink {
     return this.#ready.length + this.#waiting.size + (this.#stream === null ? 0 : 1);
   }
   get hasWork(): boolean {
-    return !this.#isFraming && (this.#stream !== null || this.#ready.length > 0);
+    if (this.#stream === null) return this.#ready.length > 0;
+    const { isReady, isEmpty, mayName } = this.#slices;
+    return isReady || (this.#phase === Phase.Naming ? mayName : isEmpty);
   }
 
   /** Takes a RangeRequest that has passed main's checks. */
@@ -197,13 +192,12 @@ export class RangeStreams implements RangeSink {
     const at = this.#ready.indexOf(stream);
     if (at !== -1) this.#ready.splice(at, 1);
     if (this.#stream !== stream) return;
-    this.writer.abandon();
+    this.#abandon();
     this.#stream = null;
   }
 
   /** One slice of the message in hand. True: `writer` has something to send, to be cleared then. */
   work(limits: SliceLimits): boolean {
-    if (this.#isFraming) return false;
     if (this.#stream === null) {
       const next = this.#ready.shift();
       if (next === undefined) return false;
@@ -216,8 +210,7 @@ export class RangeStreams implements RangeSink {
     if (stream.revision < this.#options.store.compactRevision)
       return this.#refuse(refusalOf(RevisionStatus.Compacted)!);
     if (this.#phase === Phase.Keys) this.#stepKeys(stream, limits);
-    else if (this.#phase === Phase.Naming) this.#name(stream);
-    else if (this.#phase === Phase.Framed) this.#takeFramed(stream);
+    else if (this.#phase === Phase.Naming || this.#phase === Phase.Named) this.#stepNamed(stream);
     else if (this.#phase === Phase.Sorted) this.#stepSorted(stream, limits);
     else if (this.#scan.next(this, { keys: limits.keys * keysCountedPerRead, bytes: limits.bytes })) this.#end(stream);
     return this.#stream === null;
@@ -257,7 +250,7 @@ export class RangeStreams implements RangeSink {
     query.limit = isSorted ? keys + 1 : keys;
     query.countOnly = countOnly;
     query.keysOnly = stream.keysOnly && sortTarget !== SortTarget.VALUE;
-    const isNamed = !isSorted && !stream.keysOnly && this.#slice.isWorth(keys);
+    const isNamed = !isSorted && !stream.keysOnly && isForThreads(keys, this.#options.backend);
     this.#phase = countOnly ? Phase.Count : isNamed ? Phase.Naming : Phase.Keys;
     return this.#scan.start(query);
   }
@@ -283,43 +276,26 @@ export class RangeStreams implements RangeSink {
     return this.#room < 0 && this.#written < stream.keys;
   }
 
-  /** Names a slice, and has a thread read it. */
-  #name(stream: Stream): void {
-    const { backend, wake } = this.#options;
-    const slice = this.#slice;
-    slice.records.clear();
-    this.#isNamed = slice.name(this.#scan);
-    if (slice.records.isEmpty) {
-      slice.drop();
-      return this.#endSlice(stream);
+  /** Takes the slices that threads have read, and names another. */
+  #stepNamed(stream: Stream): void {
+    const slices = this.#slices;
+    while (slices.isReady) {
+      const { records, lastStart, end, isCut } = slices.take(this.writer, this.#at);
+      this.#written += records;
+      this.#lastStart = lastStart;
+      this.#at = end;
+      const isLast = this.#phase === Phase.Named && slices.isEmpty;
+      if (isCut || (!isLast && this.#isOverfull(stream))) return this.#endNamed(stream, true);
     }
-    this.#phase = Phase.Framed;
-    this.#isFraming = true;
-    slice.give(
-      (state, onEnd) => backend.reads!.frame(this.#framed, state, slice.records, Math.min(this.#room, 2 ** 30), onEnd),
-      (count) => {
-        this.#isFraming = false;
-        this.#framedCount = count;
-        wake();
-      },
-    );
+    if (this.#phase === Phase.Naming && slices.mayName) {
+      if (slices.name(this.#scan, Math.max(0, this.#room))) this.#phase = Phase.Named;
+    }
+    if (this.#phase === Phase.Named && slices.isEmpty) this.#endNamed(stream, this.#scan.more);
   }
 
-  #takeFramed(stream: Stream): void {
-    const end = this.#at + this.#framed.length();
-    this.writer.ensure(end);
-    this.#lastStart = this.#at + this.#framed.take(this.writer.bytes.subarray(this.#at, end));
-    this.#at = end;
-    this.#written += this.#framedCount;
-    this.#endSlice(stream);
-  }
-
-  /** The message has what a thread has read of the slice that was named last. */
-  #endSlice(stream: Stream): void {
-    const isRead = this.#isNamed && this.#written === this.#scan.returned;
-    this.#phase = Phase.Naming;
-    if (!isRead && !this.#isOverfull(stream)) return;
-    this.#more = !isRead || this.#scan.more;
+  #endNamed(stream: Stream, more: boolean): void {
+    this.#slices.clear();
+    this.#more = more;
     this.#endKeys(stream);
   }
 
@@ -435,6 +411,12 @@ export class RangeStreams implements RangeSink {
     this.writer.status(callId, code, text);
   }
 
+  /** Gives up the message in hand. */
+  #abandon(): void {
+    this.writer.abandon();
+    this.#slices.clear();
+  }
+
   #observe(): void {
     const { metrics, counts, clock } = this.#options;
     counts.ranges++;
@@ -446,7 +428,7 @@ export class RangeStreams implements RangeSink {
     const { callId } = this.#stream!;
     counts.ranges++;
     metrics.ranged(false, clock.now() - this.#began);
-    this.writer.abandon();
+    this.#abandon();
     this.#close(callId, refusal.code, refusal.message);
     this.#stream = null;
     return true;
