@@ -1,22 +1,34 @@
 /**
- * Puts beside a backup: 2,000 a second in open loop, first without one, then on the same data with --backup-to, while the
- * log is stored and a snapshot is made.
+ * Puts beside a backup: 2,000 a second in open loop, first without one, then on the same data with --backup-to: while the
+ * log alone is stored, and for as long as a snapshot is written and read back. Each in a process that has warmed up, so
+ * the snapshot is the second one.
  *
  *   node dist/bench/load/backup.js --revisions=500000 --keys=500000 --bytes=1000 --turns=3
  *
- * Prints one JSON line: per turn p50, p99 and maximum without and with it.
+ * Prints one JSON line: per turn p50, p99 and maximum of each, and how long the snapshot took.
  */
 import { join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
 import { Disturbance } from "./disturbance.js";
 
+const warmUpMs = 5000;
 const measuredMs = 20_000;
+/** No snapshot comes sooner after another. */
+const intervalMs = 60_000;
+const snapshotLine = "the backup has a snapshot";
 
 const disturbance = new Disturbance(["--servers=ours", ...process.argv.slice(2)]);
 await disturbance.run(async (subject) => {
   const { server, folder } = subject;
   const revision = await disturbance.fill(subject);
   await server.restart();
+  await disturbance.puts(subject, warmUpMs);
   const undisturbed = await disturbance.puts(subject, measuredMs);
-  await server.restart([`--backup-to=${join(folder, "backup")}`, "--backup-interval=1s"]);
-  return { revision, undisturbed, disturbed: await disturbance.puts(subject, measuredMs) };
+  await server.restart([`--backup-to=${join(folder, "backup")}`, `--backup-interval=${intervalMs}ms`]);
+  const secondAtMs = performance.now() + intervalMs;
+  await disturbance.putsWhile(subject, () => server.logs(snapshotLine, 1));
+  const log = await disturbance.puts(subject, measuredMs);
+  await delay(secondAtMs - performance.now());
+  const [snapshot] = await disturbance.putsWhile(subject, () => server.logs(snapshotLine, 2));
+  return { revision, undisturbed, log, snapshot, snapshotMs: Math.round(performance.now() - secondAtMs) };
 });

@@ -15,6 +15,8 @@ export const disturbanceMsMax = 120_000;
 /** From the begin of the puts to that of the disturbance: their warm-up, and a little more. */
 const leadMs = 1500;
 
+const roomyQuota = "--quota-backend-bytes=8589934592";
+
 export interface Figures {
   readonly p50Ms: number;
   readonly p99Ms: number;
@@ -80,7 +82,7 @@ export class Disturbance {
     for (;;) {
       const revision = await server.revision();
       if (revision >= Number(this.values.revisions)) return revision;
-      await runLoad(this.values.load, server, this.#settings(folder, 4000, 0));
+      await runLoad(this.values.load, server, { ...this.#settings(folder, 1000, 0), warmupMs: 0 });
     }
   }
 
@@ -89,7 +91,8 @@ export class Disturbance {
       ...this.#settings(folder, measureMs, Number(this.values.rate)),
       ...(whileFile === undefined ? {} : { whileFile }),
     };
-    const { latency, foreignCpu } = await runLoad(this.values.load, server, settings);
+    const { latency, foreignCpu, failed } = await runLoad(this.values.load, server, settings);
+    if (failed > 0 && server.name !== "etcd") throw new Error(`${server.name}: ${failed} puts failed`);
     const at = (percentile: number): number => Number(percentileMs(latency!, percentile).toFixed(3));
     return { p50Ms: at(50), p99Ms: at(99), maxMs: at(100), foreignCpu };
   }
@@ -116,7 +119,7 @@ export class Disturbance {
 
   async #turn(contestant: Contestant, scenario: (subject: Subject) => Promise<object>): Promise<object> {
     const folder = mkdtempSync(join(this.values.folder, "etcd-ts-load-"));
-    const server = await Server.start(contestant, this.values.folder);
+    const server = await Server.start(contestant, this.values.folder, { flags: [roomyQuota] });
     try {
       return await scenario({ server, folder });
     } finally {

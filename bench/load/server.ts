@@ -3,7 +3,7 @@ import { performance } from "node:perf_hooks";
 import { join } from "node:path";
 import { mkdtempSync, rmSync } from "node:fs";
 import { Authority } from "../../src/tls/authority.test-support.js";
-import { freePorts, Member, type MemberOptions } from "../../test/support/index.js";
+import { freePorts, Member, until, type MemberOptions } from "../../test/support/index.js";
 import { Subject, type Contestant, type Target } from "./subject.js";
 
 export interface ServerOptions {
@@ -88,6 +88,11 @@ export class Server extends Subject {
     const { member, ms } = await startTimed({ ...options, flags: [...(options.flags ?? []), ...flags] });
     this.#member = member;
     return ms;
+  }
+
+  /** Resolves once it has logged so many lines with that text. */
+  logs(text: string, count: number): Promise<void> {
+    return until(() => this.#member.log.filter((line) => line.includes(text)).length >= count, text);
   }
 
   /** All is there again after a restart. */

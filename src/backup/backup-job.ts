@@ -32,7 +32,9 @@ const filesMergedMax = 60;
 const checkMs = 5 * 60_000;
 const retryMs = 5000;
 const snapshotRetryMs = 60_000;
-/** Between two pieces of a long file at most, however long the first has taken. */
+/** Of a file that is written with rests: a flush of the member's log waits for no more than one, about 0.2 ms. */
+const pieceBytes = 128 << 10;
+/** Between two pieces at most, however long the first has taken. */
 const restMsMax = 1000;
 
 /** A snapshot's file on its way. */
@@ -228,26 +230,32 @@ export class BackupJob {
   }
 
   async #storeLog(): Promise<void> {
-    this.#recent.push(await this.#writeLog(this.#pending));
+    // With more than a file's worth in a turn there is no time to rest.
+    const rests = this.#options.wallMs() - this.#pendingSinceMs >= turnMs;
+    this.#recent.push(await this.#writeLog(this.#pending, rests));
     this.#pending = [];
     const bytes = bytesOf(this.#recent.flatMap(({ parts }) => parts));
-    if (this.#recent.length >= filesMergedMax || bytes >= logBytesMax) await this.#mergeRecent();
+    if (this.#recent.length >= filesMergedMax || bytes >= logBytesMax) await this.#mergeRecent(rests);
   }
 
-  async #writeLog(parts: readonly EntriesPart[]): Promise<RecentLog> {
+  async #writeLog(parts: readonly EntriesPart[], rests: boolean): Promise<RecentLog> {
     const name = logName(this.#series!, { ...parts.at(-1)!, firstIndex: parts[0]!.firstIndex });
     await this.#write(
       name,
       parts.map(({ bytes }) => bytes),
+      rests,
     );
     return { name, parts };
   }
 
   /** Makes one file of the small ones, lest a week's are a hundred thousand. */
-  async #mergeRecent(): Promise<void> {
+  async #mergeRecent(rests: boolean): Promise<void> {
     const recent = this.#recent;
     if (recent.length > 1) {
-      await this.#writeLog(recent.flatMap(({ parts }) => parts));
+      await this.#writeLog(
+        recent.flatMap(({ parts }) => parts),
+        rests,
+      );
       for (const { name } of recent) await this.#options.store.remove(name);
     }
     this.#recent = [];
@@ -290,13 +298,13 @@ export class BackupJob {
     this.#snapshotUnderWay = null;
   }
 
-  /** Writes a file and reads it back; a long one with rests. */
-  async #write(name: string, pieces: Pieces, isLong = false): Promise<void> {
+  /** Writes a file and reads it back. */
+  async #write(name: string, pieces: Pieces, rests: boolean): Promise<void> {
     const { store } = this.#options;
     const written = new Sum();
-    await store.write(name, this.#summed(pieces, written, isLong));
+    await store.write(name, this.#summed(pieces, written, rests));
     const read = new Sum();
-    for await (const _ of this.#summed(store.read(name), read, isLong));
+    for await (const _ of this.#summed(store.read(name), read, rests));
     if (read.bytes === written.bytes && read.crc === written.crc) return;
     await store.remove(name);
     throw new BackupError(`${name} was not read back as it was written`);
@@ -304,12 +312,15 @@ export class BackupJob {
 
   /** It may rest after each piece for as long as that has taken: others want the disk, the network and the processor. */
   async *#summed(pieces: Pieces, sum: Sum, rests: boolean): AsyncGenerator<Uint8Array, void> {
-    for await (const piece of pieces) {
-      sum.add(piece);
-      const began = performance.now();
-      yield piece;
-      const tookMs = performance.now() - began;
-      if (rests && tookMs >= 1 && !this.#stopping) await this.#options.sleep(Math.min(tookMs, restMsMax));
+    for await (const whole of pieces) {
+      const step = rests ? pieceBytes : whole.length;
+      for (let at = 0; at < whole.length; at += step) {
+        const began = performance.now();
+        const piece = whole.subarray(at, at + step);
+        sum.add(piece);
+        yield piece;
+        if (rests && !this.#stopping) await this.#options.sleep(Math.min(performance.now() - began, restMsMax));
+      }
     }
   }
 

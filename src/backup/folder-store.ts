@@ -1,15 +1,17 @@
-/** Backups in a folder, which may be another machine's. */
-import { createReadStream } from "node:fs";
+/**
+ * Backups in a folder, which may be another machine's. Files pass through the system's cache piece by piece and do not
+ * stay there: the database's pages do, and what is read back comes from the disk.
+ */
 import { mkdir, open, readdir, rename, rmdir } from "node:fs/promises";
 import { dirname, extname, join } from "node:path";
 import { syncPath } from "../base/index.js";
-import { removeLargeFile } from "../native/index.js";
+import { removeLargeFile, writeThrough } from "../native/index.js";
 import type { BackupStore } from "./backup-store.js";
 import { seriesForm } from "./catalog.js";
 
-/** Flushed together: a longer flush would hold up others of the same disk. */
-const flushBytes = 2 << 20;
-const readBytes = 512 << 10;
+/** Flushed together: where `writeThrough` does nothing, a longer flush would hold up others of the same disk. */
+const flushBytes = 32 << 20;
+const readBytes = 256 << 10;
 
 /** What cannot be listed for one of these reasons holds nothing. */
 const noneFor =
@@ -40,8 +42,18 @@ export class FolderStore implements BackupStore {
     return (await Promise.all(names)).flat();
   }
 
-  read(name: string): AsyncIterable<Uint8Array> {
-    return createReadStream(join(this.#folder, name), { highWaterMark: readBytes }) as AsyncIterable<Buffer>;
+  async *read(name: string): AsyncGenerator<Uint8Array, void> {
+    const file = await open(join(this.#folder, name), "r");
+    try {
+      for (let bytes = 0; ;) {
+        const { buffer, bytesRead } = await file.read(Buffer.allocUnsafeSlow(readBytes));
+        if (bytesRead === 0) return;
+        await writeThrough(file.fd, (bytes += bytesRead));
+        yield buffer.subarray(0, bytesRead);
+      }
+    } finally {
+      await file.close();
+    }
   }
 
   async write(name: string, pieces: AsyncIterable<Uint8Array>): Promise<void> {
@@ -71,13 +83,13 @@ export class FolderStore implements BackupStore {
 async function writeFlushed(path: string, pieces: AsyncIterable<Uint8Array>): Promise<void> {
   const file = await open(path, "w", 0o600);
   try {
-    let unflushed = 0;
+    let [bytes, flushed] = [0, 0];
     for await (const piece of pieces) {
       await file.writeFile(piece);
-      unflushed += piece.length;
-      if (unflushed < flushBytes) continue;
+      await writeThrough(file.fd, (bytes += piece.length));
+      if (bytes - flushed < flushBytes) continue;
       await file.datasync();
-      unflushed = 0;
+      flushed = bytes;
     }
     await file.sync();
   } finally {

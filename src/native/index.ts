@@ -72,7 +72,7 @@ export { exitNow } from "./exit-now.js";
 export { endByNameOnFaults } from "./fault-end.js";
 export { holdSocket } from "./held-socket.js";
 export { InboxBuffer, inboxBytesUsual, type Receive } from "./inbox-buffer.js";
-export { emptyMaps, leavingFile, removeLargeFile } from "./large-files.js";
+export { emptyMaps, leavingFile, removeLargeFile, writeThrough } from "./large-files.js";
 export { Mailbox, mailboxPrefixBytes } from "./mailbox.js";
 export { collectGarbage, releaseMemory } from "./memory.js";
 export { memoryLockOf, type MemoryLock } from "./memory-lock.js";

@@ -16,6 +16,7 @@ export interface LeavingFile {
 const native = addon as {
   LeavingFile: { open(path: string): LeavingFile };
   emptyMaps(path: string, inode: bigint): void;
+  writeThrough(fd: number, bytes: number): Promise<void>;
 };
 
 /** To be called before the file at `path`, if there is one, is removed or replaced; `free` follows. */
@@ -32,3 +33,6 @@ export async function removeLargeFile(path: string): Promise<void> {
  * thread must have it open, and is held for up to a second.
  */
 export const emptyMaps = (path: string, inode: bigint): void => native.emptyMaps(path, inode);
+
+/** Resolves when the first bytes of an open file have left the system's cache for the disk. That is no flush. */
+export const writeThrough = (fd: number, bytes: number): Promise<void> => native.writeThrough(fd, bytes);

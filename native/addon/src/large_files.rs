@@ -1,7 +1,8 @@
 //! Conversions for `etcd_core::large_files`.
 
 use etcd_core::large_files;
-use napi::bindgen_prelude::BigInt;
+use napi::bindgen_prelude::{AsyncTask, BigInt, Error, Result};
+use napi::{Env, Task};
 use napi_derive::napi;
 
 /// See `etcd_core::large_files::LeavingFile`.
@@ -33,4 +34,32 @@ pub fn empty_maps(path: String, inode: BigInt) {
     // SAFETY: the caller has the file open by LMDB, whose map stays until the last thread closes it. All other maps of it
     // are `environment::Map`s.
     let _ = unsafe { large_files::empty_maps(path.as_ref(), inode.get_u64().1) };
+}
+
+#[napi(ts_return_type = "Promise<void>")]
+pub fn write_through(fd: i32, bytes: f64) -> AsyncTask<WriteThrough> {
+    AsyncTask::new(WriteThrough {
+        fd,
+        bytes: bytes as u64,
+    })
+}
+
+/// Runs on a thread of libuv's pool, since it waits for the disk.
+pub struct WriteThrough {
+    fd: i32,
+    bytes: u64,
+}
+
+impl Task for WriteThrough {
+    type Output = ();
+    type JsValue = ();
+
+    fn compute(&mut self) -> Result<()> {
+        large_files::write_through(self.fd, self.bytes)
+            .map_err(|error| Error::from_reason(format!("write: {error}")))
+    }
+
+    fn resolve(&mut self, _: Env, (): ()) -> Result<()> {
+        Ok(())
+    }
 }

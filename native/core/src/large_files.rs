@@ -1,13 +1,13 @@
-//! Gives large files, and their maps, back to the system piece by piece.
+//! Gives large files, their maps and their pages in the cache back to the system piece by piece.
 //!
-//! Done at once, either holds others up. Whoever closes a removed file last frees all its blocks, and the log's next
+//! Done at once, each holds others up. Whoever closes a removed file last frees all its blocks, and the log's next
 //! flush waits for the file system's journal: 60 ms for 4 GB. Whoever unmaps a file holds the lock of the address space,
 //! which every thread needs to get memory: more than a second for 14 GB.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::ops::Range;
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::mpsc;
@@ -86,6 +86,35 @@ impl LeavingFile {
     fn is_open_elsewhere(&self) -> io::Result<bool> {
         Err(io::ErrorKind::Unsupported.into())
     }
+}
+
+/// Writes what the system's cache has of a file's first bytes to the disk, and drops it from the cache. Unlike a flush it
+/// commits no journal and empties no cache of the disk, for which the log's flushes would wait; so it makes nothing
+/// durable.
+///
+/// # Errors
+/// When they cannot be written; a later flush does not say so again.
+#[cfg(target_os = "linux")]
+pub fn write_through(fd: RawFd, bytes: u64) -> io::Result<()> {
+    let bytes = bytes.cast_signed();
+    let flags = libc::SYNC_FILE_RANGE_WAIT_BEFORE
+        | libc::SYNC_FILE_RANGE_WRITE
+        | libc::SYNC_FILE_RANGE_WAIT_AFTER;
+    // SAFETY: it takes numbers alone.
+    if unsafe { libc::sync_file_range(fd, 0, bytes, flags) } != 0 {
+        let error = io::Error::last_os_error();
+        if error.kind() != io::ErrorKind::Unsupported {
+            return Err(error);
+        }
+    }
+    // SAFETY: it takes numbers alone, and is only advice.
+    unsafe { libc::posix_fadvise(fd, 0, bytes, libc::POSIX_FADV_DONTNEED) };
+    Ok(())
+}
+
+#[cfg(not(target_os = "linux"))]
+pub fn write_through(_: RawFd, _: u64) -> io::Result<()> {
+    Ok(())
 }
 
 /// Unmaps a file on another thread.

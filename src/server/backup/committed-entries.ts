@@ -15,8 +15,8 @@ const keptMs = 60_000;
 const keptBytes = 1 << 20;
 /** What an object costs, about. */
 const batchBytes = 300;
-/** Copied at a time. */
-const partBytes = 1 << 20;
+/** Copied at a time, for which puts wait: about 0.1 ms. */
+const partBytes = 128 << 10;
 
 interface Stretch extends Point {
   readonly firstIndex: number;
