@@ -26,7 +26,7 @@ pub struct Fields<'a>(pub &'a [u8]);
 impl<'a> Iterator for Fields<'a> {
     type Item = Field<'a>;
 
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Option<Field<'a>> {
         let mut rest = self.0;
         let tag = varint(&mut rest)?;

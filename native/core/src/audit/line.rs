@@ -256,14 +256,22 @@ fn put_number<const RADIX: u64>(out: &mut Vec<u8>, mut value: u64) {
 }
 
 /// A text of which it is known that nothing in it needs a backslash; `before` ends in its quotation mark.
-fn put_plain(out: &mut Vec<u8>, before: &[u8], text: &str) {
+fn put_plain(out: &mut Vec<u8>, before: &[u8], text: impl AsRef<[u8]>) {
     out.extend_from_slice(before);
-    out.extend_from_slice(text.as_bytes());
+    out.extend_from_slice(text.as_ref());
     out.push(b'"');
 }
 
 /// What is no text is shown in hexadecimal, under a name that says so.
 fn put_text(out: &mut Vec<u8>, name: &str, value: &[u8]) {
+    // Nearly all are so; without an early end this looks at many bytes at a time.
+    let is_plain = value.iter().fold(true, |is_plain, byte| {
+        is_plain & (b' '..0x7f).contains(byte) & (*byte != b'"') & (*byte != b'\\')
+    });
+    if is_plain {
+        put_name(out, name);
+        return put_plain(out, b"\"", value);
+    }
     let Ok(text) = std::str::from_utf8(value) else {
         put_name(out, &format!("{name}-hex"));
         out.push(b'"');

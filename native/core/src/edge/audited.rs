@@ -1,11 +1,37 @@
 //! What the audit log is told of calls: unary ones and streams of answers once, streams of requests with each message.
 
-use super::batch::tag;
+use super::batch::{ReplyRecord, tag};
 use super::call_stats::revision_of;
 use super::call_table::{Call, MethodKind};
 use super::connection::Connection;
 use super::context::Context;
+use super::server::Server;
+use super::traffic::Peer;
 use crate::audit;
+
+impl Server {
+    /// Brings what the lines of these replies are made of into the processor's cache. It has left that while the calls
+    /// waited; asked for in one loop, all of it comes side by side instead of one after the other.
+    pub(super) fn fetch_audited(&mut self, mut replies: &[u8]) {
+        if self.context.audit.is_none() {
+            return;
+        }
+        let mut sum = 0;
+        while let Some(record) = ReplyRecord::read(replies) {
+            replies = &replies[record.length..];
+            let Some(call) = self.context.calls.get(record.call_id) else {
+                continue;
+            };
+            sum ^= call.shown.first().unwrap_or(&0) ^ call.metadata.first().unwrap_or(&0);
+            if let Some(client) = &self.clients[call.connection as usize]
+                && let Peer::Http2(connection) = &client.peer
+            {
+                sum ^= connection.remote.as_bytes().first().unwrap_or(&0);
+            }
+        }
+        std::hint::black_box(sum);
+    }
+}
 
 impl Connection {
     /// A unary call is answered with `response`, or its last part, or a call has ended.

@@ -18,6 +18,7 @@ impl Server {
     pub(super) fn take_replies(&mut self) {
         let mut replies = std::mem::take(&mut self.replies);
         self.shared.take_replies(&mut replies);
+        self.fetch_audited(&replies);
         let taken = self.reply_all(&replies, usize::MAX, usize::MAX);
         assert!(taken == replies.len(), "a reply batch is cut short");
         self.take_bulk();
