@@ -40,7 +40,7 @@ export interface LoadResult {
 }
 
 export interface LoadSettings {
-  readonly call: "put" | "range" | "serializable" | "grant";
+  readonly call: "put" | "range" | "serializable" | "grant" | "filled";
   readonly connections: number;
   readonly streams: number;
   /** Requests a second offered; 0: the closed loop. */
@@ -78,7 +78,7 @@ const graceMs = 25_000;
 /** Runs our generator. */
 export async function runLoad(program: string, target: Target, settings: LoadSettings): Promise<LoadResult> {
   const { call, connections, streams, rate, keys, seed, warmupMs, measureMs, folder } = settings;
-  const latencies = join(folder, "latencies");
+  const latencies = join(folder, `latencies-${call}`);
   const args = { address: target.address, pid: target.pids.join(), call, connections, streams, rate, keys, seed };
   const more = { "warmup-ms": warmupMs, "measure-ms": measureMs, "value-bytes": settings.valueBytes, latencies };
   const { prefix, token, whileFile, timelineFile } = settings;

@@ -105,6 +105,7 @@ function drawMinutes(curves: readonly Curve[]): string {
 function lines(curves: readonly Curve[], x: (value: number) => number, y: (value: number) => number): string {
   const line = (name: keyof typeof colors): string => {
     const of = curves.find(({ side }) => side === name)?.points ?? [];
+    if (of.length === 0) return "";
     const places = of.map((point) => `${x(point[0]).toFixed(1)},${y(point[1]).toFixed(1)}`);
     return `<polyline fill="none" stroke="${colors[name]}" stroke-width="2" points="${places.join(" ")}"/>`;
   };
@@ -164,9 +165,8 @@ function frame(title: string, axisTitle: string, curves: string): string {
   const axis =
     `<text x="${inner.width / 2}" y="${inner.height + 34}" text-anchor="middle" fill="#444">` +
     `${escapeText(axisTitle)}</text>`;
-  const legend =
-    `<text x="${inner.width}" y="-8" text-anchor="end"><tspan fill="${colors.ours}">etcd-ts</tspan>` +
-    ` <tspan fill="${colors.etcd}">etcd</tspan></text>`;
+  const etcd = curves.includes(colors.etcd) ? ` <tspan fill="${colors.etcd}">etcd</tspan>` : "";
+  const legend = `<text x="${inner.width}" y="-8" text-anchor="end"><tspan fill="${colors.ours}">etcd-ts</tspan>${etcd}</text>`;
   return (
     `<g transform="translate(${margin.left},${margin.top})"><text y="-8" font-weight="bold">${escapeText(title)}</text>` +
     `${legend}${axis}${curves}</g>`

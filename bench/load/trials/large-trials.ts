@@ -4,7 +4,7 @@ import { encodeMessage, frame, GrpcClient, rpcTypes } from "../../../test/suppor
 import { beside } from "../disturbance.js";
 import { median, percentileMs } from "../statistics.js";
 import { fill, restingMiB } from "./store-trials.js";
-import { putFigures, times, type Arena, type Trial } from "./trial.js";
+import { putFigures, times, type Arena, type Readings, type Trial } from "./trial.js";
 
 const hashes = 30;
 
@@ -66,32 +66,58 @@ const besideLists: Trial = {
 };
 
 const calmMs = 10_000;
-const getsMsMax = 3_600_000;
+const callsMsMax = 3_600_000;
+/** Of each transaction of the generator's `fill`. */
+const fillPuts = 10;
+/** Of one run of the generator, whose time is bounded. */
+const fillsMax = 100_000;
+const largeValueBytes = 1024;
 
 /** What a server does with a large database while it goes on serving. */
 const upkeep: Readonly<Record<string, { title: string; run: (arena: Arena) => Promise<unknown> }>> = {
   calm: { title: "undisturbed", run: () => delay(calmMs) },
   compaction: {
-    title: "compaction of a tenth",
-    run: async ({ server }) =>
-      server.call("KV/Compact", { revision: String(Math.round((await server.revision()) / 10)), physical: true }),
+    title: "compaction",
+    run: async ({ server }) => server.call("KV/Compact", { revision: String(await server.revision()), physical: true }),
   },
   defragmentation: { title: "defragmentation", run: ({ server }) => server.call("Maintenance/Defragment", {}) },
   snapshot: { title: "snapshot", run: (arena) => arena.load({ call: "snapshot" }) },
 };
 
-/** Linearizable gets pass through every thread that serves clients, and no disk: the longest one shows its longest pause. */
-async function getsBeside(arena: Arena, run: () => Promise<unknown>): Promise<[p99: number, max: number, ms: number]> {
+/** The first so many transactions of the generator's, by which a real etcd is filled in minutes instead of an hour. */
+async function fillByTransactions(arena: Arena, fills: number): Promise<void> {
+  const shape = { call: "fill", connections: 20, "value-bytes": largeValueBytes, "warmup-ms": 0 };
+  for (let first = 0; first < fills; first += fillsMax) {
+    const total = Math.min(fills - first, fillsMax);
+    const { succeededTotal } = await arena.load<{ succeededTotal: number }>({ ...shape, first, total });
+    if (succeededTotal < total) throw new Error(`${arena.server.name}: ${total - succeededTotal} transactions failed`);
+  }
+}
+
+/**
+ * Puts, and gets of keys that are there, 1,000 a second each, while `run` lasts. Linearizable gets pass through every
+ * thread that serves clients, and wait for no flush: the longest one shows the longest pause.
+ */
+async function callsBeside(arena: Arena, fills: number, run: () => Promise<unknown>): Promise<Readings> {
   const timed = async (): Promise<number> => {
     const began = performance.now();
     await run();
     return performance.now() - began;
   };
-  const shape = { call: "range", connections: 10, rate: 2000, measureMs: getsMsMax } as const;
-  const [{ latency }, ms] = await beside(arena.file("disturbed"), timed, (whileFile) =>
-    arena.requests({ ...shape, whileFile }),
+  const shape = { connections: 10, rate: 1000, measureMs: callsMsMax, keys: fills, valueBytes: largeValueBytes };
+  const [[puts, gets], ms] = await beside(arena.file("disturbed"), timed, (whileFile) =>
+    Promise.all([
+      arena.requests({ ...shape, call: "put", whileFile }),
+      arena.requests({ ...shape, call: "filled", whileFile }),
+    ]),
   );
-  return [percentileMs(latency!, 99), percentileMs(latency!, 100), ms];
+  return {
+    PutP99: percentileMs(puts.latency!, 99),
+    GetP99: percentileMs(gets.latency!, 99),
+    Max: percentileMs(gets.latency!, 100),
+    Failed: puts.failed + gets.failed,
+    Ms: ms,
+  };
 }
 
 const large: Trial = {
@@ -100,13 +126,15 @@ const large: Trial = {
   isLong: true,
   flags: ["--quota-backend-bytes=64000000000"],
   figures: {
-    puts: ["puts a second until they are there", 0],
+    puts: ["keys put a second until they are there", 0],
     memory: ["memory not backed by files then, MiB", 0],
     ...Object.fromEntries(
       Object.entries(upkeep).flatMap(([name, { title }]) => [
-        [`${name}P99`, [`${title}: gets' p99, ms`, 1]],
-        [`${name}Max`, ["  the longest one, ms", 0]],
-        [`${name}Ms`, ["  it took, ms", 0]],
+        ...(name === "calm" ? [] : [[`${name}Ms`, [`${title}: it took, ms`, 0]]]),
+        [`${name}PutP99`, [`${title}: puts' p99, ms`, 1]],
+        [`${name}GetP99`, [`${title}: gets' p99, ms`, 1]],
+        [`${name}Max`, [`${title}: the longest get, ms`, 0]],
+        [`${name}Failed`, [`${title}: calls that failed`, 0]],
       ]),
     ),
     start: ["stopped in order and started again, until it serves, ms", 0],
@@ -115,14 +143,17 @@ const large: Trial = {
   run: async (arena) => {
     const { server } = arena;
     const memory = (): Promise<number> => restingMiB(server.pid, 5000);
-    const count = arena.scaled(10_000_000);
+    const fills = arena.scaled(10_000_000 / fillPuts);
     const began = performance.now();
-    const revision = await fill(arena, count, count * 1000, 1024);
-    const readings: Record<string, number> = { puts: (1000 * revision) / (performance.now() - began) };
+    await fillByTransactions(arena, fills);
+    const readings: Record<string, number> = { puts: (1000 * fills * fillPuts) / (performance.now() - began) };
     readings["memory"] = await memory();
-    for (const [name, { run }] of Object.entries(upkeep)) {
-      const [p99, max, ms] = await getsBeside(arena, () => run(arena));
-      Object.assign(readings, { [`${name}P99`]: p99, [`${name}Max`]: max, [`${name}Ms`]: ms });
+    // What the compaction removes.
+    await fillByTransactions(arena, Math.ceil(fills / 10));
+    for (const [name, { title, run }] of Object.entries(upkeep)) {
+      const figures = await callsBeside(arena, fills, () => run(arena));
+      console.error(`bench: ${server.name}, ${title}: ${JSON.stringify(figures)}`);
+      for (const [figure, value] of Object.entries(figures)) readings[`${name}${figure}`] = value;
     }
     readings["start"] = await server.restart();
     return { ...readings, restarted: await memory() };

@@ -88,6 +88,8 @@ const snapshot: Trial = {
 const lists: Readonly<Record<string, { title: string; clients: number; ask: LoadArguments; min: number }>> = {
   list: { title: "10,000 keys, one client", clients: 1, ask: { call: "list", limit: 10_000 }, min: 3 },
   lists: { title: "10,000 keys, 40 clients", clients: 40, ask: { call: "list", limit: 10_000 }, min: 3 },
+  stream: { title: "10,000 keys by RangeStream", clients: 1, ask: { call: "list-stream", limit: 10_000 }, min: 3 },
+  keys: { title: "10,000 keys without values", clients: 1, ask: { call: "list-keys", limit: 10_000 }, min: 3 },
   page: { title: "a page of 500 keys, one client", clients: 1, ask: { call: "list", limit: 500 }, min: 30 },
   count: { title: "a count, one client", clients: 1, ask: { call: "count" }, min: 100 },
 };

@@ -1,5 +1,7 @@
-/** Many watchers on one key, many watches on many keys, and watchers that do not read. */
+/** Many watchers on one key, many watches on many keys, watchers that do not read, and one that reads history. */
+import { processCpuSeconds } from "../machine.js";
 import { median } from "../statistics.js";
+import { fill } from "./store-trials.js";
 import { putFigures, putGoal, times, type Trial } from "./trial.js";
 import { withWatchers } from "./watchers.js";
 
@@ -99,4 +101,21 @@ const slowReaders: Trial = {
   goals: (ours, etcd) => [putGoal(ours, etcd)],
 };
 
-export const watchTrials: readonly Trial[] = [fanOut, manyKeys, slowReaders];
+const history: Trial = {
+  name: "watch-history",
+  title: "a watch that reads 100,000 revisions of 256 bytes",
+  figures: { ms: ["until it has them, ms", 0], cpu: ["server's CPU an event, µs", 2] },
+  run: async (arena) => {
+    const count = arena.scaled(100_000);
+    // The first revision is that of an empty store.
+    const events = (await fill(arena, count, count * 1000, 256)) - 1;
+    const cpuBefore = processCpuSeconds(arena.server.pid);
+    return await withWatchers(arena, { watched: "all-keys", connections: 1, from: 2 }, async (watchers) => {
+      const { ms } = await watchers.wait(events, drainMs);
+      return { ms: watchers.openedMs + ms, cpu: ((processCpuSeconds(arena.server.pid) - cpuBefore) * 1e6) / events };
+    });
+  },
+  goals: (ours, etcd) => [{ goal: "time, times etcd's (at most)", value: times("ms", ours, etcd), max: 0.5 }],
+};
+
+export const watchTrials: readonly Trial[] = [fanOut, manyKeys, slowReaders, history];

@@ -1,5 +1,5 @@
 /**
- * `npm run soak`: clusters under load and faults, one seed after another, for HOURS (1), until one fails. Each has three
+ * The first half of `npm run soak`: clusters under load and faults, one seed after another, for HOURS (1), until one fails. Each has three
  * to five members, of ours or mixed with etcd's. SEED=<n> begins with that one, ROUNDS=<n> sets the faults of each.
  */
 import { etcdBinaries, newSeed, ourCommand, Prng } from "../../support/index.js";

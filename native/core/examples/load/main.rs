@@ -2,13 +2,16 @@
 //! answer. What it has over h2load: a new key for each put, the `grpc-status` of every answer, streams, an open loop
 //! (so many requests a second, timed from when each was due), and less CPU of its own.
 //!
-//! `load address=127.0.0.1:2379 call=put|range|serializable|list|count|grant|put-lease [connections=100] [streams=10]
+//! `load address=127.0.0.1:2379 call=put|range|serializable|list|count|grant|put-lease|fill|filled|list-keys|list-stream
+//! [connections=100] [streams=10] [first=0]
 //! [warmup-ms=1000] [measure-ms=4000] [rate=0] [keys=500000] [prefix=key/] [value-bytes=256] [seed=1] [pid=0]
 //! [total=0] [ttl=60] [limit=10000] [latencies=FILE] [answered=FILE] [timeline=FILE] [while=FILE]`
 //!
 //! rate=0 is the closed loop: every connection keeps `streams` requests in flight. A range asks for key 0, a list for the
-//! first `limit` keys. A grant is
+//! first `limit` keys, list-keys without their values, list-stream by RangeStream. A grant is
 //! of the n-th lease, a put-lease of the n-th key with it. `total` ends the run after so many requests, all measured.
+//! A fill is a transaction of ten puts, whose keys follow from its number, counted from `first`; filled asks for a random
+//! key of the first `keys` fills.
 //! With `while` the measured time ends as soon as that file is gone, after `measure-ms` at the latest.
 //! `pid` is the server: its CPU time is taken at the begin and the end of the measured time.
 //! With unary calls, `address` may name several members, over which connections are spread, and `pid` several processes,
@@ -23,9 +26,9 @@
 //! `call=keepalive`: `streams` streams a connection with one message in flight each, for random ones of `keys` leases.
 //! `call=snapshot`: reads one.
 //! `call=connect`: `connections` clients come at once, each with one get.
-//! `call=watch watched=one-key|each-key|all-keys|lease-keys watches=N [drained=0] [answered=FILE ttl=N]`: see watch.rs;
+//! `call=watch watched=one-key|each-key|all-keys|lease-keys watches=N [drained=0] [from=REVISION] [answered=FILE ttl=N]`: see watch.rs;
 //! `answered` is of the grants.
-//! `call=kubernetes`: what a kube-apiserver asks; see kubernetes/mod.rs.
+//! `call=kubernetes [event-ttl=3600]`: what a kube-apiserver asks; see kubernetes/mod.rs.
 
 mod calls;
 mod connection;
@@ -69,6 +72,7 @@ fn main() {
             address,
             pid: arguments.number("pid", 0) as u32,
             seed: arguments.number("seed", 1),
+            event_ttl: arguments.number("event-ttl", 3600),
         }),
         _ => unary(&arguments, addresses),
     }
@@ -86,6 +90,7 @@ fn unary(arguments: &Arguments, addresses: Vec<SocketAddr>) {
         measure: arguments.milliseconds("measure-ms", 4000),
         rate: arguments.number("rate", 0),
         keys: arguments.number("keys", 500_000).max(1),
+        first: arguments.number("first", 0),
         prefix: match arguments.text("prefix") {
             "" => request::KEY_PREFIX.to_owned(),
             prefix => prefix.to_owned(),
@@ -143,6 +148,7 @@ fn watches(arguments: &Arguments, address: SocketAddr) -> watch::Settings {
         streams: arguments.number("streams", 1) as usize,
         watches: arguments.number("watches", 1) as usize,
         watched: watch::Watched::of(arguments.text("watched")).expect("watched=, see above"),
+        from: arguments.number("from", 0),
         drained: arguments.number("drained", 0) as usize,
         value_bytes: arguments.number("value-bytes", 256) as usize,
         pid: arguments.number("pid", 0) as u32,

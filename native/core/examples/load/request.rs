@@ -12,6 +12,8 @@ const FRAME_HEADER_BYTES: usize = 9;
 pub const KEY_PREFIX: &str = "key/";
 pub const LEASE_KEY_PREFIX: &str = "lease/";
 const KEY_DIGITS: usize = 12;
+/// Puts of a transaction that fills: with values of 1 KiB it is one frame.
+const FILL_PUTS: usize = 10;
 /// Lease IDs count from here: all up to 2^35 are varints of the same length.
 pub const FIRST_LEASE: u64 = 1 << 28;
 const LEASE_BYTES: usize = 5;
@@ -23,12 +25,17 @@ pub enum Call {
     Put,
     /// Key n, with lease n.
     PutLease,
+    /// A transaction of `FILL_PUTS` puts, whose keys follow from the request's number.
+    Fill,
+    /// A linearizable get of a random key that `Fill` has put.
+    Filled,
     Range {
         serializable: bool,
     },
     /// The first keys, so many at most.
     List {
         limit: u64,
+        form: ListForm,
     },
     /// How many keys there are.
     Count,
@@ -38,16 +45,29 @@ pub enum Call {
     },
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum ListForm {
+    Whole,
+    KeysOnly,
+    /// By RangeStream.
+    Streamed,
+}
+
 impl Call {
     pub fn of(name: &str, ttl: u64, limit: u64) -> Option<Call> {
+        let list = |form| Some(Call::List { limit, form });
         match name {
             "put" => Some(Call::Put),
             "put-lease" => Some(Call::PutLease),
+            "fill" => Some(Call::Fill),
+            "filled" => Some(Call::Filled),
             "range" => Some(Call::Range {
                 serializable: false,
             }),
             "serializable" => Some(Call::Range { serializable: true }),
-            "list" => Some(Call::List { limit }),
+            "list" => list(ListForm::Whole),
+            "list-keys" => list(ListForm::KeysOnly),
+            "list-stream" => list(ListForm::Streamed),
             "count" => Some(Call::Count),
             "grant" => Some(Call::Grant { ttl }),
             _ => None,
@@ -57,7 +77,14 @@ impl Call {
     fn path(self) -> &'static str {
         match self {
             Call::Put | Call::PutLease => "/etcdserverpb.KV/Put",
-            Call::Range { .. } | Call::List { .. } | Call::Count => "/etcdserverpb.KV/Range",
+            Call::List {
+                form: ListForm::Streamed,
+                ..
+            } => "/etcdserverpb.KV/RangeStream",
+            Call::Fill => "/etcdserverpb.KV/Txn",
+            Call::Filled | Call::Range { .. } | Call::List { .. } | Call::Count => {
+                "/etcdserverpb.KV/Range"
+            }
             Call::Grant { .. } => "/etcdserverpb.Lease/LeaseGrant",
         }
     }
@@ -68,7 +95,7 @@ struct Frames {
     bytes: Vec<u8>,
     data_at: usize,
     /// Where the number of a key or a lease goes.
-    digits: Option<Range<usize>>,
+    digits: Vec<Range<usize>>,
     lease: Option<usize>,
 }
 
@@ -104,7 +131,7 @@ impl Requests {
         for at in [0, frames.data_at] {
             added[at + 5..at + 9].copy_from_slice(&stream.to_be_bytes());
         }
-        if let Some(digits) = &frames.digits {
+        for digits in &frames.digits {
             put_digits(&mut added[digits.clone()], key);
         }
         if let Some(at) = frames.lease {
@@ -148,7 +175,9 @@ impl Frames {
             data_at,
             digits: message
                 .digits_at
-                .map(|at| message_at + at..message_at + at + KEY_DIGITS),
+                .iter()
+                .map(|at| message_at + at..message_at + at + KEY_DIGITS)
+                .collect(),
             lease: message.lease_at.map(|at| message_at + at),
         }
     }
@@ -172,14 +201,21 @@ fn put_frame(out: &mut Vec<u8>, kind: u8, flags: u8, payload: &[u8]) {
 #[derive(Default)]
 struct Message {
     bytes: Vec<u8>,
-    digits_at: Option<usize>,
+    digits_at: Vec<usize>,
     lease_at: Option<usize>,
 }
 
 impl Message {
     fn key(&mut self, prefix: &str) {
         put_bytes(&mut self.bytes, 1, &key_of(prefix, 0));
-        self.digits_at = Some(self.bytes.len() - KEY_DIGITS);
+        self.digits_at.push(self.bytes.len() - KEY_DIGITS);
+    }
+
+    fn nest(&mut self, field: u8, inner: &Message) {
+        put_bytes(&mut self.bytes, field, &inner.bytes);
+        let start = self.bytes.len() - inner.bytes.len();
+        self.digits_at
+            .extend(inner.digits_at.iter().map(|at| start + at));
     }
 
     /// All keys with the prefix.
@@ -210,15 +246,27 @@ fn message(call: Call, prefix: &str, value_bytes: usize) -> Message {
             put_bytes(&mut message.bytes, 2, &value);
             message.lease(3);
         }
+        Call::Fill => {
+            for i in 0..FILL_PUTS {
+                let put = self::message(Call::Put, &format!("{prefix}{i}/"), value_bytes);
+                let mut request = Message::default();
+                request.nest(2, &put);
+                message.nest(2, &request);
+            }
+        }
+        Call::Filled => message.key(&format!("{prefix}0/")),
         Call::Range { serializable } => {
             message.key(prefix);
             if serializable {
                 put_number(&mut message.bytes, 7, 1);
             }
         }
-        Call::List { limit } => {
+        Call::List { limit, form } => {
             message.all(prefix);
             put_number(&mut message.bytes, 3, limit);
+            if form == ListForm::KeysOnly {
+                put_number(&mut message.bytes, 8, 1);
+            }
         }
         Call::Count => {
             message.all(prefix);

@@ -33,6 +33,8 @@ pub struct Settings {
     pub measure: Duration,
     pub rate: u64,
     pub keys: u64,
+    /// The number of the first transaction that fills.
+    pub first: u64,
     /// Of the keys that are put.
     pub prefix: String,
     pub value_bytes: usize,
@@ -260,6 +262,8 @@ impl<'a> Run<'a> {
     fn send(&mut self, at: usize, begin: u64) -> bool {
         let key = match self.settings.call {
             Call::Put => splitmix(self.random) % self.settings.keys,
+            Call::Fill => splitmix(self.settings.first + self.sent),
+            Call::Filled => splitmix(splitmix(self.random) % self.settings.keys),
             Call::Range { .. } | Call::List { .. } | Call::Count => 0,
             Call::PutLease | Call::Grant { .. } => self.sent,
         };

@@ -7,7 +7,7 @@
 use crate::connection::{Connection, End};
 use crate::message::{Event, WatchHead, watch_response};
 use crate::process;
-use crate::request::{Call, KEY_PREFIX, LEASE_KEY_PREFIX, Requests, key_of, put_bytes};
+use crate::request::{Call, KEY_PREFIX, LEASE_KEY_PREFIX, Requests, key_of, put_bytes, put_number};
 use crate::streams::{Loop, Streams, WIDE};
 use crate::wire::WINDOW_DEFAULT;
 use std::io::BufRead;
@@ -44,8 +44,9 @@ impl Watched {
         }
     }
 
-    fn request(self, number: u64) -> Vec<u8> {
+    fn request(self, number: u64, from: u64) -> Vec<u8> {
         let mut create = Vec::new();
+        put_number(&mut create, 3, from);
         let prefix = match self {
             Watched::OneKey => {
                 put_bytes(&mut create, 1, &key_of(KEY_PREFIX, 0));
@@ -78,6 +79,8 @@ pub struct Settings {
     /// On each stream.
     pub watches: usize,
     pub watched: Watched,
+    /// The first revision that they want; 0: what is to come.
+    pub from: u64,
     /// Read nothing between the creation and `wait`, and then on the first so many connections; 0: read always.
     pub drained: usize,
     pub value_bytes: usize,
@@ -123,7 +126,8 @@ impl Told {
         self.wrong += u64::from(head.canceled);
         if head.created {
             self.created += 1;
-            self.watchers[first + head.watch_id as usize].mod_revision = head.revision;
+            let before = self.settings.from.checked_sub(1).unwrap_or(head.revision);
+            self.watchers[first + head.watch_id as usize].mod_revision = before;
         }
     }
 
@@ -176,7 +180,7 @@ pub fn run(settings: Settings) {
         let connection = &mut connections[stream / settings.streams];
         connection.send(
             stream % settings.streams,
-            &settings.watched.request(at as u64),
+            &settings.watched.request(at as u64, settings.from),
         );
     }
     for connection in &mut connections {

@@ -5,8 +5,7 @@ use super::messages::{self, COMPACT, GRANT, RANGE, TXN};
 use super::objects::{RESOURCES, Resource};
 use crate::message::{Fields, Value, bytes, number};
 
-/// Events are kept for an hour; a lease is used for a minute and for so many of them.
-const EVENT_TTL: u64 = 3660;
+/// A lease is used for a minute and for so many events.
 const LEASE_USED_FOR: u64 = 60 * SECOND;
 const LEASE_USES_MAX: u64 = 1000;
 const COMPACTION_KEY: &[u8] = b"compact_rev_key";
@@ -16,6 +15,8 @@ const SMALL_RESOURCE: &str = "/registry/configmaps/";
 
 #[derive(Default)]
 pub struct Apiserver {
+    /// Seconds for which events are kept.
+    event_ttl: u64,
     event_lease: u64,
     lease_uses: u64,
     lease_since: u64,
@@ -28,6 +29,13 @@ pub struct Apiserver {
 }
 
 impl Apiserver {
+    pub fn new(event_ttl: u64) -> Apiserver {
+        Apiserver {
+            event_ttl,
+            ..Apiserver::default()
+        }
+    }
+
     /// Method and message. `due` stands in what is written.
     pub fn call(&mut self, task: Task, due: u64) -> (&'static str, Vec<u8>) {
         let put = |resource: Resource, number: u64, revision: u64, lease: u64| {
@@ -68,7 +76,10 @@ impl Apiserver {
                 (TXN, message)
             }
             Task::Compact { revision } => (COMPACT, messages::compact(revision)),
-            Task::GrantLease => (GRANT, messages::grant(EVENT_TTL)),
+            Task::GrantLease => (
+                GRANT,
+                messages::grant(self.event_ttl + LEASE_USED_FOR / SECOND),
+            ),
             Task::AskProgress => unreachable!("the watches are asked"),
         }
     }

@@ -38,6 +38,8 @@ pub struct Settings {
     pub address: SocketAddr,
     pub pid: u32,
     pub seed: u64,
+    /// The apiserver's --event-ttl, in seconds.
+    pub event_ttl: u64,
 }
 
 /// Runs until standard input ends.
@@ -149,7 +151,7 @@ impl Run {
             rested: 0,
             resting_at: Some(0),
             cluster: Cluster::new(settings.seed),
-            apiserver: Apiserver::default(),
+            apiserver: Apiserver::new(settings.event_ttl),
             poll,
             connections,
             waiting: vec![VecDeque::new(); CONNECTIONS],

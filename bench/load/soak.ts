@@ -1,20 +1,23 @@
 /**
- * An hour of what a kube-apiserver asks for a cluster, with a compaction each minute: what must stay where it is.
+ * An hour of what a kube-apiserver asks for a cluster, with a compaction each minute and events that expire after three:
+ * memory, open files, the data folder and latencies must stay where they are. The second half of `npm run soak`.
  *
- *   node dist/bench/load/hour.js --minutes=60 --nodes=1000 --servers=ours
+ *   node dist/bench/load/soak.js --minutes=60 --nodes=1000 --servers=ours
  *
- * Prints a JSON line a minute: memory, open files, size of the data folder, and how long writes took. At the end
- * bench/results/hour.svg shows them.
+ * Prints a JSON line a minute, and at the end what has grown; bench/results/hour.svg shows it. Fails when something has,
+ * or when a call has failed or a watch has missed a change.
  */
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { packageRoot } from "../../test/support/index.js";
 import { resultsFolder } from "./compare.js";
 import { contestantsOf } from "./disturbance.js";
+import { flatness, soakFigures, type SoakReading } from "./flatness.js";
 import { describeMachine, residentMiB } from "./machine.js";
 import { drawCurves, type Curve } from "./plot.js";
+import { buildExamples } from "./programs.js";
+import { table, verdictRows } from "./report.js";
 import { Server } from "./server.js";
 import { Commanded } from "./trials/commanded.js";
 import { kubernetesFlags, type Step } from "./trials/kubernetes-trial.js";
@@ -25,22 +28,13 @@ const { values } = parseArgs({
     minutes: { type: "string", default: "60" },
     nodes: { type: "string", default: "1000" },
     servers: { type: "string", default: "ours" },
-    load: { type: "string", default: join(packageRoot, "native", "target", "release", "examples", "load") },
     folder: { type: "string", default: tmpdir() },
   },
 });
 /** Together with the time until a step counts, a minute. */
 const steadyMs = 52_000;
 const compactingMs = 5000;
-
-const titles = {
-  memory: "memory not backed by files, MiB",
-  files: "open files",
-  disk: "data folder, MiB",
-  p50: "writes' p50, ms",
-  p99: "writes' p99, ms",
-} as const;
-type Reading = Record<keyof typeof titles, number>;
+const eventTtl = 120;
 
 const folderMiB = (folder: string): number => {
   const bytes = readdirSync(folder, { recursive: true, encoding: "utf8" }).map((name) => {
@@ -51,10 +45,10 @@ const folderMiB = (folder: string): number => {
   return bytes.reduce((sum, each) => sum + each, 0) / 2 ** 20;
 };
 
-async function measure(arena: Arena): Promise<Reading[]> {
+async function measure(arena: Arena): Promise<SoakReading[]> {
   const { server } = arena;
-  const readings: Reading[] = [];
-  const generator = new Commanded(arena, { call: "kubernetes" });
+  const readings: SoakReading[] = [];
+  const generator = new Commanded(arena, { call: "kubernetes", "event-ttl": eventTtl });
   try {
     while (readings.length < Number(values.minutes)) {
       const { writes, failed, unfinished, untold } = await generator.ask<Step>(
@@ -68,6 +62,7 @@ async function measure(arena: Arena): Promise<Reading[]> {
         p99: writes.p99,
       };
       readings.push(reading);
+      if (failed + unfinished + untold > 0) process.exitCode = 1;
       console.log(
         JSON.stringify({ server: server.name, minute: readings.length, ...reading, failed, unfinished, untold }),
       );
@@ -78,19 +73,23 @@ async function measure(arena: Arena): Promise<Reading[]> {
   return readings;
 }
 
+const [program] = buildExamples(["load"]) as [string];
 const curves: Curve[] = [];
 for (const contestant of await contestantsOf(values.servers)) {
   const folder = mkdtempSync(join(values.folder, "etcd-ts-load-"));
   const server = await Server.start(contestant, values.folder, { flags: kubernetesFlags });
   const run = async (arena: Arena): Promise<Record<string, never>> => {
     const readings = await measure(arena);
-    for (const [name, title] of Object.entries(titles)) {
-      const points = readings.map((reading, i) => [i + 1, reading[name as keyof Reading]] as const);
+    for (const [name, { title }] of Object.entries(soakFigures)) {
+      const points = readings.map((reading, i) => [i + 1, reading[name as keyof SoakReading]] as const);
       curves.push({ picture: "hour", title, side: contestant.name, points });
     }
+    const verdicts = flatness(readings);
+    console.log(table(verdictRows(verdicts)));
+    if (verdicts.some(({ met }) => !met)) process.exitCode = 1;
     return {};
   };
-  await Arena.run({ run }, server, { program: values.load, folder, seed: 1, scale: 1, curves });
+  await Arena.run({ run }, server, { program, folder, seed: 1, scale: 1, curves });
   rmSync(folder, { recursive: true, force: true });
 }
 const { cpu, cores, fileSystem } = describeMachine(values.folder);
