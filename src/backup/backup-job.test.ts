@@ -91,8 +91,12 @@ class Leader {
       retentionMs,
       onState: (state) => (this.state = state),
       wallMs: () => this.log.last * second,
-      sleep: () => new Promise((resolve) => setImmediate(resolve)),
+      sleep: () => this.sleep(),
     });
+  }
+
+  sleep(): Promise<void> {
+    return new Promise((resolve) => setImmediate(resolve));
   }
 
   /** So many entries are committed, one a second, in between `turns` turns of the job. */
@@ -232,4 +236,20 @@ test("what is stopped stores its last entries", async () => {
   leader.job.stop();
   await running;
   assert.equal(restored(leader.store).entries.at(-1), "a 32");
+});
+
+test("the log is written in small pieces with rests, unless a turn brings more than a file holds", async (t) => {
+  const restsOf = async (entries: number): Promise<number> => {
+    const leader = new Leader(new MemoryStore(), new Log("x".repeat(1 << 20), 1));
+    await leader.commit(5, 5);
+    const sleep = t.mock.method(leader, "sleep");
+    await leader.commit(entries);
+    const rests = sleep.mock.callCount();
+    assert.ok([...leader.store.files.keys()].some((name) => !name.endsWith(".db")));
+    await leader.end();
+    return rests;
+  };
+  assert.ok((await restsOf(1)) >= 7 * 8, "a rest for each 128 KiB");
+  const [first, more] = [await restsOf(20), await restsOf(60)];
+  assert.equal(more, first, "only the file that had waited is written with rests");
 });

@@ -1,10 +1,15 @@
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { chmodSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmdirSync, rmSync } from "node:fs";
+import { chmodSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmdirSync, rmSync, statfsSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
+import { shrinkingOf } from "../native/large-files.test-support.js";
+import { readWhole } from "./backup-store.js";
 import { FolderStore } from "./folder-store.js";
+
+/** Some other file systems have no disk, or a cache of their own. */
+const ext4 = 0xef53;
 
 function folderOf(t: TestContext): string {
   const folder = mkdtempSync(join(tmpdir(), "etcd-ts-backup-"));
@@ -66,4 +71,18 @@ test("what a killed process leaves is no file of a series, and is written over",
   assert.deepEqual(readdirSync(join(folder, "series")), []);
   await new FolderStore(folder, "writer").write("series/b.db", piecesOf("b"));
   assert.deepEqual(readdirSync(folder), ["series"]);
+});
+
+test("a large file is read back from the disk, and goes piece by piece", async (t) => {
+  const folder = folderOf(t);
+  const store = new FolderStore(folder, "writer");
+  const megabytes = Array.from({ length: 40 }, (_, i) => `${i % 10}`.repeat(1 << 20));
+  await store.write("series/a", piecesOf(...megabytes));
+  const fromDisk = (): number => Number(/^read_bytes: (\d+)/m.exec(readFileSync("/proc/self/io", "latin1"))![1]);
+  const before = fromDisk();
+  assert.ok(Buffer.from(megabytes.join("")).equals(await readWhole(store, "series/a")));
+  if (statfsSync(folder).type === ext4) assert.ok(fromDisk() - before > 30 << 20, `${fromDisk() - before} bytes`);
+  const shrunk = shrinkingOf(join(folder, "series", "a"));
+  await store.remove("series/a");
+  await shrunk();
 });

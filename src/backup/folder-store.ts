@@ -11,6 +11,8 @@ import { seriesForm } from "./catalog.js";
 
 /** Flushed together: where `writeThrough` does nothing, a longer flush would hold up others of the same disk. */
 const flushBytes = 32 << 20;
+/** Written through together: little, but where each time takes long, enough for 100 MB/s. */
+const throughBytes = { min: 128 << 10, perMs: 100_000, max: 2 << 20 };
 const readBytes = 256 << 10;
 
 /** What cannot be listed for one of these reasons holds nothing. */
@@ -83,13 +85,18 @@ export class FolderStore implements BackupStore {
 async function writeFlushed(path: string, pieces: AsyncIterable<Uint8Array>): Promise<void> {
   const file = await open(path, "w", 0o600);
   try {
-    let [bytes, flushed] = [0, 0];
+    let [bytes, throughAt, flushAt] = [0, throughBytes.min, flushBytes];
     for await (const piece of pieces) {
       await file.writeFile(piece);
-      await writeThrough(file.fd, (bytes += piece.length));
-      if (bytes - flushed < flushBytes) continue;
+      bytes += piece.length;
+      if (bytes < throughAt) continue;
+      const began = performance.now();
+      await writeThrough(file.fd, bytes);
+      const { min, perMs, max } = throughBytes;
+      throughAt = bytes + Math.min(max, Math.max(min, (performance.now() - began) * perMs));
+      if (bytes < flushAt) continue;
       await file.datasync();
-      flushed = bytes;
+      flushAt = bytes + flushBytes;
     }
     await file.sync();
   } finally {

@@ -7,6 +7,7 @@ import { dirname, join } from "node:path";
 import { after, test, type TestContext } from "node:test";
 import { fileURLToPath } from "node:url";
 import { silentLogger } from "../base/index.js";
+import { shrinkingOf } from "../native/large-files.test-support.js";
 import {
   emptyRecordView,
   LmdbBackend,
@@ -283,4 +284,25 @@ test("killed at each step of an installation, the old store is there whole, or t
     assert.deepEqual(contentsOf(backend), expected, point);
     await backend.close();
   }
+});
+
+test("a large former file stays whole for its reader, and then goes piece by piece", async (t) => {
+  const directory = folderOf(t);
+  const backend = openIn(directory);
+  for (let index = 1; index <= 100; index++) applyEntry(backend, index, 300_000);
+  await backend.flush();
+  const shrunk = shrinkingOf(join(directory, "data.mdb"));
+  const reader = new PinnedReader(directory);
+  const read = reader.pin();
+  await backend.defragment();
+  // Each is verified.
+  const cursor = read.open("key");
+  let bytes = 0;
+  while (cursor.next()) bytes += cursor.value.length;
+  assert.equal(bytes, 150 * 300_000);
+  read.release();
+  await reader.close();
+  await shrunk();
+  assert.deepEqual(contentsOf(backend), contentsOf(twinOf(100, 300_000)));
+  await backend.close();
 });

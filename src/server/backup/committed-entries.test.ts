@@ -92,3 +92,13 @@ test("what is kept has a bound, and a lower one for what is old", () => {
   add(1, 62_000);
   assert.equal(entries.from(0)!.firstIndex, 101);
 });
+
+test("who is near gets small parts, who is far behind large ones", () => {
+  const entries = new CommittedEntries();
+  for (let index = 1; index <= 3000; index++) {
+    entries.add(batchOf(index, 1, 10_000), 1000);
+    entries.applied({ appliedIndex: index, revision: index });
+  }
+  const countFrom = (index: number): number => entries.from(index)!.index - index + 1;
+  assert.deepEqual([countFrom(2900), countFrom(1)], [13, 102]);
+});

@@ -15,8 +15,8 @@ const keptMs = 60_000;
 const keptBytes = 1 << 20;
 /** What an object costs, about. */
 const batchBytes = 300;
-/** Copied at a time, for which puts wait: about 0.1 ms. */
-const partBytes = 128 << 10;
+/** Copied at a time, for which puts wait: about 0.1 ms. For who is far behind it is a share of all that is there for it. */
+const partBytes = { min: 128 << 10, share: 1 / 16, max: 1 << 20 };
 
 interface Stretch extends Point {
   readonly firstIndex: number;
@@ -75,8 +75,12 @@ export class CommittedEntries {
     if (last === undefined || last.index < index) return null;
     const batches = between(last.batches, index, last.index);
     let { bytes } = last;
-    for (let next = Math.max(found, 0) + 1; next < this.#stretches.length && bytes < partBytes; next++) {
-      last = this.#stretches[next]!;
+    const later = this.#stretches.slice(Math.max(found, 0) + 1);
+    const behind = later.reduce((sum, stretch) => sum + stretch.bytes, 0);
+    const wanted = Math.min(partBytes.max, Math.max(partBytes.min, behind * partBytes.share));
+    for (const stretch of later) {
+      if (bytes >= wanted) break;
+      last = stretch;
       batches.push(...last.batches);
       bytes += last.bytes;
     }
