@@ -3,8 +3,9 @@
  *
  *   node dist/bench/load/tenants.js --turns=5          # or only `… tenants.js cost`, `… tenants.js neighbours`
  *
- * cost: the CPU of a put, 100 × 10, of a plain server, of one with 1,000 quotas by prefix, one of them on the keys that are
- * put, and of one with an audit log; and how many times as much it is as the plain server's in the same turn.
+ * cost: puts, 100 × 10, of a plain server, of one with 1,000 quotas by prefix, one of them on the keys that are put, and of
+ * one with an audit log: rate and CPU as multiples of the plain server's. The machine's speed changes within seconds by more
+ * than these differ, and so does one process from the next: each turn has fresh ones, which take many short rounds.
  * neighbours: the latency of 100 puts a second of one tenant: alone, beside another one that always has 500 puts under way,
  * and beside the same one with a rate of 1,000 a second.
  * Turns alternate; prints one JSON line with all readings and their medians. Latencies are for a quiet machine: each reading
@@ -30,10 +31,12 @@ const { values, positionals } = parseArgs({
   },
 });
 const measureMs = Number(values.seconds) * 1000;
+const rounds = 10;
+const roundMs = 250;
 const quotas = 1000;
 const greedyRate = 1000;
 
-type Readings = Record<string, { readonly value: number; readonly foreignCpu: number }[]>;
+type Readings = Record<string, { readonly value: number; readonly foreignCpu?: number }[]>;
 
 async function set(server: Server, setting: TenantSettingInit, remove = false): Promise<void> {
   const client = new GrpcClient(server.port);
@@ -56,22 +59,40 @@ const prefixes = ["key/", ...Array.from({ length: quotas - 1 }, (_, i) => `tenan
   Buffer.from(name),
 );
 
-/** `servers`: by what they have, the plain one first. Each turn begins with another one. */
-async function cost(servers: readonly (readonly [string, Server])[], turn: number, into: Readings): Promise<void> {
-  const costs = new Map<string, number>();
-  for (let i = 0; i < servers.length; i++) {
-    const [name, server] = servers[(turn + i) % servers.length]!;
-    const { threads, completed, foreignCpu } = await load(server, {});
-    const value = threads.reduce((sum, { cpuNs }) => sum + cpuNs, 0) / 1000 / completed;
-    costs.set(name, value);
-    (into[`CPU µs a put, ${name}`] ??= []).push({ value, foreignCpu });
+/** Runs with a fresh server. */
+async function withServer(flags: readonly string[], run: (server: Server) => Promise<void>): Promise<void> {
+  const server = await Server.start({ name: "ours", command: ourCommand() }, values.folder, { flags });
+  await run(server).finally(() => server.stop());
+}
+
+/** `servers`: by what they have, the plain one first. Each round begins with another one. */
+async function compareCosts(servers: Readonly<Record<string, Server>>, into: Readings): Promise<void> {
+  const sums = Object.entries(servers).map(([name, server]) => ({ name, server, puts: 0, cpuNs: 0, rate: 0 }));
+  for (const { server } of sums) await load(server, { warmupMs: 0, measureMs: 1500 });
+  for (let step = 0; step < rounds * sums.length; step++) {
+    const sum = sums[(step + Math.floor(step / sums.length)) % sums.length]!;
+    const { threads, completed, requestsPerSecond } = await load(sum.server, { warmupMs: 50, measureMs: roundMs });
+    sum.puts += completed;
+    sum.cpuNs += threads.reduce((all, { cpuNs }) => all + cpuNs, 0);
+    sum.rate += requestsPerSecond;
   }
-  const [[, plain], ...others] = servers.map(([name]) => [name, costs.get(name)!] as const) as [
-    readonly [string, number],
-    ...(readonly [string, number])[],
-  ];
-  for (const [name, value] of others)
-    (into[`times plain, ${name}`] ??= []).push({ value: value / plain, foreignCpu: 0 });
+  const plain = sums[0]!;
+  for (const { name, puts, cpuNs, rate } of sums.slice(1)) {
+    (into[`puts a second, times plain, ${name}`] ??= []).push({ value: rate / plain.rate });
+    (into[`CPU a put, times plain, ${name}`] ??= []).push({ value: cpuNs / puts / (plain.cpuNs / plain.puts) });
+  }
+}
+
+async function cost(into: Readings): Promise<void> {
+  const folder = mkdtempSync(join(values.folder, "etcd-ts-audit-"));
+  await withServer([], (plain) =>
+    withServer([], async (withQuotas) => {
+      for (const prefix of prefixes) await set(withQuotas, { quota: { prefix, keys: 1e9, bytes: 1e12 } });
+      await withServer([`--audit-log=${join(folder, "audit.log")}`], (audited) =>
+        compareCosts({ plain, "1,000 quotas": withQuotas, "audit log": audited }, into),
+      );
+    }),
+  ).finally(() => rmSync(folder, { recursive: true }));
 }
 
 async function neighbours(server: Server, into: Readings): Promise<void> {
@@ -82,6 +103,8 @@ async function neighbours(server: Server, into: Readings): Promise<void> {
     const [{ latency, foreignCpu }] = await Promise.all([modest, greedy]);
     (into[name] ??= []).push({ value: percentileMs(latency!, 99), foreignCpu });
   };
+  // Code that is compiled as it runs is compiled by then.
+  await load(server, { measureMs: 1000 });
   await note("p99 ms of 100 puts/s", true);
   await note("beside a greedy tenant", false);
   await set(server, { rate });
@@ -89,30 +112,12 @@ async function neighbours(server: Server, into: Readings): Promise<void> {
   await set(server, { rate }, true);
 }
 
-const command = ourCommand();
-const auditFolder = mkdtempSync(join(values.folder, "etcd-ts-audit-"));
-const start = (...flags: string[]): Promise<Server> =>
-  Server.start({ name: "ours", command }, values.folder, { flags });
 const wants = (part: string): boolean => positionals.length === 0 || positionals.includes(part);
-const plain = await start();
-const servers: [string, Server][] = [["plain", plain]];
 const readings: Readings = {};
-try {
-  if (wants("cost")) {
-    servers.push(
-      ["1,000 quotas", await start()],
-      ["audit log", await start(`--audit-log=${join(auditFolder, "audit.log")}`)],
-    );
-    for (const prefix of prefixes) await set(servers[1]![1], { quota: { prefix, keys: 1e9, bytes: 1e12 } });
-  }
-  for (let turn = 0; turn < Number(values.turns); turn++) {
-    if (wants("cost")) await cost(servers, turn, readings);
-    if (wants("neighbours")) await neighbours(plain, readings);
-    process.stderr.write(`turn ${turn + 1} of ${values.turns}\n`);
-  }
-} finally {
-  await Promise.all(servers.map(([, server]) => server.stop()));
-  rmSync(auditFolder, { recursive: true });
+for (let turn = 0; turn < Number(values.turns); turn++) {
+  if (wants("cost")) await cost(readings);
+  if (wants("neighbours")) await withServer([], (server) => neighbours(server, readings));
+  process.stderr.write(`turn ${turn + 1} of ${values.turns}\n`);
 }
 const medians = Object.entries(readings).map(([name, all]) => [name, median(all.map(({ value }) => value))]);
 process.stdout.write(`${JSON.stringify({ medians: Object.fromEntries(medians) as object, readings })}\n`);

@@ -2,10 +2,10 @@
  * The leader of a cluster is killed, stands still, or stops in order, while puts come through the other members: they
  * are what clients of a cluster see of it. A put that the old leader took with it is not tried again.
  */
-import { readFileSync } from "node:fs";
 import { setTimeout as delay } from "node:timers/promises";
 import type { ClusterMember } from "../../../test/support/index.js";
 import type { ServerCluster } from "../server-cluster.js";
+import { readAnswers, type Answers } from "../timeline.js";
 import type { Arena, Readings, Trial } from "./trial.js";
 
 const rate = 2000;
@@ -13,15 +13,6 @@ const rate = 2000;
 const beforeMs = 2000;
 const afterMs = 6000;
 const stepMs = 100;
-
-/** When each put was due and when it was answered, in µs since the epoch, in the order of the answers. */
-type Answers = readonly (readonly [due: number, answered: number])[];
-
-function readAnswers(path: string): Answers {
-  const bytes = readFileSync(path);
-  const times = Array.from({ length: bytes.length / 8 }, (_, i) => Number(bytes.readBigUInt64LE(8 * i)));
-  return Array.from({ length: times.length / 2 }, (_, i) => [times[2 * i]!, times[2 * i + 1]!]);
-}
 
 /** Pauses that begin later than this after the leader went are the machine's. */
 const aftermathUs = 1_000_000;

@@ -3,6 +3,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { encodeMessage, frame, GrpcClient, rpcTypes } from "../../../test/support/index.js";
 import { beside } from "../disturbance.js";
 import { median, percentileMs } from "../statistics.js";
+import { longestPauseMs, readAnswers } from "../timeline.js";
 import { fill, restingMiB } from "./store-trials.js";
 import { putFigures, times, type Arena, type Readings, type Trial } from "./trial.js";
 
@@ -96,7 +97,7 @@ async function fillByTransactions(arena: Arena, fills: number): Promise<void> {
 
 /**
  * Puts, and gets of keys that are there, 1,000 a second each, while `run` lasts. Linearizable gets pass through every
- * thread that serves clients, and wait for no flush: the longest one shows the longest pause.
+ * thread that serves clients, and wait for no flush: none of these has paused for longer than they have.
  */
 async function callsBeside(arena: Arena, fills: number, run: () => Promise<unknown>): Promise<Readings> {
   const timed = async (): Promise<number> => {
@@ -105,16 +106,17 @@ async function callsBeside(arena: Arena, fills: number, run: () => Promise<unkno
     return performance.now() - began;
   };
   const shape = { connections: 10, rate: 1000, measureMs: callsMsMax, keys: fills, valueBytes: largeValueBytes };
+  const timelineFile = arena.file("timeline");
   const [[puts, gets], ms] = await beside(arena.file("disturbed"), timed, (whileFile) =>
     Promise.all([
       arena.requests({ ...shape, call: "put", whileFile }),
-      arena.requests({ ...shape, call: "filled", whileFile }),
+      arena.requests({ ...shape, call: "filled", whileFile, timelineFile }),
     ]),
   );
   return {
     PutP99: percentileMs(puts.latency!, 99),
     GetP99: percentileMs(gets.latency!, 99),
-    Max: percentileMs(gets.latency!, 100),
+    Pause: longestPauseMs(readAnswers(timelineFile)),
     Failed: puts.failed + gets.failed,
     Ms: ms,
   };
@@ -133,7 +135,7 @@ const large: Trial = {
         ...(name === "calm" ? [] : [[`${name}Ms`, [`${title}: it took, ms`, 0]]]),
         [`${name}PutP99`, [`${title}: puts' p99, ms`, 1]],
         [`${name}GetP99`, [`${title}: gets' p99, ms`, 1]],
-        [`${name}Max`, [`${title}: the longest get, ms`, 0]],
+        [`${name}Pause`, [`${title}: the longest pause of gets, ms`, 0]],
         [`${name}Failed`, [`${title}: calls that failed`, 0]],
       ]),
     ),
@@ -160,8 +162,8 @@ const large: Trial = {
   },
   goals: (ours) =>
     Object.entries(upkeep).map(([name, { title }]) => ({
-      goal: `${title}: the longest get, ms (at most)`,
-      value: ours[`${name}Max`]!,
+      goal: `${title}: the longest pause of gets, ms (at most)`,
+      value: ours[`${name}Pause`]!,
       max: 50,
     })),
 };
