@@ -62,7 +62,11 @@ const prefixes = ["key/", ...Array.from({ length: quotas - 1 }, (_, i) => `tenan
 /** Runs with a fresh server. */
 async function withServer(flags: readonly string[], run: (server: Server) => Promise<void>): Promise<void> {
   const server = await Server.start({ name: "ours", command: ourCommand() }, values.folder, { flags });
-  await run(server).finally(() => server.stop());
+  try {
+    await run(server);
+  } finally {
+    await server.stop();
+  }
 }
 
 /** `servers`: by what they have, the plain one first. Each round begins with another one. */

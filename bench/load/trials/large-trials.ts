@@ -122,6 +122,20 @@ async function callsBeside(arena: Arena, fills: number, run: () => Promise<unkno
   };
 }
 
+function upkeepFigures(name: string, title: string): [string, Trial["figures"][string]][] {
+  const figures = {
+    ...(name === "calm" ? {} : { Ms: "it took, ms" }),
+    PutP99: "puts' p99, ms",
+    GetP99: "gets' p99, ms",
+    Pause: "the longest pause of gets, ms",
+    Failed: "calls that failed",
+  };
+  return Object.entries(figures).map(([figure, text]) => [
+    `${name}${figure}`,
+    [`${title}: ${text}`, figure.endsWith("P99") ? 1 : 0],
+  ]);
+}
+
 const large: Trial = {
   name: "large",
   title: "10,000,000 keys of 1 KiB",
@@ -130,15 +144,7 @@ const large: Trial = {
   figures: {
     puts: ["keys put a second until they are there", 0],
     memory: ["memory not backed by files then, MiB", 0],
-    ...Object.fromEntries(
-      Object.entries(upkeep).flatMap(([name, { title }]) => [
-        ...(name === "calm" ? [] : [[`${name}Ms`, [`${title}: it took, ms`, 0]]]),
-        [`${name}PutP99`, [`${title}: puts' p99, ms`, 1]],
-        [`${name}GetP99`, [`${title}: gets' p99, ms`, 1]],
-        [`${name}Pause`, [`${title}: the longest pause of gets, ms`, 0]],
-        [`${name}Failed`, [`${title}: calls that failed`, 0]],
-      ]),
-    ),
+    ...Object.fromEntries(Object.entries(upkeep).flatMap(([name, { title }]) => upkeepFigures(name, title))),
     start: ["stopped in order and started again, until it serves, ms", 0],
     restarted: ["memory not backed by files then, MiB", 0],
   },
