@@ -21,8 +21,10 @@ import {
 } from "./catalog.js";
 import { readBatches, type EntriesPart } from "./log-file.js";
 
-/** Between two looks for new entries, and at what else is due. */
-const turnMs = 1000;
+/** Between two looks for new entries, and at what else is due: far less than it takes to write what the member keeps. */
+const turnMs = 200;
+/** A file that has filled sooner is written without rests. */
+const hurryMs = 2000;
 /** Entries are stored when the first of them has waited for so long, or when there are so many bytes. */
 const logMsMax = 5000;
 const logBytesMax = 16 << 20;
@@ -230,8 +232,7 @@ export class BackupJob {
   }
 
   async #storeLog(): Promise<void> {
-    // With more than a file's worth in a turn there is no time to rest.
-    const rests = this.#options.wallMs() - this.#pendingSinceMs >= turnMs;
+    const rests = this.#options.wallMs() - this.#pendingSinceMs >= hurryMs;
     this.#recent.push(await this.#writeLog(this.#pending, rests));
     this.#pending = [];
     const bytes = bytesOf(this.#recent.flatMap(({ parts }) => parts));

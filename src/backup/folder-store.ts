@@ -47,10 +47,11 @@ export class FolderStore implements BackupStore {
   async *read(name: string): AsyncGenerator<Uint8Array, void> {
     const file = await open(join(this.#folder, name), "r");
     try {
-      for (let bytes = 0; ;) {
+      for (let [bytes, dropped] = [0, 0]; ;) {
         const { buffer, bytesRead } = await file.read(Buffer.allocUnsafeSlow(readBytes));
+        bytes += bytesRead;
+        if (bytesRead === 0 || bytes - dropped >= throughBytes.max) await writeThrough(file.fd, (dropped = bytes));
         if (bytesRead === 0) return;
-        await writeThrough(file.fd, (bytes += bytesRead));
         yield buffer.subarray(0, bytesRead);
       }
     } finally {
