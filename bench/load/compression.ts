@@ -6,9 +6,11 @@
  * Each turn starts both servers from empty folders. Prints one JSON line with the medians of each and all readings.
  */
 import { mkdtempSync, rmSync } from "node:fs";
+import { open } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
+import { writeThrough } from "../../src/native/index.js";
 import { ourCommand, packageRoot } from "../../test/support/index.js";
 import { Server } from "./server.js";
 import { median } from "./statistics.js";
@@ -25,6 +27,13 @@ const { values } = parseArgs({
 });
 const servers = { plain: [], compressed: ["--backend-compression"] } as const;
 const pods = { call: "list", prefix: "/registry/pods/", connections: 1, streams: 1, "warmup-ms": 1000 } as const;
+
+/** The next list comes from the disk, as from a database that does not fit into memory. Nobody may have read the file yet. */
+async function leaveCache({ dataDir }: Server): Promise<void> {
+  const file = await open(join(dataDir, "member", "db", "data.mdb"));
+  await writeThrough(file.fd, (await file.stat()).size);
+  await file.close();
+}
 
 async function measure(arena: Arena): Promise<Readings> {
   const { server } = arena;
@@ -45,11 +54,14 @@ async function measure(arena: Arena): Promise<Readings> {
   // All is in the file then, compressed with a dictionary, and nothing else.
   await server.call("Maintenance/Defragment", {});
   const { dbSizeInUse } = await server.call("Maintenance/Status", {});
+  await leaveCache(server);
+  const cold = await arena.load<{ seconds: number }>({ ...pods, limit: 10_000, total: 1, "warmup-ms": 0 });
   return {
     "disk, MB": Number(dbSizeInUse) / 1e6,
     "writes a second": writes / growSeconds,
     "10,000 pods, /s": all.rate,
     "CPU of them, ms": all.cpuMs,
+    "from the disk, ms": 1000 * cold.seconds,
     "500 pods, /s": page.rate,
     "CPU of these, ms": page.cpuMs,
   };

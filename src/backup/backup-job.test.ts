@@ -238,7 +238,7 @@ test("what is stopped stores its last entries", async () => {
   assert.equal(restored(leader.store).entries.at(-1), "a 32");
 });
 
-test("the log is written in small pieces with rests, unless a turn brings more than a file holds", async (t) => {
+test("the log is written in small pieces with rests, unless files fill quickly", async (t) => {
   const restsOf = async (entries: number): Promise<number> => {
     const leader = new Leader(new MemoryStore(), new Log("x".repeat(1 << 20), 1));
     await leader.commit(5, 5);

@@ -313,6 +313,7 @@ export class BackupJob {
 
   /** It may rest after each piece for as long as that has taken: others want the disk, the network and the processor. */
   async *#summed(pieces: Pieces, sum: Sum, rests: boolean): AsyncGenerator<Uint8Array, void> {
+    let [restAt, tookMs] = [pieceBytes, 0];
     for await (const whole of pieces) {
       const step = rests ? pieceBytes : whole.length;
       for (let at = 0; at < whole.length; at += step) {
@@ -320,7 +321,11 @@ export class BackupJob {
         const piece = whole.subarray(at, at + step);
         sum.add(piece);
         yield piece;
-        if (rests && !this.#stopping) await this.#options.sleep(Math.min(performance.now() - began, restMsMax));
+        tookMs += performance.now() - began;
+        // What comes from a network comes in smaller pieces.
+        if (!rests || sum.bytes < restAt || this.#stopping) continue;
+        await this.#options.sleep(Math.min(tookMs, restMsMax));
+        [restAt, tookMs] = [sum.bytes + pieceBytes, 0];
       }
     }
   }
