@@ -160,11 +160,13 @@ const large: Trial = {
     await fillByTransactions(arena, Math.ceil(fills / 10));
     for (const [name, { title, run }] of Object.entries(upkeep)) {
       const figures = await callsBeside(arena, fills, () => run(arena));
-      console.error(`bench: ${server.name}, ${title}: ${JSON.stringify(figures)}`);
+      console.error(`bench: ${server.name}, ${title}: done`);
       for (const [figure, value] of Object.entries(figures)) readings[`${name}${figure}`] = value;
     }
     readings["start"] = await server.restart();
-    return { ...readings, restarted: await memory() };
+    readings["restarted"] = await memory();
+    console.error(`bench: ${server.name}: ${JSON.stringify(readings)}`);
+    return readings;
   },
   goals: (ours) =>
     Object.entries(upkeep).map(([name, { title }]) => ({

@@ -1,8 +1,8 @@
 /**
  * KV.RangeStream calls: a range at one revision in messages of about --max-request-bytes. A message is read when the
  * client has taken nearly all of the one before, so that of each call no more than one waits to be sent; and one
- * message is read at a time, in slices, whose records native threads read where they are many. Sizes are etcd's: ten keys first, then twice or half as many by the size of
- * the last message.
+ * message is read at a time, in slices, whose records native threads read where they are many. Sizes are etcd's: ten
+ * keys first, then twice or half as many by the size of the last message.
  *
  * Each message is a read of its own: when a compaction has passed the revision by then, the call ends as compacted, and
  * when users or roles have changed, with etcd's error for that.
@@ -31,7 +31,10 @@ import { refusalOf } from "../requests/refusals.js";
 
 const firstKeys = 10;
 const defaultMessageBytes = 1.5 * 1024 * 1024;
-/** A message is cut at so many times the size that is aimed at, whatever its number of keys; its last slice may double that. */
+/**
+ * A message is cut at so many times the size that is aimed at, whatever its number of keys. A slice that a thread was
+ * reading meanwhile may double that.
+ */
 const messagesBytesFactor = 4;
 const responseTag = 0x0a;
 const kvsTag = 0x12;
