@@ -1,6 +1,7 @@
 /**
  * An hour of what a kube-apiserver asks for a cluster, with a compaction each minute and events that expire after three:
- * memory, open files, the data folder and latencies must stay where they are. The second half of `npm run soak`.
+ * memory, open files, the data folder and latencies must stay where they are. In the last third a young server
+ * has the same load beside it, and shows what latencies the machine has then. The second half of `npm run soak`.
  *
  *   node dist/bench/load/soak.js --minutes=60 --nodes=1000 --servers=ours
  *
@@ -10,6 +11,7 @@
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { resultsFolder } from "./compare.js";
 import { contestantsOf } from "./disturbance.js";
@@ -19,6 +21,7 @@ import { drawCurves, type Curve } from "./plot.js";
 import { buildExamples } from "./programs.js";
 import { table, verdictRows } from "./report.js";
 import { Server } from "./server.js";
+import type { Contestant } from "./subject.js";
 import { Commanded } from "./trials/commanded.js";
 import { kubernetesFlags, type Step } from "./trials/kubernetes-trial.js";
 import { Arena } from "./trials/index.js";
@@ -45,12 +48,12 @@ const folderMiB = (folder: string): number => {
   return bytes.reduce((sum, each) => sum + each, 0) / 2 ** 20;
 };
 
-async function measure(arena: Arena): Promise<SoakReading[]> {
+async function measure(arena: Arena, name: string, minutes: number): Promise<SoakReading[]> {
   const { server } = arena;
   const readings: SoakReading[] = [];
   const generator = new Commanded(arena, { call: "kubernetes", "event-ttl": eventTtl });
   try {
-    while (readings.length < Number(values.minutes)) {
+    while (readings.length < minutes) {
       const { writes, failed, unfinished, untold } = await generator.ask<Step>(
         `step ${values.nodes} ${steadyMs} ${compactingMs}`,
       );
@@ -64,7 +67,7 @@ async function measure(arena: Arena): Promise<SoakReading[]> {
       readings.push(reading);
       if (failed + unfinished + untold > 0) process.exitCode = 1;
       console.log(
-        JSON.stringify({ server: server.name, minute: readings.length, ...reading, failed, unfinished, untold }),
+        JSON.stringify({ server: name, minute: readings.length, ...reading, failed, unfinished, untold }),
       );
     }
   } finally {
@@ -74,23 +77,37 @@ async function measure(arena: Arena): Promise<SoakReading[]> {
 }
 
 const [program] = buildExamples(["load"]) as [string];
-const curves: Curve[] = [];
-for (const contestant of await contestantsOf(values.servers)) {
+
+/** Of a fresh server, a reading a minute. */
+async function soak(contestant: Contestant, name: string, minutes: number): Promise<SoakReading[]> {
   const folder = mkdtempSync(join(values.folder, "etcd-ts-load-"));
   const server = await Server.start(contestant, values.folder, { flags: kubernetesFlags });
+  let readings: SoakReading[] = [];
   const run = async (arena: Arena): Promise<Record<string, never>> => {
-    const readings = await measure(arena);
-    for (const [name, { title }] of Object.entries(soakFigures)) {
-      const points = readings.map((reading, i) => [i + 1, reading[name as keyof SoakReading]] as const);
-      curves.push({ picture: "hour", title, side: contestant.name, points });
-    }
-    const verdicts = flatness(readings);
-    console.log(table(verdictRows(verdicts)));
-    if (verdicts.some(({ met }) => !met)) process.exitCode = 1;
+    readings = await measure(arena, name, minutes);
     return {};
   };
-  await Arena.run({ run }, server, { program, folder, seed: 1, scale: 1, curves });
+  await Arena.run({ run }, server, { program, folder, seed: 1, scale: 1, curves: [] });
   rmSync(folder, { recursive: true, force: true });
+  return readings;
+}
+
+const minutes = Number(values.minutes);
+const youngMinutes = Math.ceil(minutes / 3);
+const curves: Curve[] = [];
+for (const contestant of await contestantsOf(values.servers)) {
+  const { name: side } = contestant;
+  const [readings, young] = await Promise.all([
+    soak(contestant, side, minutes),
+    delay((minutes - youngMinutes) * 60_000).then(() => soak(contestant, `${side}, young`, youngMinutes)),
+  ]);
+  for (const [name, { title }] of Object.entries(soakFigures)) {
+    const points = readings.map((reading, i) => [i + 1, reading[name as keyof SoakReading]] as const);
+    curves.push({ picture: "hour", title, side, points });
+  }
+  const verdicts = flatness(readings, young);
+  console.log(table(verdictRows(verdicts)));
+  if (verdicts.some(({ met }) => !met)) process.exitCode = 1;
 }
 const { cpu, cores, fileSystem } = describeMachine(values.folder);
 mkdirSync(resultsFolder, { recursive: true });

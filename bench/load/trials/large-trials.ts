@@ -164,9 +164,7 @@ const large: Trial = {
       for (const [figure, value] of Object.entries(figures)) readings[`${name}${figure}`] = value;
     }
     readings["start"] = await server.restart();
-    readings["restarted"] = await memory();
-    console.error(`bench: ${server.name}: ${JSON.stringify(readings)}`);
-    return readings;
+    return { ...readings, restarted: await memory() };
   },
   goals: (ours) =>
     Object.entries(upkeep).map(([name, { title }]) => ({
