@@ -66,9 +66,7 @@ async function measure(arena: Arena, name: string, minutes: number): Promise<Soa
       };
       readings.push(reading);
       if (failed + unfinished + untold > 0) process.exitCode = 1;
-      console.log(
-        JSON.stringify({ server: name, minute: readings.length, ...reading, failed, unfinished, untold }),
-      );
+      console.log(JSON.stringify({ server: name, minute: readings.length, ...reading, failed, unfinished, untold }));
     }
   } finally {
     generator.close();

@@ -44,6 +44,8 @@ export interface EtcdTree {
 export interface RecordState {
   /** The digests of all buckets as the transaction has stored them; null: they cannot be read. */
   digests(): Uint8Array | null;
+  /** Has the disk begin to read what follows that record, for a scan that has come to it. */
+  readAhead(main: number, sub: number): void;
   /** The tree of a pass that makes its pages, the first with this number, or only counts them. */
   etcdTree(firstPage: number | null): EtcdTree;
   /** Reads that have begun go on. */

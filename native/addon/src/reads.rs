@@ -97,6 +97,13 @@ impl RecordState {
         Some(digests.to_vec().into())
     }
 
+    #[napi]
+    pub fn read_ahead(&self, main: f64, sub: f64) {
+        if let Some(records) = &self.records {
+            records.read_ahead((main as u64, sub as u64));
+        }
+    }
+
     /// Makes the pages of the records' tree in a file of etcd's, the first with this number; null: only counts them.
     #[napi]
     pub fn etcd_tree(&self, first_page: Option<f64>) -> Result<EtcdTree> {

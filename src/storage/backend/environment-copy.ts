@@ -11,6 +11,7 @@
 import { Bucket, smallBuckets, type SmallBucket } from "./bucket.js";
 import type { EnvironmentWriter } from "./environment-writer.js";
 import type { PinnedCursor, PinnedRead, PinnedReader } from "./pinned-reader.js";
+import { RevisionKeyReader } from "./revision-key.js";
 
 /** A write transaction of the copy; a flush of more would hold up that of the log for longer. */
 const transactionBytes = 2 << 20;
@@ -26,6 +27,8 @@ const outrunBytesMax = 64 << 20;
 
 /** Revisions with their tombstone mark are no longer. */
 const recordKeyBytesMax = 18;
+/** Between two requests to the disk for what follows. */
+const aheadEveryBytes = 256 << 10;
 /** Records between two looks at the clock. */
 const recordsPerLook = 64;
 
@@ -45,6 +48,7 @@ export class EnvironmentCopy {
   /** Key of the record that was copied last. */
   readonly #last = new Uint8Array(recordKeyBytesMax);
   #lastLength = 0;
+  readonly #revision = new RevisionKeyReader();
   #rests = true;
 
   constructor(options: EnvironmentCopyOptions) {
@@ -89,14 +93,22 @@ export class EnvironmentCopy {
   }
 
   async #records(read: PinnedRead, bytesMax: number): Promise<{ bytes: number; reachedEnd: boolean }> {
+    // First: it reads an entry, into the arrays that cursors share.
+    const state = read.records();
     const start = this.#last.subarray(0, this.#lastLength);
     const cursor = this.#lastLength === 0 ? read.open(Bucket.Key) : read.open(Bucket.Key, start);
     let bytes = 0;
+    let aheadAt = 0;
     for (let records = 0; bytes < bytesMax; records++) {
       if (!cursor.next()) return { bytes, reachedEnd: true };
       if (records === 0 && Buffer.compare(cursor.key, start) === 0) continue;
       this.#last.set(cursor.key);
       this.#lastLength = cursor.keyLength;
+      if (bytes >= aheadAt) {
+        this.#revision.read(this.#last, 0, this.#lastLength);
+        state?.readAhead(this.#revision.main, this.#revision.sub);
+        aheadAt = bytes + aheadEveryBytes;
+      }
       bytes += cursor.storedLength;
       const pause = this.#put(Bucket.Key, cursor, records);
       if (pause !== undefined) await pause;

@@ -260,7 +260,12 @@ export class LmdbBackend implements Backend {
   scanRecords(position: ScanPosition, limits: ScanLimits, visitor: RecordVisitor): boolean {
     if (position.main < this.#queue.firstMain) {
       const visited = this.#stores.scan(position, limits, visitor, this.#queue.firstMain);
-      if (visited > 0) return true;
+      if (visited > 0) {
+        const pin = this.pinRecords();
+        pin?.state.readAhead(position.main, position.sub - 1);
+        pin?.release();
+        return true;
+      }
     }
     return this.#queue.scan(position, limits, visitor);
   }

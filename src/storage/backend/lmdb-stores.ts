@@ -6,6 +6,8 @@
  *   the page cache has seen. lmdb's default trusts the page cache when the boot ID is unchanged, which is
  *   wrong for a disk that was detached and came back. The WAL replays what is missing, since
  *   `flushedIndex` lets it go of nothing younger.
+ * - `noReadAhead`: a record that is not in the system's cache costs its own pages, not the hundred around them. Scans ask
+ *   for what they will need (`RecordState.readAhead`).
  */
 import { resolve } from "node:path";
 import { open, type Database, type RootDatabase } from "lmdb";
@@ -153,6 +155,7 @@ export function environmentOptions(directory: string, quotaBytes: number): objec
     mapSize: mapBytesFor(quotaBytes),
     overlappingSync: true,
     safeRestore: true,
+    noReadAhead: true,
     permissionsMode: 0o600,
     encoding: "binary",
     keyEncoding: "binary",

@@ -8,6 +8,9 @@ use std::ptr::{self, NonNull};
 use std::slice;
 use std::sync::Arc;
 
+/// Of a longer range the system may read only the beginning.
+const ASKED_BYTES: usize = 128 << 10;
+
 /// See the module.
 pub struct Map {
     start: NonNull<u8>,
@@ -58,6 +61,18 @@ impl Map {
         let first = unsafe { self.start.as_ptr().add(start) };
         // SAFETY: as above, up to the last byte; whoever asks sees to it that they stay as they are.
         Some(unsafe { slice::from_raw_parts(first, length) })
+    }
+
+    /// Has the system begin to read what follows `bytes`, which are of this map, and does not wait for it.
+    pub fn read_behind(&self, bytes: &[u8], length: usize) {
+        let end = bytes.as_ptr_range().end as usize - self.start.as_ptr() as usize;
+        let from = end - end % ASKED_BYTES;
+        for at in (from..self.length.min(end + length)).step_by(ASKED_BYTES) {
+            let start = self.start.as_ptr().wrapping_add(at).cast();
+            let length = ASKED_BYTES.min(self.length - at);
+            // SAFETY: it is only advice, about a part of the mapping.
+            unsafe { libc::madvise(start, length, libc::MADV_WILLNEED) };
+        }
     }
 }
 

@@ -20,6 +20,8 @@ const DIGESTS: &[u8] = b"digests";
 pub const KEY_BYTES: usize = 17;
 /// So many records are looked for at a time: what one needs of the memory comes while the others ask for theirs.
 pub const TOGETHER: usize = 16;
+/// Some slices of a scan.
+const AHEAD_BYTES: usize = 1 << 20;
 const MAP_BYTES_MIN: usize = 64 << 20;
 /// Levels of pages that are read at a time: about 150 leaves.
 const PIECE_LEVELS: u16 = 2;
@@ -167,6 +169,13 @@ impl Records {
             };
         }
         Ok(found)
+    }
+
+    /// Has the disk begin to read what lies behind a put's record: mostly the next ones, as records are appended.
+    pub fn read_ahead(&self, revision: Revision) {
+        if let Ok([record, ..]) = self.find(&mut Finder::default(), &[revision]) {
+            self.pages.map.read_behind(record.bytes, AHEAD_BYTES);
+        }
     }
 
     /// The value with its checksum.

@@ -1,0 +1,49 @@
+/** What is read from the disk when the database is not in the system's cache. */
+import assert from "node:assert/strict";
+import { mkdtempSync, readFileSync, rmSync, statfsSync } from "node:fs";
+import { open } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { writeThrough } from "../../native/index.js";
+import { emptyRecordView, LmdbBackend, lmdbBackendDefaults } from "./index.js";
+
+const ext4 = 0xef53;
+const [records, recordBytes] = [20_000, 1000];
+
+/** Of this thread. */
+function counts(): { readonly bytes: number; readonly waits: number } {
+  const bytes = Number(/^read_bytes: (\d+)/m.exec(readFileSync("/proc/thread-self/io", "latin1"))![1]);
+  // Field 12 of proc(5), counted from behind the name.
+  const waits = Number(readFileSync("/proc/thread-self/stat", "latin1").split(") ")[1]!.split(" ")[9]);
+  return { bytes, waits };
+}
+
+test("a get reads its own pages, and a scan waits for few", async (t) => {
+  const folder = mkdtempSync(join(tmpdir(), "etcd-ts-cold-"));
+  t.after(() => rmSync(folder, { recursive: true }));
+  if (statfsSync(folder).type !== ext4) return t.skip("other file systems have no disk, or a cache of their own");
+  const directory = join(folder, "db");
+  const backend = LmdbBackend.open({ ...lmdbBackendDefaults, directory, onFatal: (error) => assert.fail(error) });
+  for (let main = 1; main <= records; main++) {
+    backend.endRecord(backend.beginRecord(main, 0, false, recordBytes) + recordBytes);
+    backend.endEntry(main, 1);
+  }
+  await backend.flush();
+  const file = await open(join(directory, "data.mdb"));
+  await writeThrough(file.fd, (await file.stat()).size);
+  await file.close();
+  const view = emptyRecordView();
+  assert.ok(backend.readRecord(1, 0, false, view));
+
+  const before = counts();
+  for (let main = 500; main < records; main += 500) assert.ok(backend.readRecord(main, 0, false, view));
+  const got = counts();
+  assert.ok(got.bytes - before.bytes < 1 << 20, `${got.bytes - before.bytes} bytes for 40 records`);
+
+  const position = { main: 0, sub: 0 };
+  while (backend.scanRecords(position, { records: 250, bytes: 256 << 10 }, { visit: () => {} }));
+  const waits = counts().waits - got.waits;
+  assert.ok(waits < records / 20, `${waits} pages were waited for`);
+  await backend.close();
+});
