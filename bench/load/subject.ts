@@ -30,8 +30,8 @@ export interface Target {
 }
 
 const settleMs = 100;
-/** A defragmentation or a compaction may take long. */
-const callMsMax = 600_000;
+/** A compaction of ten million keys takes a real etcd many minutes. */
+const callMsMax = 3_600_000;
 
 /** The key of every range, as the load generator writes key 0. */
 export const rangeKey = "key/000000000000";

@@ -160,7 +160,7 @@ const large: Trial = {
     await fillByTransactions(arena, Math.ceil(fills / 10));
     for (const [name, { title, run }] of Object.entries(upkeep)) {
       const figures = await callsBeside(arena, fills, () => run(arena));
-      console.error(`bench: ${server.name}, ${title}: done`);
+      console.error(`bench: ${server.name}, ${title}: ${JSON.stringify(figures)}`);
       for (const [figure, value] of Object.entries(figures)) readings[`${name}${figure}`] = value;
     }
     readings["start"] = await server.restart();

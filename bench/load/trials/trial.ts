@@ -42,7 +42,7 @@ export interface Trial<S extends Subject = Server> {
 
 /** Puts in open loop: what disturbances are measured by. */
 const openRate = 2000;
-const longestMs = 600_000;
+const longestMs = 3_600_000;
 const settleMs = 20_000;
 
 export type LoadArguments = Readonly<Record<string, string | number>>;
