@@ -1,7 +1,7 @@
 /**
  * What --backend-compression costs and saves: the objects of a kube-apiserver are written and listed, without and with it.
  *
- *   node dist/bench/load/compression.js --turns=3 --nodes=1000
+ *   node dist/bench/load/compression.js --turns=3 --nodes=4000
  *
  * Each turn starts both servers from empty folders. Prints one JSON line with the medians of each and all readings.
  */
@@ -20,7 +20,7 @@ import { Arena, type Readings } from "./trials/trial.js";
 const { values } = parseArgs({
   options: {
     turns: { type: "string", default: "3" },
-    nodes: { type: "string", default: "1000" },
+    nodes: { type: "string", default: "4000" },
     load: { type: "string", default: join(packageRoot, "native", "target", "release", "examples", "load") },
     folder: { type: "string", default: tmpdir() },
   },
@@ -38,9 +38,15 @@ async function leaveCache({ dataDir }: Server): Promise<void> {
 async function measure(arena: Arena): Promise<Readings> {
   const { server } = arena;
   const cluster = new Commanded(arena, { call: "kubernetes" });
-  const { growSeconds } = await cluster.ask<{ growSeconds: number }>(`step ${values.nodes} 0 0`);
+  /** Writes a second while the cluster grows to so many nodes. */
+  const grow = async (nodes: number): Promise<number> => {
+    const before = await server.revision();
+    const { growSeconds } = await cluster.ask<{ growSeconds: number }>(`step ${nodes} 0 0`);
+    return ((await server.revision()) - before) / growSeconds;
+  };
+  // The first dictionaries are made during the first quarter.
+  const [first, later] = [await grow(Math.ceil(Number(values.nodes) / 4)), await grow(Number(values.nodes))];
   cluster.close();
-  const writes = await server.revision();
   const list = async (limit: number): Promise<{ rate: number; cpuMs: number }> => {
     const measured = { completed: 0, seconds: 0, serverCpuSeconds: 0 };
     const { completed, seconds, serverCpuSeconds } = await arena.load<typeof measured>({
@@ -58,7 +64,8 @@ async function measure(arena: Arena): Promise<Readings> {
   const cold = await arena.load<{ seconds: number }>({ ...pods, limit: 10_000, total: 1, "warmup-ms": 0 });
   return {
     "disk, MB": Number(dbSizeInUse) / 1e6,
-    "writes a second": writes / growSeconds,
+    "first writes, /s": first,
+    "later writes, /s": later,
     "10,000 pods, /s": all.rate,
     "CPU of them, ms": all.cpuMs,
     "from the disk, ms": 1000 * cold.seconds,

@@ -37,6 +37,7 @@ pub mod memory;
 pub mod memory_lock;
 pub mod password;
 pub mod patient_write;
+mod priority;
 mod protobuf;
 pub mod reads;
 pub mod tls_sockets;

@@ -19,6 +19,7 @@ pub use named::Named;
 pub use order::Order;
 
 use crate::mailbox::Mailbox;
+use crate::priority;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Condvar, LazyLock, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -92,8 +93,7 @@ fn thread_count() -> usize {
 fn start(threads: &'static Threads) -> usize {
     for number in 1..=thread_count() {
         let work = move || {
-            // SAFETY: it takes numbers alone; 0 is the calling thread.
-            unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, NICENESS) };
+            priority::stand_back(NICENESS);
             loop {
                 threads.next().run(threads);
             }

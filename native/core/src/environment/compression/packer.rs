@@ -3,6 +3,7 @@
 use super::instructions::Instructions;
 use super::{PLAIN_BYTES_MAX, dictionary};
 use crate::environment::{CHECKSUM_BYTES, entry_checksum};
+use crate::priority;
 use std::mem;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
@@ -22,6 +23,8 @@ const SAMPLE_BYTES_MAX: usize = 64 << 10;
 const SPARSER: u64 = 8;
 /// An environment has no more.
 const DICTIONARIES_MAX: u32 = 8;
+/// Of the thread that makes a dictionary while there is one: it can wait, and puts cannot.
+const LATER_NICENESS: i32 = 19;
 /// Compressed records lie in pieces of this size, which do not move.
 const PIECE_BYTES: usize = 1 << 20;
 
@@ -125,7 +128,13 @@ impl State {
             let samples = mem::take(&mut self.samples.bytes);
             let lengths = mem::take(&mut self.samples.lengths);
             self.samples.is_wanted = false;
-            let make = move || dictionary::make(&samples, &lengths);
+            let is_later = self.dictionary.is_some();
+            let make = move || {
+                if is_later {
+                    priority::stand_back(LATER_NICENESS);
+                }
+                dictionary::make(&samples, &lengths)
+            };
             let thread = thread::Builder::new().name("dictionary".into());
             self.making = thread.spawn(make).ok();
         }
