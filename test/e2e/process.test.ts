@@ -137,7 +137,7 @@ const flagCases: readonly FlagCase[] = [
   { name: "version with one dash", args: () => ["-version"] },
 ];
 
-const exitCode = async (command: readonly string[], one: FlagCase): Promise<number | null> => {
+const endOf = async (command: readonly string[], one: FlagCase): ReturnType<typeof refusal> => {
   const options = await newOptions(command, { env: { PATH: process.env["PATH"] ?? "", ...one.env } });
   await mkdir(options.dataDir, { mode: 0o700 });
   const [client = 0, peer = 0, free = 0] = await freePorts(3);
@@ -155,19 +155,20 @@ const exitCode = async (command: readonly string[], one: FlagCase): Promise<numb
   ];
   const isQuestion = given.some((arg) => /help|version|^-h$/.test(arg));
   const member = Member.launchBare(options, isQuestion || given[0] === "--name" ? given : [...filler, ...given]);
-  return (await refusal(member)).code;
+  return refusal(member);
 };
 
-test(`bad flags end with etcd's exit codes (${flagCases.length} cases)`, { skip }, async (t) => {
+test(`bad flags end with etcd's exit codes (${flagCases.length} cases)`, { skip }, async () => {
   if (cache.kind === "skipped") return;
-  let differing = 0;
+  const differing: string[] = [];
   for (const one of flagCases) {
-    const [etcd, other] = await Promise.all([exitCode([cache.binaries.etcd], one), exitCode(ours, one)]);
-    if (etcd === other) continue;
-    differing++;
-    t.diagnostic(`${one.name} (${one.args({ client: 1, peer: 2 }).join(" ")}): etcd ${etcd}, ours ${other}`);
+    const [etcd, other] = await Promise.all([endOf([cache.binaries.etcd], one), endOf(ours, one)]);
+    if (etcd.code === other.code) continue;
+    differing.push(
+      `${one.name}: etcd ${etcd.code}, ours ${other.code}\n${etcd.log.slice(-500)}\n${other.log.slice(-500)}`,
+    );
   }
-  assert.equal(differing, 0, `${differing} exit codes differ`);
+  assert.deepEqual(differing, []);
 });
 
 test("--version prints the version that tools parse", async () => {
