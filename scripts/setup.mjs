@@ -409,7 +409,7 @@ async function withLock(body) {
 }
 
 /** Brings a clone up to date. */
-async function setUpClone() {
+async function setUpClone(withAddon) {
   const needsPackages = !isInstalled();
   const needsRust = !wasNativeBuilt();
   check(needsPackages ? missingNpm() : undefined, ...(needsRust ? [missingRust(), missingCompiler()] : []));
@@ -417,7 +417,7 @@ async function setUpClone() {
     install();
     compile();
     compileBundles();
-    await buildNative();
+    if (withAddon) await buildNative();
     writeRevision();
     writeCommands();
   });
@@ -445,11 +445,11 @@ async function setUpInstalled() {
   writeCommands();
 }
 
-/** Brings everything up to date. Throws SetupError with what to do. */
-export async function setUp() {
+/** Brings everything up to date, or all but a clone's addon. Throws SetupError with what to do. */
+export async function setUp({ withAddon = true } = {}) {
   check(missingNode(), missingGlibc());
   addRustToPath();
-  await (existsSync(join(root, "tsconfig.json")) ? setUpClone() : setUpInstalled());
+  await (existsSync(join(root, "tsconfig.json")) ? setUpClone(withAddon) : setUpInstalled());
 }
 
 /** setUp for a command: a SetupError is printed and ends the process with 1. */

@@ -13,11 +13,11 @@ import { setTimeout as delay } from "node:timers/promises";
 import { parse } from "yaml";
 import { encodePutRequest } from "../../src/proto/index.js";
 import {
+  alertsProgram,
   base64,
   callAt,
   Cluster,
   FaultyNetwork,
-  goProgram,
   GrpcClient,
   hasStrace,
   ourCommand,
@@ -142,7 +142,7 @@ async function fillSlowDisk(cluster: Cluster): Promise<void> {
 
 test("alerts fire on clusters that are broken on purpose", async (t) => {
   if (!hasStrace) return t.skip("strace is missing");
-  const program = await goProgram("alerts", join(packageRoot, "test", "e2e", "alerts"));
+  const program = await alertsProgram();
   if (program === null) return t.skip("Go is missing");
   const network = new FaultyNetwork();
   network.delayMs = 100;

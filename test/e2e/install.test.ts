@@ -4,13 +4,13 @@
  */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
+import { existsSync } from "node:fs";
 import { cp, mkdir, readdir, readFile, rm, symlink, writeFile } from "node:fs/promises";
-import { dirname, join } from "node:path";
+import { dirname, join, relative } from "node:path";
 import { after, before, test } from "node:test";
 import { promisify } from "node:util";
 import {
   base64,
-  cacheRoot,
   callAt,
   type JsonObject,
   Member,
@@ -25,14 +25,9 @@ const run = promisify(execFile);
 /** What hangs has failed. */
 const within = { timeout: 1_200_000 * patience };
 
-/** A quick build of the addon, of crates that are compiled once for all runs; npm's answers to what it asks by now. */
-const env = {
+/** With npm's answers to what it asks by now. */
+const env: NodeJS.ProcessEnv = {
   ...npmEnvironment(),
-  CARGO_TARGET_DIR: join(cacheRoot(), "cargo"),
-  CARGO_PROFILE_RELEASE_LTO: "off",
-  CARGO_PROFILE_RELEASE_OPT_LEVEL: "0",
-  CARGO_PROFILE_RELEASE_CODEGEN_UNITS: "16",
-  CARGO_PROFILE_RELEASE_DEBUG: "0",
   npm_config_allow_git: "all",
   npm_config_dangerously_allow_all_scripts: "true",
 };
@@ -40,8 +35,22 @@ const env = {
 let folder: Awaited<ReturnType<typeof temporaryFolder>>;
 let tarball: string;
 
+/** Builds of the addon below this folder are quick: others' crates come from this tree's build, and ours are not optimized. */
+const hastenCargo = async (): Promise<void> => {
+  const built = join(process.env["CARGO_TARGET_DIR"] ?? join(packageRoot, "native", "target"), "release");
+  const target = join(folder.path, "target");
+  env["CARGO_TARGET_DIR"] = target;
+  const filter = (path: string): boolean => !/etcd[-_]|examples/.test(relative(built, path));
+  if (existsSync(built))
+    await cp(built, join(target, "release"), { recursive: true, preserveTimestamps: true, filter });
+  const profiles = ["etcd-core", "etcd-addon"].map((name) => `${name} = { opt-level = 0, debug = 0 }\n`);
+  await mkdir(join(folder.path, ".cargo"));
+  await writeFile(join(folder.path, ".cargo", "config.toml"), `[profile.release.package]\n${profiles.join("")}`);
+};
+
 before(async () => {
   folder = await temporaryFolder();
+  await hastenCargo();
   await run("npm", ["pack", "--silent", "--pack-destination", folder.path], { cwd: packageRoot });
   tarball = join(
     folder.path,

@@ -3,7 +3,15 @@
  * `programs`, the others in Go and the versions of Node.js that tests run on. Without Go nothing is built; the tests that
  * need it are then skipped.
  */
-import { apiserverTests, etcdBinaries, etcdTests, nodeFolder, nodeVersions } from "../support/index.js";
+import {
+  alertsProgram,
+  apiserverTests,
+  etcdBinaries,
+  etcdTests,
+  formerEtcdVersion,
+  nodeFolder,
+  nodeVersions,
+} from "../support/index.js";
 
 async function prepareEtcd(): Promise<void> {
   const cache = await etcdBinaries();
@@ -14,10 +22,12 @@ async function preparePrograms(): Promise<void> {
   const fetched = (async (): Promise<void> => {
     for (const version of nodeVersions) await nodeFolder(version);
   })();
-  // One after the other, as they share nearly all that is compiled.
-  for (const part of ["storage", "factory"] as const) await apiserverTests(part);
-  await fetched;
+  // One after the other, as they share much that is compiled; in the order in which tests need them.
   for (const name of ["e2e", "common"] as const) await etcdTests(name);
+  await etcdBinaries(formerEtcdVersion);
+  for (const part of ["storage", "factory"] as const) await apiserverTests(part);
+  await alertsProgram();
+  await fetched;
 }
 
 await (process.argv[2] === "etcd" ? prepareEtcd() : preparePrograms());

@@ -53,8 +53,8 @@ function testFilesIn(folder: string): string[] {
   return testFiles(folder).filter((file) => !file.slice(path.length + 1).includes("/"));
 }
 
-/** Files of minutes begin first, the longest before the others: one of them that comes last runs alone. */
-const longFiles = ["etcd-tests", "crash", "install", "apiserver", "failures", "faults"];
+/** Files of minutes begin first, as one of them that comes last runs alone; those that need no program in Go before the others. */
+const longFiles = ["crash", "failures", "faults", "install", "etcd-tests", "apiserver", "alerts"];
 
 function longestFirst(files: readonly string[]): string[] {
   const long = longFiles.flatMap((name) => files.filter((file) => file.endsWith(`/${name}.test.js`)));
@@ -95,7 +95,7 @@ const node = (
   files,
   budgetS,
   quick,
-  after,
+  after: ["addon", ...after],
   concurrency,
   isByFolder,
 });
@@ -115,23 +115,45 @@ const built = (name: string, what: string, after: readonly string[] = []): Suite
 /** The table. */
 export function allSuites(): readonly Suite[] {
   const suites: readonly Suite[] = [
-    // First, as others wait for it.
+    // First, as others wait for them.
+    {
+      ...command("addon", 1800, { command: process.execPath, args: [join(packageRoot(), "scripts", "setup.mjs")] }),
+      quick: false,
+    },
     built("etcd", "etcd"),
+    // The longest, and much of it is waiting. A file whose program is not built yet waits for that.
+    node("e2e", longestFirst(testFiles("test/e2e")), { budgetS: 2700, after: ["etcd"], concurrency: 3 }),
     built("programs", "programs", ["etcd"]),
-    // The longest, and most of it is waiting.
-    node("e2e", longestFirst(testFiles("test/e2e")), { budgetS: 2700, after: ["programs"], concurrency: 3 }),
     command("format", 600, { command: bin("oxfmt"), args: ["--check", "."] }),
     command("lint", 900, { command: bin("oxlint"), args: ["--type-aware", "--deny-warnings"] }),
     command("generated code", 600, script("scripts/generate-proto.js", "--check")),
-    command("generated docs", 600, script("scripts/generate-docs.js", "--check")),
+    { ...command("generated docs", 600, script("scripts/generate-docs.js", "--check")), after: ["addon"] },
     command("cargo fmt", 600, cargo("fmt", "--all", "--check")),
-    command("clippy", 1800, cargo("clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings")),
+    // With the addon's profile, whose macros and C libraries are compiled already.
+    {
+      ...command(
+        "clippy",
+        1800,
+        cargo(
+          "clippy",
+          "--release",
+          "--config",
+          'profile.release.panic="unwind"',
+          "--workspace",
+          "--all-targets",
+          "--locked",
+          "--",
+          "-Dwarnings",
+        ),
+      ),
+      after: ["addon"],
+    },
     {
       kind: "cargo",
       name: "cargo test",
       budgetS: 1800,
       quick: true,
-      after: ["clippy"],
+      after: [],
       // Without the examples, which clippy has checked.
       ...cargo("test", "-p", "etcd-core", "--locked", "--lib", "--tests"),
     },

@@ -111,6 +111,12 @@ const withLock = async <T>(lock: string, body: () => Promise<T>): Promise<T> => 
 
 const goEnv = (): NodeJS.ProcessEnv => ({ ...process.env, GOFLAGS: "-mod=mod", CGO_ENABLED: "0" });
 
+/** For all programs alike, as Go shares a compiled package only between builds with the same flags. Nobody debugs them. */
+const buildFlags = ["-trimpath", "-gcflags=all=-dwarf=false", "-ldflags=-s -w"];
+
+/** For programs of hundreds of packages in other versions than etcd's: all but Go's own are compiled as fast as can be. */
+const hastyFlags = [...buildFlags, "-gcflags=all=-N -l -dwarf=false", "-gcflags=std=-dwarf=false"];
+
 /** Runs a Go command; its own output goes to our stderr, so that a slow build is seen to move. */
 const go = async (args: readonly string[], cwd: string): Promise<void> => {
   progress(`go ${args.join(" ")}`);
@@ -139,7 +145,7 @@ const buildEtcd = async (folder: string, version: string): Promise<void> => {
     const modules = ["server", "etcdctl", "etcdutl"].map((name) => `go.etcd.io/etcd/${name}/v3`);
     await go(["get", ...modules.map((module) => `${module}@v${version}`)], work);
     const out = join(work, "out");
-    await go(["build", "-trimpath", "-o", `${out}/`, ...modules], work);
+    await go(["build", ...buildFlags, "-o", `${out}/`, ...modules], work);
     const { etcd, etcdctl, etcdutl } = binariesIn(folder);
     await install(join(out, "etcdctl"), etcdctl);
     await install(join(out, "etcdutl"), etcdutl);
@@ -199,15 +205,19 @@ const cachedGoProgram = async (
 };
 
 /** A Go program of our tests, built once for each state of its sources; null when Go is missing. */
-export const goProgram = (name: string, source: string): Promise<string | null> =>
-  cachedGoProgram(name, source, (work, target) => go(["build", "-trimpath", "-o", target, "."], work));
+export const goProgram = (name: string, source: string, flags = buildFlags): Promise<string | null> =>
+  cachedGoProgram(name, source, (work, target) => go(["build", ...flags, "-o", target, "."], work));
+
+/** A small Prometheus, which tells the alerts that fire; null when Go is missing. */
+export const alertsProgram = (): Promise<string | null> =>
+  goProgram("alerts", join(packageRoot, "test", "e2e", "alerts"), hastyFlags);
 
 /** A package of a Go module whose own tests are to run. */
 interface GoTestPackage {
   readonly module: string;
   /** Within the module. */
   readonly package: string;
-  readonly tags?: string;
+  readonly flags: readonly string[];
   /** Changes the copy of the module in `module`; `source` is that of our own files. */
   readonly change: (module: string, source: string) => Promise<void>;
 }
@@ -223,9 +233,7 @@ const goTestProgram = (name: string, source: string, tests: GoTestPackage): Prom
     await run("chmod", ["-R", "u+w", copy]);
     await tests.change(copy, work);
     await go(["mod", "edit", `-replace=${tests.module}=./module`], work);
-    // Hundreds of packages for one run: compiled as fast as can be.
-    const flags = ["-trimpath", "-gcflags=all=-N -l -dwarf=false", "-ldflags=-s -w", `-tags=${tests.tags ?? ""}`];
-    await go(["test", "-c", ...flags, "-o", target, `${tests.module}/${tests.package}`], work);
+    await go(["test", "-c", "-vet=off", ...tests.flags, "-o", target, `${tests.module}/${tests.package}`], work);
   });
 
 /**
@@ -236,6 +244,7 @@ export const apiserverTests = (part: "storage" | "factory"): Promise<string | nu
   goTestProgram(`apiserver-${part}`, join(packageRoot, "test", "e2e", "apiserver"), {
     module: "k8s.io/apiserver",
     package: part === "storage" ? "pkg/storage/etcd3" : "pkg/storage/storagebackend/factory",
+    flags: hastyFlags,
     change: async (module, source) => {
       await cp(join(source, "testserver/test_server.go"), join(module, "pkg/storage/etcd3/testserver/test_server.go"));
       const own = "factory/secure_cluster_test.go";
@@ -297,7 +306,7 @@ export const etcdTests = (name: "e2e" | "common" | "robustness"): Promise<string
   goTestProgram(name === "e2e" ? "etcd-tests-e2e" : `test-${name}`, join(packageRoot, "test", "e2e", "etcd-tests"), {
     module: "go.etcd.io/etcd/tests/v3",
     package: name,
-    tags: "e2e",
+    flags: [...buildFlags, "-tags=e2e"],
     change: async (module) => {
       if (name === "robustness") await editRobustness(join(module, "robustness"));
       if (name === "e2e") return;

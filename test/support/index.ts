@@ -3,6 +3,7 @@
  * Nothing under src/ may import this.
  */
 export {
+  alertsProgram,
   apiserverTests,
   cacheRoot,
   etcdBinaries,
