@@ -51,6 +51,8 @@ export interface ApplySurroundings {
   readonly replyInBulk?: (bytes: Uint8Array, length: number) => void;
   /** Bytes of replies that clients have not taken yet. */
   readonly pendingReplyBytes?: () => number;
+  /** How often this thread has waited for a page of a mapped file. */
+  readonly pageWaits?: () => number;
   readonly crc32c: (crc: number, bytes: Uint8Array) => number;
   /** Runs a function after what else waits on this thread. */
   readonly schedule: (run: () => void) => void;
@@ -182,6 +184,7 @@ export class ApplyThread {
       warningApplyDurationMs,
       ...slices,
       pendingReplyBytes: surroundings.pendingReplyBytes,
+      pageWaits: surroundings.pageWaits,
       after: surroundings.after,
       post,
       wake,

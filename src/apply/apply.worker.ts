@@ -1,7 +1,7 @@
 /** The apply worker: gives `ApplyThread` its mailboxes, the port to main, a clock and the addon's functions. */
 import { parentPort } from "node:worker_threads";
 import { registry } from "../metrics/index.js";
-import { bulkReplyBatch, crc32c, Mailbox, pendingReplyBytes, replyBatch } from "../native/index.js";
+import { bulkReplyBatch, crc32c, Mailbox, pageWaits, pendingReplyBytes, replyBatch } from "../native/index.js";
 import { nameThread, profileThread, sampleHeap, SeededPrng, threadTask } from "../base/index.js";
 import { rebuildOver } from "../jobs/index.js";
 import { ApplyThread, postFatal } from "./apply-thread.js";
@@ -42,6 +42,7 @@ async function start(init: ApplyInit): Promise<void> {
     reply: replyBatch,
     replyInBulk: bulkReplyBatch,
     pendingReplyBytes,
+    pageWaits,
     crc32c,
     schedule: (run) => void setImmediate(run),
     sleep: (milliseconds) => new Promise((resolve) => void setTimeout(resolve, milliseconds)),

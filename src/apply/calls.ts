@@ -31,6 +31,7 @@ import { AuthAnswers, type AuthQuestion } from "./upkeep/auth-answers.js";
 import type { Judge } from "./requests/judge.js";
 import type { ApplyMetrics, KvCounts } from "./requests/metrics.js";
 import { RangeStreams } from "./read/range-streams.js";
+import { diskMsMin, Fetches, type FetchesOptions } from "./read/fetches.js";
 import { Lists } from "./read/lists.js";
 import { ReadCall, ReadMethod, type LongRead } from "./read/read-call.js";
 import { ReplyPressure, type ReplyPressureOptions } from "./read/reply-pressure.js";
@@ -42,6 +43,8 @@ import { loggedRequest, RangeFields } from "../proto/index.js";
 /** Calls that wait, and their bytes, before further ones are refused. */
 const waitingCallsMax = 100_000;
 const waitingBytesMax = 64 << 20;
+/** Of a get that may be put aside while its record is fetched. */
+const fetchedBytesMax = 4096;
 /** Responses that are being read in slices at a time. */
 const longReadsMax = 2;
 /** About 1–2 ms: what is read before others get their turn. */
@@ -53,6 +56,8 @@ const turnBytesMax = 512 << 10;
 const shortSlice: SliceLimits = { keys: 16, bytes: 64 << 10 };
 /** A call that used a whole slice counts as so many. */
 const sliceCalls = 128;
+/** And one that has waited for the disk so many for each millisecond: a turn's answers leave only at its end. */
+const millisecondCalls = 128;
 
 /** What a call wants of apply. */
 type Handler =
@@ -91,7 +96,7 @@ const handlers: Readonly<Record<string, Handler>> = {
 /** Answers of one turn, sent at its end; a long read sends its own. */
 export type SendReplies = (bytes: Uint8Array, length: number) => void;
 
-export interface CallsOptions extends StatusSources, ReplyPressureOptions {
+export interface CallsOptions extends StatusSources, ReplyPressureOptions, Pick<FetchesOptions, "pageWaits"> {
   readonly backend: Backend;
   readonly replies: ReplyBatchWriter;
   readonly header: HeaderWriter;
@@ -125,9 +130,14 @@ export interface CallsOptions extends StatusSources, ReplyPressureOptions {
   readonly fatal: (error: unknown) => void;
 }
 
+interface Header extends CallsHeader {
+  /** Of a get that has waited for its record already. */
+  readonly isFetched?: true;
+}
+
 /** Records that wait together: `bytes[from, bytes.length)` are left. */
 interface Chunk {
-  readonly header: CallsHeader;
+  readonly header: Header;
   readonly bytes: Uint8Array;
   from: number;
 }
@@ -161,6 +171,7 @@ export class Calls {
   readonly hashes: Hashes;
   readonly #streams: RangeStreams;
   readonly #lists: Lists;
+  readonly #fetches: Fetches;
   readonly #leases: LeaseAnswers;
   readonly #auth: AuthAnswers;
   readonly #permissions: Permissions;
@@ -181,8 +192,9 @@ export class Calls {
     this.#lists = new Lists({
       ...options,
       pressure: this.#pressure,
-      onEnd: (read, length, refused) => this.#ended(read, { ranges: 1, refused }, length, read.request),
+      onEnd: (read, length, refused) => void this.#ended(read, { ranges: 1, refused }, length, read.request),
     });
+    this.#fetches = new Fetches(options);
     this.#leaseLists = new LeaseLists(options);
     this.#leaseKeyLists = new LeaseKeyLists(options);
     this.#leases = new LeaseAnswers(options, this.#leaseLists, this.#leaseKeyLists);
@@ -194,7 +206,7 @@ export class Calls {
   get pendingCalls(): number {
     const inSlices = this.#long.length + this.#active.length + this.hashes.pending + this.#leaseLists.pending;
     const inParts = this.#leaseKeyLists.pending + this.#streams.pending + this.#lists.pending;
-    return this.#waitingCalls + inSlices + inParts;
+    return this.#waitingCalls + this.#fetches.pending + inSlices + inParts;
   }
   get pendingBytes(): number {
     return this.#waitingBytes;
@@ -266,7 +278,7 @@ export class Calls {
     }
   }
 
-  #add(queue: Chunk[], at: number, header: CallsHeader, bytes: Uint8Array, from: number, end: number): void {
+  #add(queue: Chunk[], at: number, header: Header, bytes: Uint8Array, from: number, end: number): void {
     // A slice's own offset 0 keeps the records 8-byte aligned.
     queue.splice(at, 0, { header: { ...header }, bytes: copyOf(bytes, from, end), from: 0 });
     this.#waitingBytes += end - from;
@@ -285,7 +297,7 @@ export class Calls {
   }
 
   /** Answers records until the turn is used up; returns where the first unanswered one starts. */
-  #answer(header: CallsHeader, bytes: Uint8Array, from: number, end: number): number {
+  #answer(header: Header, bytes: Uint8Array, from: number, end: number): number {
     const records = this.#records;
     this.#answered = 0;
     this.#options.header.raftTerm = header.raftTerm;
@@ -301,7 +313,7 @@ export class Calls {
   }
 
   /** Answers the current record. */
-  #call(header: CallsHeader): void {
+  #call(header: Header): void {
     const { callId, method, caller, bytes, messageStart, messageEnd } = this.#records;
     const { judge, replies } = this.#options;
     if (judge.isOn) judge.caller(caller);
@@ -311,6 +323,7 @@ export class Calls {
       return;
     }
     const handler = this.#handlers[method] ?? "unknown";
+    if (handler === "range" && this.#fetches.isWanted && this.#fetch(header)) return;
     if (handler === "range") return this.#read(ReadMethod.Range, callId, header, bytes, messageStart, messageEnd);
     if (handler === "txn") return this.#read(ReadMethod.Txn, callId, header, bytes, messageStart, messageEnd);
     const refusal = judge.isOn ? this.#refusalOf(handler) : null;
@@ -380,6 +393,20 @@ export class Calls {
     }
   }
 
+  /** Puts the current record, a Range, aside until the disk has given what it asks for; false: it is to be read now. */
+  #fetch(header: Header): boolean {
+    const { bytes, messageStart, messageEnd, recordStart, recordEnd } = this.#records;
+    if (header.isFetched === true || recordEnd - recordStart > fetchedBytesMax) return false;
+    this.#range.read(bytes, messageStart, messageEnd);
+    if (this.#options.judge.read(this.#range) !== null) return false;
+    const record = copyOf(bytes, recordStart, recordEnd);
+    const fetched: Header = { ...header, isFetched: true };
+    return this.#fetches.begin(this.#range, () => {
+      this.#add(this.#ready, this.#ready.length, fetched, record, 0, record.length);
+      this.#options.wake();
+    });
+  }
+
   #read(method: ReadMethod, callId: number, header: CallsHeader, bytes: Uint8Array, start: number, end: number): void {
     const call = this.#short;
     const { raftTerm, startMs } = header;
@@ -398,7 +425,9 @@ export class Calls {
         return;
       }
     }
-    this.#ended({ method, began, startMs }, call, null, bytes, start, end);
+    const milliseconds = this.#ended({ method, began, startMs }, call, null, bytes, start, end);
+    if (milliseconds > diskMsMin && this.#fetches.hasWaited())
+      this.#turnCalls += Math.ceil(milliseconds * millisecondCalls);
   }
 
   #limitOf(request: Uint8Array): number {
@@ -406,7 +435,7 @@ export class Calls {
     return this.#range.limit;
   }
 
-  /** The request is `bytes[start, end)`; `length`: of the answer, where it is known. */
+  /** The request is `bytes[start, end)`; `length`: of the answer, where it is known. Returns how long it took, in ms. */
   #ended(
     { method, began, startMs }: Pick<LongRead, "method" | "began" | "startMs">,
     outcome: ReadOutcome,
@@ -414,7 +443,7 @@ export class Calls {
     bytes: Uint8Array,
     start = 0,
     end = bytes.length,
-  ): void {
+  ): number {
     const { counts, metrics, clock, warningApplyDurationMs, logger } = this.#options;
     const now = clock.now();
     const milliseconds = now - began;
@@ -422,7 +451,7 @@ export class Calls {
     if (outcome.ranges > 1) counts.txns++;
     metrics.requested(method === ReadMethod.Range ? "Range" : "ReadonlyTxn", !outcome.refused, startMs, now);
     if (method === ReadMethod.Range && outcome.ranges > 0) metrics.ranged(!outcome.refused, milliseconds);
-    if (milliseconds <= warningApplyDurationMs) return;
+    if (milliseconds <= warningApplyDurationMs) return milliseconds;
     metrics.slowApply();
     logger.warn("apply request took too long", {
       took: `${milliseconds.toFixed(3)}ms`,
@@ -431,6 +460,7 @@ export class Calls {
       request: loggedRequest(`/etcdserverpb.KV/${method === ReadMethod.Range ? "Range" : "Txn"}`, bytes, start, end),
       ...(length === null ? {} : { response: `size:${length}` }),
     });
+    return milliseconds;
   }
 
   /** One slice of the long read whose turn it is. */

@@ -117,6 +117,7 @@ export interface RigOptions {
   /** Hears of every request as of one that took too long. */
   readonly slowLogger?: Logger;
   readonly streamMessageBytes?: number;
+  readonly pageWaits?: () => number;
   readonly responseBytesMax?: number;
   readonly writeSlice?: SliceLimits;
   /** Of answers that clients have not taken. */
@@ -263,6 +264,7 @@ export class Rig {
       }),
       streamMessageBytes: options.streamMessageBytes,
       pendingReplyBytes: options.pendingReplyBytes,
+      pageWaits: options.pageWaits,
       after: () => {},
       clusterId,
       methods,

@@ -84,6 +84,7 @@ export {
   newListAnswer,
   noRecords,
   openRecordFile,
+  pageWaits,
   RecordList,
   RecordReads,
   type FramedRecords,

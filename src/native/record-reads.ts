@@ -58,6 +58,8 @@ export interface RecordState {
 export interface RecordFile {
   /** The records as of the last transaction; none may be on its way to the file. Null: they cannot be read. */
   newest(): RecordState | null;
+  /** See `RecordReads.fetch`. */
+  fetch(main: number, sub: number, number: number, mailbox: number): void;
   close(): void;
 }
 
@@ -116,6 +118,7 @@ const native = addon as {
   KeptRevisions: new () => KeptRevisions;
   ListAnswer: new (callId: number, order: ListOrder | null) => ListAnswer;
   FramedRecords: new () => FramedRecords;
+  pageWaits(): number;
 };
 
 export const openRecordFile = (path: string): RecordFile => native.RecordFile.open(path);
@@ -123,6 +126,8 @@ export const openRecordFile = (path: string): RecordFile => native.RecordFile.op
 export const newListAnswer = (callId: number, order: ListOrder | null): ListAnswer =>
   new native.ListAnswer(callId, order);
 export const newFramedRecords = (): FramedRecords => new native.FramedRecords();
+/** How often this thread has waited for a page of a mapped file. */
+export const pageWaits = (): number => native.pageWaits();
 /** For slices of which no record is read from the file. */
 export const noRecords: RecordState = new native.RecordState();
 
@@ -235,6 +240,12 @@ export class RecordReads {
   ): void {
     const mailbox = this.#openMailbox().handle;
     framed.read(state, table, bytes, bytesMax, this.#expect(onRead), mailbox);
+  }
+
+  /** Has the pages of a put's record brought into the system's cache. The result is 1 if they were not all there. */
+  fetch(file: RecordFile, main: number, sub: number, onRead: (report: ReadReport) => void): void {
+    const mailbox = this.#openMailbox().handle;
+    file.fetch(main, sub, this.#expect(onRead), mailbox);
   }
 
   /** For a hash, which takes what is in it. */

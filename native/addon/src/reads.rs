@@ -34,11 +34,31 @@ impl RecordFile {
         })
     }
 
+    /// See `etcd_core::environment::Fetch`.
+    #[napi]
+    pub fn fetch(&self, main: f64, sub: f64, number: u32, mailbox: u32) -> Result<()> {
+        let Some(file) = &self.file else {
+            return Err(Error::from_reason("the file of records was closed"));
+        };
+        reads::fetch(
+            file.fetch((main as u64, sub as u64)),
+            number,
+            find(mailbox)?,
+        );
+        Ok(())
+    }
+
     /// States that are in use stay readable.
     #[napi]
     pub fn close(&mut self) {
         self.file = None;
     }
+}
+
+/// See `etcd_core::reads::page_waits`.
+#[napi]
+pub fn page_waits() -> f64 {
+    reads::page_waits() as f64
 }
 
 /// See `etcd_core::reads::Hash`.

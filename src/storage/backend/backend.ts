@@ -110,6 +110,8 @@ export interface Backend {
   recordsDigest?(): RecordsDigest;
   /** The records on the disk, for such reads; undefined when there is no state to be told of now. */
   pinRecords?(): RecordPin | undefined;
+  /** Has another thread bring a put's record into the system's cache; false: it is in memory, and nobody hears more. */
+  fetchRecord?(main: number, sub: number, onFetched: (hasWaited: boolean) => void): boolean;
   /**
    * Removes a record that is on the disk, and `putApart` stores a value of a small bucket, on a compaction's behalf:
    * neither is an entry's effect, both are called between entries only, and reach the disk, in order, with the next

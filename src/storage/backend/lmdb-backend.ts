@@ -252,6 +252,12 @@ export class LmdbBackend implements Backend {
     return this.#pins.take(this.#memoryMain);
   }
 
+  fetchRecord(main: number, sub: number, onFetched: (hasWaited: boolean) => void): boolean {
+    if (main >= this.#memoryMain) return false;
+    this.reads.fetch(this.#stores.records, main, sub, ({ result }) => onFetched(result > 0));
+    return true;
+  }
+
   /** No record with a lower main revision is in memory alone. */
   get #memoryMain(): number {
     return Math.min(this.#queue.firstMain, this.#lastMain + 1);

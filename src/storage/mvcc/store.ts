@@ -335,6 +335,9 @@ export class MvccStore implements Revisions {
   get foundModRevision(): number {
     return this.#index.modMain;
   }
+  get foundModSub(): number {
+    return this.#index.modSub;
+  }
   get foundCreateRevision(): number {
     return this.#index.createMain;
   }

@@ -3,8 +3,9 @@
 //! number or a length that has rotted leads it outside the file, which ends the process.
 //!
 //! The check reads by `pread`, changes nothing, and knows nothing of transactions: nobody may write the file meanwhile.
-//! `records.rs` reads single records while LMDB has the file open. `load.rs` writes all of them into a new file, which
-//! come as `etcd_records.rs` reads them in a file of etcd's; `etcd_tree.rs` makes such a file's pages of them.
+//! `records.rs` reads single records while LMDB has the file open, and `fetch.rs` brings one into the system's cache.
+//! `load.rs` writes all of them into a new file, which come as `etcd_records.rs` reads them in a file of etcd's;
+//! `etcd_tree.rs` makes such a file's pages of them.
 //!
 //! What the backend stores (`src/storage/backend/checks.ts`): each value ends in the CRC32C of key and value; the
 //! database `checks` has `layout`, and `digests`: the consistent index, then of each bucket its name, the count of its
@@ -17,6 +18,7 @@ mod crc;
 mod digest;
 mod etcd_records;
 mod etcd_tree;
+mod fetch;
 mod load;
 mod map;
 mod page;
@@ -29,6 +31,7 @@ mod tests;
 pub use digest::Digest;
 pub use etcd_records::{EtcdBucket, EtcdRecords};
 pub use etcd_tree::{EtcdTree, TreeSize};
+pub use fetch::Fetch;
 pub use load::Load;
 pub use records::{Finder, KEY_BYTES, Part, RecordFile, Records, Revision, Stored, TOGETHER};
 

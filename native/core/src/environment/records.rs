@@ -6,7 +6,7 @@
 
 use super::map::Map;
 use super::page::{HEADER_BYTES, Kind, Meta, Node, Page, Place, Tree};
-use super::{Fault, compression, damaged};
+use super::{Fault, Fetch, compression, damaged};
 use std::fs::File;
 use std::io;
 use std::path::Path;
@@ -97,6 +97,13 @@ impl RecordFile {
         }
     }
 
+    /// For any thread, whatever transactions are under way.
+    #[must_use]
+    pub fn fetch(&self, revision: Revision) -> Fetch {
+        let file = self.file.clone();
+        Fetch { file, revision }
+    }
+
     /// A map that reaches so far. The file grows, so a new one is made for twice as much.
     fn map(&self, length: usize) -> io::Result<Arc<Map>> {
         let mut kept = self.map.lock().unwrap_or_else(PoisonError::into_inner);
@@ -143,7 +150,7 @@ impl Records {
         revisions: &[Revision],
     ) -> Result<[Stored<'r>; TOGETHER], usize> {
         let nothing = Sought {
-            key: [b'_'; KEY_BYTES],
+            key: [0; KEY_BYTES],
             page: 0,
             leaf: None,
             slot: 0,
@@ -151,8 +158,7 @@ impl Records {
         let mut all = [nothing; TOGETHER];
         let sought = &mut all[..revisions.len()];
         for (i, (one, &(main, sub))) in sought.iter_mut().zip(revisions).enumerate() {
-            one.key[..8].copy_from_slice(&main.to_be_bytes());
-            one.key[9..].copy_from_slice(&sub.to_be_bytes());
+            one.key = key_of((main, sub));
             one.page = finder.leaf_of(self, main, &one.key).map_err(|_| i)?;
         }
         for (i, one) in sought.iter_mut().enumerate() {
@@ -447,6 +453,14 @@ impl Finder {
     }
 }
 
+/// That of a put's record.
+pub fn key_of((main, sub): Revision) -> [u8; KEY_BYTES] {
+    let mut key = [b'_'; KEY_BYTES];
+    key[..8].copy_from_slice(&main.to_be_bytes());
+    key[9..].copy_from_slice(&sub.to_be_bytes());
+    key
+}
+
 /// Where a record would be if the revisions on the leaf were evenly spread; they follow each other until a compaction.
 fn likely_slot(leaf: &Page, main: u64) -> usize {
     let last = leaf.node_count().saturating_sub(1);
@@ -477,7 +491,7 @@ fn node_of<'r>(leaf: &Page<'r>, sought: &Sought) -> Result<Option<Node<'r>>, Fau
 }
 
 /// The first node from `from` on whose key, a record's, is above; the count of nodes when there is none.
-fn first_above(page: &Page, main: u64, key: &[u8], from: usize) -> Result<usize, Fault> {
+pub fn first_above(page: &Page, main: u64, key: &[u8], from: usize) -> Result<usize, Fault> {
     let (mut low, mut high) = (from, page.node_count().max(from));
     while low < high {
         let middle = low.midpoint(high);

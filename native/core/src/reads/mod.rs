@@ -5,30 +5,37 @@
 //! begun in the order in which they come, and one that takes long lets others have their turn. What has been done is said in
 //! the mailbox that the read names, as four numbers (doubles): the read's own number, its result, and, of a record that is
 //! damaged or not there, main and sub revision.
+//!
+//! Fetches of single records have threads apart from these, as a client waits for each and they for the disk.
 
 mod answer;
+mod fetching;
 mod framed;
 mod hash;
 mod named;
 mod order;
 
 pub use answer::{Answer, Slice};
+pub use fetching::page_waits;
 pub use framed::{Framed, Framing};
 pub use hash::{Hash, HashRules, Kept};
 pub use named::Named;
 pub use order::Order;
 
+use crate::environment::Fetch;
 use crate::mailbox::Mailbox;
 use crate::priority;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Condvar, LazyLock, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Condvar, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::thread;
 
 /// More of them would wait for apply's thread.
 const THREADS_MAX: usize = 8;
 /// Of the threads: who lists without end gets the time that puts and short reads leave.
 const NICENESS: i32 = 10;
+/// So many reads the disk has at a time.
+const FETCHERS: usize = 8;
 
 /// A record that is not what was written.
 #[derive(Debug, PartialEq, Eq)]
@@ -59,25 +66,27 @@ struct Task {
     done: Arc<Mailbox>,
 }
 
-#[derive(Default)]
 struct Threads {
+    name: &'static str,
+    wanted: fn() -> usize,
+    niceness: Option<i32>,
     count: AtomicUsize,
     tasks: Mutex<VecDeque<Task>>,
     come: Condvar,
 }
 
-static THREADS: OnceLock<Threads> = OnceLock::new();
+static READERS: Threads = Threads::new("read", thread_count, Some(NICENESS));
+static FETCHING: Threads = Threads::new("fetch", || FETCHERS, None);
 
 /// Has a read done; `done` then gets its number and result.
 pub fn begin(read: Box<dyn Read>, number: u32, done: Arc<Mailbox>) {
-    let threads = THREADS.get_or_init(Threads::default);
-    if threads.count.load(Relaxed) == 0 {
-        threads.count.store(start(threads), Relaxed);
-    }
-    threads.add(Task { read, number, done });
-    if threads.count.load(Relaxed) == 0 {
-        threads.run_all();
-    }
+    READERS.begin(Task { read, number, done });
+}
+
+/// The same for a fetch.
+pub fn fetch(fetch: Fetch, number: u32, done: Arc<Mailbox>) {
+    let read = Box::new(fetch);
+    FETCHING.begin(Task { read, number, done });
 }
 
 fn thread_count() -> usize {
@@ -89,24 +98,48 @@ fn thread_count() -> usize {
     *COUNT
 }
 
-/// Returns how many there are.
-fn start(threads: &'static Threads) -> usize {
-    for number in 1..=thread_count() {
-        let work = move || {
-            priority::stand_back(NICENESS);
-            loop {
-                threads.next().run(threads);
-            }
-        };
-        let name = format!("read-{number}");
-        if thread::Builder::new().name(name).spawn(work).is_err() {
-            return number - 1;
+impl Threads {
+    const fn new(name: &'static str, wanted: fn() -> usize, niceness: Option<i32>) -> Self {
+        Self {
+            name,
+            wanted,
+            niceness,
+            count: AtomicUsize::new(0),
+            tasks: Mutex::new(VecDeque::new()),
+            come: Condvar::new(),
         }
     }
-    thread_count()
-}
 
-impl Threads {
+    fn begin(&'static self, task: Task) {
+        if self.count.load(Relaxed) == 0 {
+            self.count.store(self.start(), Relaxed);
+        }
+        self.add(task);
+        if self.count.load(Relaxed) == 0 {
+            self.run_all();
+        }
+    }
+
+    /// Returns how many there are.
+    fn start(&'static self) -> usize {
+        let wanted = (self.wanted)();
+        for number in 1..=wanted {
+            let work = move || {
+                if let Some(niceness) = self.niceness {
+                    priority::stand_back(niceness);
+                }
+                loop {
+                    self.next().run(self);
+                }
+            };
+            let name = format!("{}-{number}", self.name);
+            if thread::Builder::new().name(name).spawn(work).is_err() {
+                return number - 1;
+            }
+        }
+        wanted
+    }
+
     fn add(&self, task: Task) {
         lock(&self.tasks).push_back(task);
         self.come.notify_one();

@@ -1,0 +1,131 @@
+/** Gets of records that the system's cache does not have. */
+import assert from "node:assert/strict";
+import { mkdtempSync, rmSync, statfsSync } from "node:fs";
+import { open } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test, type TestContext } from "node:test";
+import { setImmediate as turn } from "node:timers/promises";
+import { ErrCompacted } from "../../errors/index.js";
+import { pageWaits, writeThrough } from "../../native/index.js";
+import { decodeRangeResponse, encodeRangeRequest, encodeTxnRequest, type RangeRequestInit } from "../../proto/index.js";
+import { LmdbBackend, lmdbBackendDefaults } from "../../storage/backend/index.js";
+import { callRecord, concat, methods, Rig, type Reply } from "../rig.test-support.js";
+
+const ext4 = 0xef53;
+const [rangeMethod, txnMethod] = ["Range", "Txn"].map((name) => methods.indexOf(`/etcdserverpb.KV/${name}`));
+const keyOf = (i: number): Buffer => Buffer.from(`k${i}`);
+/** Some lie on pages of their own. */
+const valueOf = (i: number): Buffer => Buffer.alloc(i % 300 === 0 ? 200_000 : 1000, `${i} `);
+const valueIn = ({ message }: Reply): Buffer => Buffer.from(decodeRangeResponse(message).kvs[0]!.value);
+
+/** With so many keys on the disk. */
+async function openRig(t: TestContext, keys: number, waits: () => number): Promise<[Rig, string]> {
+  const folder = mkdtempSync(join(tmpdir(), "etcd-ts-fetches-"));
+  const directory = join(folder, "db");
+  const backend = LmdbBackend.open({ ...lmdbBackendDefaults, directory, onFatal: (error) => assert.fail(error) });
+  const rig = await Rig.open({ backend, pageWaits: waits });
+  t.after(async () => {
+    rig.compactor.stop();
+    await backend.close();
+    rmSync(folder, { recursive: true });
+  });
+  for (let i = 0; i < keys; i++) rig.follow({ put: { key: keyOf(i), value: valueOf(i) } });
+  await backend.flush();
+  return [rig, join(directory, "data.mdb")];
+}
+
+/** What is answered in the turn in which they come; the call IDs count from 1. */
+function ask(rig: Rig, requests: readonly RangeRequestInit[]): Reply[] {
+  rig.calls.beginTurn();
+  rig.accept(concat(requests.map((request, i) => callRecord(i + 1, rangeMethod!, encodeRangeRequest(request)))));
+  return rig.takeReplies();
+}
+
+async function laterReplies(rig: Rig): Promise<Reply[]> {
+  const replies: Reply[] = [];
+  while (rig.calls.pendingCalls > 0) {
+    await turn();
+    rig.calls.beginTurn();
+    rig.calls.work();
+    replies.push(...rig.takeReplies());
+  }
+  return replies;
+}
+
+test("after the first that has waited for the disk, other threads do that", async (t) => {
+  const [rig, path] = await openRig(t, 12_000, pageWaits);
+  if (statfsSync(path).type !== ext4) return t.skip("other file systems have no disk, or a cache of their own");
+  const file = await open(path);
+  await writeThrough(file.fd, (await file.stat()).size);
+  await file.close();
+  const asked = Array.from({ length: 200 }, (_, i) => ((i * 77) % 200) * 60);
+  const before = pageWaits();
+  const atOnce = ask(
+    rig,
+    asked.map((i) => ({ key: keyOf(i) })),
+  );
+  const replies = [...atOnce, ...(await laterReplies(rig))];
+  const waits = pageWaits() - before;
+  assert.equal(replies.length, asked.length);
+  for (const reply of replies) assert.deepEqual(valueIn(reply), valueOf(asked[reply.callId - 1]!));
+  assert.ok(waits < asked.length / 2, `${waits} pages were waited for`);
+});
+
+test("a get that was put aside sees the store as it is then, and others do not wait for it", async (t) => {
+  let waits = 0;
+  const [rig] = await openRig(t, 10, () => waits);
+  waits++;
+  assert.equal(ask(rig, [{ key: keyOf(0) }]).length, 1);
+  rig.follow({ put: { key: keyOf(9), value: valueOf(1) } });
+  const former = rig.store.currentRevision;
+  const atOnce = ask(rig, [
+    { key: keyOf(1) },
+    { key: keyOf(2), revision: former },
+    { key: keyOf(3), countOnly: true },
+    { key: keyOf(9) },
+    { key: keyOf(10) },
+    { key: keyOf(4), revision: former + 1 },
+  ]);
+  assert.deepEqual(
+    atOnce.map(({ callId }) => callId),
+    [3, 4, 5, 6],
+    "those that need no disk",
+  );
+  rig.follow({ put: { key: keyOf(1), value: valueOf(7) } });
+  rig.follow({ compaction: { revision: former + 1 } });
+  const [changed, compacted] = (await laterReplies(rig)).toSorted((a, b) => a.callId - b.callId);
+  assert.deepEqual(valueIn(changed!), valueOf(7));
+  assert.equal(compacted!.text, ErrCompacted.message);
+});
+
+test("gets are answered at once again when the cache has had some in a row", async (t) => {
+  let waits = 0;
+  const [rig] = await openRig(t, 2, () => waits);
+  waits++;
+  const get = [{ key: keyOf(1) }];
+  ask(rig, get);
+  let aside = 0;
+  for (; ask(rig, get).length === 0; aside++) {
+    assert.ok(aside < 1000, "it does not end");
+    assert.equal((await laterReplies(rig)).length, 1);
+  }
+  assert.ok(aside >= 8, `${aside} were put aside`);
+});
+
+test("a turn whose reads wait for the disk ends soon, so that its answers leave", async (t) => {
+  let [waits, step] = [0, 0];
+  const [rig] = await openRig(t, 2, () => (waits += step));
+  const txn = encodeTxnRequest({ success: [{ request: { case: "requestRange", value: { key: keyOf(1) } } }] });
+  const inOneTurn = (): number => {
+    rig.calls.beginTurn();
+    rig.accept(concat(Array.from({ length: 100 }, (_, i) => callRecord(i + 1, txnMethod!, txn))));
+    const answered = rig.takeReplies().length;
+    assert.equal(answered + rig.finishReads().length, 100);
+    return answered;
+  };
+  assert.equal(inOneTurn(), 100);
+  step = 1;
+  // By the rig's clock each takes a millisecond.
+  assert.equal(inOneTurn(), 4);
+});
