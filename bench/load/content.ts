@@ -11,8 +11,8 @@ import { Server } from "./server.js";
 import type { Contestant } from "./subject.js";
 
 const putsPerSecond = 8000;
-/** After the last put: commits are done, and what a collector gives back at once is given back. */
-const restMs = 1000;
+/** After a start or the last put: commits are done, and what a server gives back once it is idle is given back. */
+const restMs = 5000;
 
 /** One server in one turn. */
 export interface ContentTurn {

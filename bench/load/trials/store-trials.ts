@@ -137,7 +137,7 @@ const restart: Trial = {
   },
   run: async (arena) => {
     const { server } = arena;
-    const memory = (): Promise<number> => restingMiB(server.pid, 1000);
+    const memory = (): Promise<number> => restingMiB(server.pid, 5000);
     const count = arena.scaled(1_000_000);
     const began = performance.now();
     const revision = await fill(arena, count, count * 1000, valueBytes);

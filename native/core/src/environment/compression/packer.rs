@@ -9,7 +9,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use zstd_safe::{CCtx, CDict};
 
-/// Of zstd.
+/// Of zstd. Its faster levels, and LZ4 with the same dictionary, expand a record in two thirds of the time or more, and
+/// leave 1.6 to 2.4 times as much of it.
 const LEVEL: i32 = 1;
 /// Shorter records are hardly more than their keys.
 const PLAIN_BYTES_MIN: usize = 64;
