@@ -3,6 +3,8 @@
  *
  * Exit codes are etcd's: 0 help and version, 1 a configuration or start that fails, 2 a flag that cannot be read;
  * SIGTERM and SIGINT stop in order and then end the process by that same signal.
+ *
+ * It never ends by `process.exit`, which ends the threads first: apply's may be loading lmdb, whose addon then aborts.
  */
 import { arch, platform } from "node:os";
 import { setFlagsFromString } from "node:v8";
@@ -65,9 +67,15 @@ const startFailures = [
 
 const goArch: Readonly<Record<string, string>> = { x64: "amd64", ia32: "386" };
 
+/** All of it before it returns, however slow its reader. */
+function print(to: "stdout" | "stderr", text: string): void {
+  writeWhatFits(to === "stdout" ? 1 : 2, Buffer.from(text), -1);
+}
+
 function printVersion(): void {
   const { name, version, revision } = productVersion();
-  process.stdout.write(
+  print(
+    "stdout",
     `etcd Version: ${serverVersionText}\nGit SHA: ${revision}\nGo Version: none (Node.js ${process.version})\n` +
       `Go OS/Arch: ${platform()}/${goArch[arch()] ?? arch()}\n${name} Version: ${version}\n`,
   );
@@ -79,17 +87,17 @@ function readCommandLine(): { config: Config; warnings: readonly ConfigWarning[]
     const loaded = loadConfig(process.argv.slice(2), process.env);
     if (loaded.kind === "config") return loaded;
     if (loaded.kind === "version") printVersion();
-    else process.stdout.write(helpText());
-    process.exit(0);
+    else print("stdout", helpText());
+    exitNow(0);
   } catch (error) {
     if (error instanceof UsageError) {
-      process.stderr.write(`${error.message}\n${usageText}`);
-      process.exit(2);
+      print("stderr", `${error.message}\n${usageText}`);
+      exitNow(2);
     }
     if (error instanceof ConfigError) refuse(error);
     if (error instanceof LoadError) stderrLogger().fatal(error.message, error.fields);
     else throw error;
-    process.exit(1);
+    exitNow(1);
   }
 }
 
@@ -100,17 +108,20 @@ function stderrLogger(): RootLogger {
 
 /** The configuration can be read but not used. */
 function refuse(error: Error): never {
-  stderrLogger().warn("failed to verify flags", { error: error.message });
-  process.exit(1);
+  const logger = stderrLogger();
+  logger.warn("failed to verify flags", { error: error.message });
+  logger.flush();
+  exitNow(1);
 }
 
 function makeLogger(config: Config): RootLogger {
   const { logLevel, logFormat, logOutputs } = config;
   if (!isLogLevel(logLevel)) {
-    process.stderr.write(
+    print(
+      "stderr",
       `unrecognized level: ${JSON.stringify(logLevel)}; --log-level is debug, info, warn, error, panic or fatal\n`,
     );
-    process.exit(2);
+    exitNow(2);
   }
   const format = logFormat === "console" ? "console" : "json";
   try {
@@ -210,7 +221,6 @@ class Member {
     const { stack } = fields;
     this.#logger.fatal(message, typeof stack === "string" ? { ...fields, stack: sourceStack(stack) } : fields);
     exitNow(1);
-    throw new Error("still here after the end");
   }
 
   async stop(signal: NodeJS.Signals): Promise<void> {

@@ -5,7 +5,7 @@
  * launcher (scripts/etcd.sh) does what must be done before Node starts: it takes variables away that Node would obey,
  * bars the debugger's port, and says in NOHUP whether SIGHUP was ignored, which Node forgets.
  */
-import { closeSync, openSync, readFileSync, writeFileSync, writeSync } from "node:fs";
+import { closeSync, createWriteStream, openSync, readFileSync, writeFileSync, writeSync } from "node:fs";
 import { setFlagsFromString } from "node:v8";
 import { beginThread } from "../base/index.js";
 
@@ -46,10 +46,25 @@ function resetV8(): void {
   for (const flag of [...defaults, "--heap-growing-percent=0"]) setFlagsFromString(flag);
 }
 
+/**
+ * Node's own streams, which it opens for each thread's output, make a pipe non-blocking for all processes that share it:
+ * the script that started this one would lose what it prints. These carry only what Node or a library has to say.
+ */
+function leavePipesAlone(): void {
+  for (const [name, fd] of [
+    ["stdout", 1],
+    ["stderr", 2],
+  ] as const) {
+    const value = createWriteStream("", { fd, autoClose: false }).on("error", () => {});
+    Object.defineProperty(process, name, { value });
+  }
+}
+
 /** What asks for a text or another command, and not for a member. */
 const otherwise = /^(--?(h|help|version)|gateway|grpc-proxy)$/;
 
 resetV8();
+leavePipesAlone();
 ignoreSignals();
 try {
   // For `pgrep -x` and `ps -C`. Threads that the main thread makes later have this name, too, until they take their own.

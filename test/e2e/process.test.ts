@@ -3,7 +3,8 @@
  * start from anywhere with nothing in the environment.
  */
 import assert from "node:assert/strict";
-import { cp, mkdir, readdir, rm, stat } from "node:fs/promises";
+import { execFileSync } from "node:child_process";
+import { constants, cp, mkdir, readdir, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { after, test } from "node:test";
@@ -171,10 +172,46 @@ test(`bad flags end with etcd's exit codes (${flagCases.length} cases)`, { skip 
   assert.deepEqual(differing, []);
 });
 
+/** For `node --require`: apply's thread stays in the system when it loads lmdb, and the main thread waits for that. */
+const holdingApply = (pipe: string): string => `
+  const { openSync, readSync } = require("node:fs");
+  const { isMainThread } = require("node:worker_threads");
+  const pipe = ${JSON.stringify(pipe)};
+  const { dlopen } = process;
+  process.dlopen = (module, file) => {
+    if (isMainThread) openSync(pipe, "w");
+    else if (/lmdb/.test(file)) readSync(openSync(pipe), Buffer.alloc(1));
+    dlopen(module, file);
+  };
+`;
+
+test("a start that is refused leaves apply's thread alone, which aborts if it is ended while lmdb loads", async () => {
+  const folder = await newFolder();
+  const [pipe, hook] = [join(folder, "pipe"), join(folder, "hook.cjs")];
+  execFileSync("mkfifo", [pipe]);
+  await writeFile(hook, holdingApply(pipe));
+  const options = await newOptions([process.execPath, "--require", hook, ...ours]);
+  const ends = { "--no-such-flag": 2, "--log-level=loud": 2, "--election-timeout=400": 1, "--version=true": 0 };
+  for (const [flag, expected] of Object.entries(ends)) {
+    const { code, log } = await refusal(Member.launchBare(options, [flag]));
+    assert.equal(code, expected, `${flag}: ${log}`);
+  }
+});
+
 test("--version prints the version that tools parse", async () => {
   const member = Member.launchBare(await newOptions(ours), ["--version"]);
   assert.equal((await member.exited).code, 0);
   assert.match(member.stdout, /^etcd Version: 3\.7\.4\nGit SHA: .+\nGo Version: \S.*\nGo OS\/Arch: \S+\/\S+\n/);
+});
+
+test("outputs that the server shares with other processes stay blocking", async () => {
+  const member = await Member.start(await newOptions(ours));
+  await member.ready();
+  for (const output of [1, 2]) {
+    const flags = /^flags:\s*(\d+)/m.exec(await readFile(`/proc/${member.pid}/fdinfo/${output}`, "utf8"))![1]!;
+    assert.equal(parseInt(flags, 8) & constants.O_NONBLOCK, 0, `output ${output}`);
+  }
+  await member.kill();
 });
 
 test("a port in use ends the start with 1 and names it", async () => {
