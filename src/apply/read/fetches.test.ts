@@ -1,11 +1,12 @@
 /** Gets of records that the system's cache does not have. */
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync, statfsSync } from "node:fs";
+import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, statfsSync, writeSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
+import { SeededPrng } from "../../base/index.js";
 import { ErrCompacted } from "../../errors/index.js";
 import { pageWaits, writeThrough } from "../../native/index.js";
 import { decodeRangeResponse, encodeRangeRequest, encodeTxnRequest, type RangeRequestInit } from "../../proto/index.js";
@@ -111,6 +112,54 @@ test("gets are answered at once again when the cache has had some in a row", asy
     assert.equal((await laterReplies(rig)).length, 1);
   }
   assert.ok(aside >= 8, `${aside} were put aside`);
+});
+
+test("gets beyond those that may be under way, and large ones, are answered at once", async (t) => {
+  let waits = 0;
+  const [rig] = await openRig(t, 2, () => waits);
+  const longKey = Buffer.alloc(5000, "k");
+  rig.follow({ put: { key: longKey, value: valueOf(1) } });
+  await rig.backend.flush();
+  waits++;
+  const get = { key: keyOf(1) };
+  ask(rig, [get]);
+  assert.equal(ask(rig, [{ key: longKey }]).length, 1);
+  let atOnce = 0;
+  for (let i = 0; i < 4100; i++) atOnce += ask(rig, [get]).length;
+  assert.deepEqual([atOnce, rig.calls.pendingCalls], [4, 4096]);
+  assert.equal((await laterReplies(rig)).length, 4096);
+});
+
+test("a fetch ends whatever it finds in the file, which LMDB may be writing", async (t) => {
+  const keys = 40;
+  const [rig, path] = await openRig(t, keys, () => 0);
+  const sound = readFileSync(path);
+  const file = openSync(path, "r+");
+  const random = new SeededPrng(1);
+  const pageBytes = 4096;
+  /** Of the first value, which has pages of its own, nothing is looked at. */
+  const pages = Array.from({ length: sound.length / pageBytes }, (_, i) => i * pageBytes).filter(
+    (at) => sound.readBigUInt64LE(at) === BigInt(at / pageBytes) && sound[at + 18] !== 0,
+  );
+  const fetched = (revision: number): Promise<unknown> =>
+    new Promise((resolve) => assert.ok(rig.backend.fetchRecord!(revision, 0, resolve)));
+  try {
+    for (let round = 0; round < 2000; round++) {
+      const at = pages[random.below(pages.length)]!;
+      // Another page's nodes under this one's number, or its own; heads of pages and small nodes lie at the two ends.
+      const from = round % 4 === 0 ? pages[random.below(pages.length)]! : at;
+      const page = Buffer.concat([sound.subarray(at, at + 8), sound.subarray(from + 8, from + pageBytes)]);
+      for (let i = 0; i < 4; i++)
+        page[(pageBytes + 64 - random.below(i === 0 ? 64 : 400)) % pageBytes] = random.below(256);
+      writeSync(file, page, 0, pageBytes, at);
+      await Promise.all([fetched(2), fetched(2 + random.below(keys))]);
+      writeSync(file, sound, at, pageBytes, at);
+    }
+  } finally {
+    writeSync(file, sound, 0, sound.length, 0);
+    closeSync(file);
+  }
+  assert.deepEqual(valueIn(ask(rig, [{ key: keyOf(0) }])[0]!), valueOf(0));
 });
 
 test("a turn whose reads wait for the disk ends soon, so that its answers leave", async (t) => {
