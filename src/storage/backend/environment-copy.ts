@@ -93,8 +93,6 @@ export class EnvironmentCopy {
   }
 
   async #records(read: PinnedRead, bytesMax: number): Promise<{ bytes: number; reachedEnd: boolean }> {
-    // First: it reads an entry, into the arrays that cursors share.
-    const state = read.records();
     const start = this.#last.subarray(0, this.#lastLength);
     const cursor = this.#lastLength === 0 ? read.open(Bucket.Key) : read.open(Bucket.Key, start);
     let bytes = 0;
@@ -106,7 +104,7 @@ export class EnvironmentCopy {
       this.#lastLength = cursor.keyLength;
       if (bytes >= aheadAt) {
         this.#revision.read(this.#last, 0, this.#lastLength);
-        state?.readAhead(this.#revision.main, this.#revision.sub);
+        read.records?.readAhead(this.#revision.main, this.#revision.sub);
         aheadAt = bytes + aheadEveryBytes;
       }
       bytes += cursor.storedLength;

@@ -89,6 +89,8 @@ class EntryView {
   };
 }
 
+const pinTriesMax = 16;
+
 /** The environment on this thread. */
 export class PinnedReader {
   readonly #directory: string;
@@ -97,7 +99,7 @@ export class PinnedReader {
   readonly #view = new EntryView();
   readonly #databases = new Map<Bucket, EntryDatabase>();
   readonly #checks: Database<Uint8Array, Uint8Array>;
-  /** For native code; opened when it is first wanted. */
+  /** For native code; opened by the first pin. */
   #file: RecordFile | null = null;
   /** The newest one that compressed records have here; null: they are all plain. */
   readonly dictionary: Dictionary | null;
@@ -125,10 +127,19 @@ export class PinnedReader {
     return environmentInode(this.#directory) !== this.#inode;
   }
 
-  /** Pins what has been committed until now. */
+  /**
+   * Pins what has been committed until now. Native code finds only the newest commit, so one that comes in between makes
+   * it try again: without `records` a scan reads a page at a time from the disk.
+   */
   pin(): PinnedRead {
-    this.#root.resetReadTxn();
-    return new PinnedRead(this, this.#root.useReadTransaction(), this.#databases, this.#view);
+    for (let tries = 1; ; tries++) {
+      this.#root.resetReadTxn();
+      const transaction = this.#root.useReadTransaction();
+      const records = this.#recordsOf(transaction);
+      if (records !== null || tries === pinTriesMax)
+        return new PinnedRead(transaction, records, this.#databases, this.#view);
+      transaction.done();
+    }
   }
 
   /** The same with the file that holds it, which is to be closed first; null: another has just taken its place. */
@@ -140,8 +151,7 @@ export class PinnedReader {
     return null;
   }
 
-  /** See `PinnedRead.records`. */
-  recordsOf(transaction: ReadTransaction): RecordState | null {
+  #recordsOf(transaction: ReadTransaction): RecordState | null {
     this.#file ??= openRecordFile(dataFileOf(this.#directory));
     if (this.isReplaced) return null;
     const newest = this.#file.newest();
@@ -169,21 +179,21 @@ export class PinnedReader {
 
 /** The store at one commit. */
 export class PinnedRead {
-  readonly #reader: PinnedReader;
+  /** All records, for native code that is done with them before `release`; null: it cannot read this state. */
+  readonly records: RecordState | null;
   readonly #transaction: ReadTransaction;
   readonly #databases: ReadonlyMap<Bucket, EntryDatabase>;
   readonly #view: EntryView;
   readonly #cursors = new Set<EntryCursorOfLmdb>();
-  #records: RecordState | null = null;
   #released = false;
 
   constructor(
-    reader: PinnedReader,
     transaction: ReadTransaction,
+    records: RecordState | null,
     databases: ReadonlyMap<Bucket, EntryDatabase>,
     view: EntryView,
   ) {
-    this.#reader = reader;
+    this.records = records;
     this.#transaction = transaction;
     this.#databases = databases;
     this.#view = view;
@@ -196,11 +206,6 @@ export class PinnedRead {
     const cursor = new EntryCursorOfLmdb(bucket, entries, this.#view, (closed) => this.#cursors.delete(closed));
     this.#cursors.add(cursor);
     return cursor;
-  }
-
-  /** All records, for native code that is done with them before `release`; null: there has been another commit. */
-  records(): RecordState | null {
-    return (this.#records ??= this.#reader.recordsOf(this.#transaction));
   }
 
   /** A copy of one value; for buckets of few entries. */
@@ -230,7 +235,7 @@ export class PinnedRead {
     if (this.#released) return;
     this.#released = true;
     for (const cursor of this.#cursors) cursor.close();
-    this.#records?.release();
+    this.records?.release();
     this.#transaction.done();
   }
 }

@@ -79,3 +79,24 @@ test("compressed records", async (t) => {
   await assertSameFile(directory);
   await backend.close();
 });
+
+test("a commit after the pin leaves the records to native code", async (t) => {
+  const directory = folderOf(t);
+  const backend = LmdbBackend.open({ directory, ...lmdbBackendDefaults, onFatal: (error) => assert.fail(error) });
+  const commit = (main: number): Promise<void> => {
+    backend.endRecord(backend.beginRecord(main, 0, false, 10) + 10);
+    backend.endEntry(main, 1);
+    return backend.flush();
+  };
+  await commit(1);
+  const reader = new PinnedReader(directory);
+  // Its first look fails, as that does which meets a commit.
+  t.mock.getter(reader, "isReplaced", () => true, { times: 1 });
+  const read = reader.pin();
+  await commit(2);
+  assert.ok(bucketSources(read).some(({ tree }) => tree !== undefined));
+  assert.equal(read.records!.etcdTree(null).count()!.entries, 1);
+  read.release();
+  await reader.close();
+  await backend.close();
+});

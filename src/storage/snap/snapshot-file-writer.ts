@@ -43,9 +43,9 @@ export const pieceBytes = 512 << 10;
 const encoder = new TextEncoder();
 const noBytes = new Uint8Array(0);
 
-/** All buckets of a store that has just been pinned, for a file. */
+/** All buckets of a pinned store, for a file. */
 export function bucketSources(read: PinnedRead): BucketSource[] {
-  const records = read.records();
+  const { records } = read;
   const tree = records === null ? undefined : new RecordTree(records);
   return buckets.map((name) => ({
     name: encoder.encode(name),
