@@ -1,9 +1,10 @@
 /**
  * What --backend-compression costs and saves: the objects of a kube-apiserver are written and listed, without and with it.
  *
- *   node dist/bench/load/compression.js --turns=3 --nodes=4000
+ *   node dist/bench/load/compression.js --turns=3 --nodes=4000 [--puts]
  *
- * Each turn starts both servers from empty folders. Prints one JSON line with the medians of each and all readings.
+ * With --puts, puts of pods that nobody watches are all. Each turn starts both servers from empty folders. Prints one
+ * JSON line with the medians of each and all readings.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { open } from "node:fs/promises";
@@ -21,6 +22,7 @@ const { values } = parseArgs({
   options: {
     turns: { type: "string", default: "3" },
     nodes: { type: "string", default: "4000" },
+    puts: { type: "boolean", default: false },
     load: { type: "string", default: join(packageRoot, "native", "target", "release", "examples", "load") },
     folder: { type: "string", default: tmpdir() },
   },
@@ -74,6 +76,19 @@ async function measure(arena: Arena): Promise<Readings> {
   };
 }
 
+/** Puts alone, on a server of their own; the first dictionaries are made during the warm-up. */
+async function measurePuts(arena: Arena): Promise<Readings> {
+  const measureMs = 3000;
+  const { completed, cpuUs, failed } = await arena.requests({
+    call: "put-pod",
+    connections: 20,
+    warmupMs: 1500,
+    measureMs,
+  });
+  if (failed > 0) throw new Error(`${failed} puts failed`);
+  return { "puts, /s": (1000 * completed) / measureMs, "CPU of one, µs": cpuUs };
+}
+
 const readings: Record<string, Readings[]> = {};
 const folder = mkdtempSync(join(values.folder, "etcd-ts-load-"));
 try {
@@ -81,7 +96,7 @@ try {
     for (const [name, flags] of Object.entries(servers)) {
       const server = await Server.start({ name: "ours", command: ourCommand() }, values.folder, { flags });
       const options = { program: values.load, folder, seed: turn, scale: 1, curves: [] };
-      const found = await Arena.run({ run: measure }, server, options);
+      const found = await Arena.run({ run: values.puts ? measurePuts : measure }, server, options);
       (readings[name] ??= []).push(found);
       process.stderr.write(`${name}: ${JSON.stringify(found)}\n`);
     }

@@ -2,17 +2,14 @@
  * Start and memory, at the same content for both servers: a fresh process, so many puts, a restart. The puts come at a
  * rate that both keep up with, since in a closed loop the faster one would hold more in the end.
  */
-import { setTimeout as sleep } from "node:timers/promises";
 import { runLoad } from "./generators.js";
-import { residentMiB, type ResidentMiB } from "./machine.js";
+import { restingMiB, type ResidentMiB } from "./machine.js";
 import type { BenchOptions } from "./options.js";
 import type { Tools } from "./scenarios.js";
 import { Server } from "./server.js";
 import type { Contestant } from "./subject.js";
 
 const putsPerSecond = 8000;
-/** After a start or the last put: commits are done, and what a server gives back once it is idle is given back. */
-const restMs = 5000;
 
 /** One server in one turn. */
 export interface ContentTurn {
@@ -35,10 +32,7 @@ export async function measureContent(
 ): Promise<ContentTurn> {
   const server = await Server.start(contestant, options.folder);
   try {
-    const memory = async (): Promise<ResidentMiB> => {
-      await sleep(restMs);
-      return residentMiB(server.pid);
-    };
+    const memory = (): Promise<ResidentMiB> => restingMiB(server.pid);
     const fresh = await memory();
     const { keys, valueBytes, seed, contentPuts } = options;
     const measureMs = Math.round((1000 * contentPuts) / putsPerSecond);

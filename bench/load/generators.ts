@@ -40,7 +40,7 @@ export interface LoadResult {
 }
 
 export interface LoadSettings {
-  readonly call: "put" | "range" | "serializable" | "grant" | "filled";
+  readonly call: "put" | "put-pod" | "range" | "serializable" | "grant" | "filled";
   readonly connections: number;
   readonly streams: number;
   /** Requests a second offered; 0: the closed loop. */

@@ -2,6 +2,7 @@
 import { execFileSync } from "node:child_process";
 import { readFileSync, statfsSync } from "node:fs";
 import { cpus, loadavg, release, totalmem } from "node:os";
+import { setTimeout as delay } from "node:timers/promises";
 
 /** Printed before all figures. */
 export interface Machine {
@@ -67,4 +68,13 @@ export function residentMiB(pid: number): ResidentMiB {
   const text = readFileSync(`/proc/${pid}/status`, "utf8");
   const of = (name: string): number => Number(new RegExp(`^${name}:\\s+(\\d+)`, "m").exec(text)?.[1] ?? 0) / 1024;
   return { total: of("VmRSS"), anonymous: of("RssAnon") };
+}
+
+/** After a start or the last put: commits are done, and what a server gives back once it is idle is given back. */
+const restMs = 5000;
+
+/** The same once the process has rested. */
+export async function restingMiB(pid: number): Promise<ResidentMiB> {
+  await delay(restMs);
+  return residentMiB(pid);
 }

@@ -2,9 +2,10 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { encodeMessage, frame, GrpcClient, rpcTypes } from "../../../test/support/index.js";
 import { beside } from "../disturbance.js";
+import { restingMiB } from "../machine.js";
 import { median, percentileMs } from "../statistics.js";
 import { longestPauseMs, readAnswers } from "../timeline.js";
-import { fill, restingMiB } from "./store-trials.js";
+import { fill } from "./store-trials.js";
 import { putFigures, times, type Arena, type Readings, type Trial } from "./trial.js";
 
 const hashes = 30;
@@ -150,7 +151,7 @@ const large: Trial = {
   },
   run: async (arena) => {
     const { server } = arena;
-    const memory = (): Promise<number> => restingMiB(server.pid, 5000);
+    const memory = async (): Promise<number> => (await restingMiB(server.pid)).anonymous;
     const fills = arena.scaled(10_000_000 / fillPuts);
     const began = performance.now();
     await fillByTransactions(arena, fills);

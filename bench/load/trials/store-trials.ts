@@ -1,6 +1,5 @@
 /** A compaction of a large history, and a snapshot of a large database, beside puts. */
-import { setTimeout as delay } from "node:timers/promises";
-import { residentMiB } from "../machine.js";
+import { restingMiB } from "../machine.js";
 import type { Subject } from "../subject.js";
 import { putFigures, putGoal, times, type Arena, type LoadArguments, type Trial } from "./trial.js";
 
@@ -10,12 +9,6 @@ const hashBytes = 32;
 
 /** Of one run of the generator, whose time is bounded. */
 const putsMax = 1_000_000;
-
-/** Memory of a server that is not backed by files, once it has rested for so long. */
-export async function restingMiB(pid: number, restMs: number): Promise<number> {
-  await delay(restMs);
-  return residentMiB(pid).anonymous;
-}
 
 /** Puts as fast as they go until the revision is reached; returns it. */
 export async function fill<S extends Subject>(
@@ -137,7 +130,7 @@ const restart: Trial = {
   },
   run: async (arena) => {
     const { server } = arena;
-    const memory = (): Promise<number> => restingMiB(server.pid, 5000);
+    const memory = async (): Promise<number> => (await restingMiB(server.pid)).anonymous;
     const count = arena.scaled(1_000_000);
     const began = performance.now();
     const revision = await fill(arena, count, count * 1000, valueBytes);

@@ -2,7 +2,7 @@
 //! answer. What it has over h2load: a new key for each put, the `grpc-status` of every answer, streams, an open loop
 //! (so many requests a second, timed from when each was due), and less CPU of its own.
 //!
-//! `load address=127.0.0.1:2379 call=put|range|serializable|list|list-keys|list-stream|count|grant|put-lease|fill|filled
+//! `load address=127.0.0.1:2379 call=put|put-pod|range|serializable|list|list-keys|list-stream|count|grant|put-lease|fill|filled
 //! [connections=100] [streams=10] [warmup-ms=1000] [measure-ms=4000] [rate=0] [keys=500000] [prefix=key/]
 //! [value-bytes=256] [seed=1] [pid=0] [total=0] [first=0] [ttl=60] [limit=10000] [latencies=FILE] [answered=FILE]
 //! [timeline=FILE] [while=FILE]`
@@ -10,8 +10,8 @@
 //! rate=0 is the closed loop: every connection keeps `streams` requests in flight. A range asks for key 0, a list for the
 //! first `limit` keys, list-keys without their values, list-stream by RangeStream. A grant is of the n-th lease, a
 //! put-lease of the n-th key with it. A fill is a transaction of ten puts, whose keys follow from its number, counted from
-//! `first`; filled asks for a random key of the first `keys` fills. `total` ends the run after so many requests, all
-//! measured.
+//! `first`; filled asks for a random key of the first `keys` fills. A put-pod has a value of 4,000 bytes such as a
+//! kube-apiserver stores. `total` ends the run after so many requests, all measured.
 //! With `while` the measured time ends as soon as that file is gone, after `measure-ms` at the latest.
 //! `pid` is the server: its CPU time is taken at the begin and the end of the measured time.
 //! With unary calls, `address` may name several members, over which connections are spread, and `pid` several processes,

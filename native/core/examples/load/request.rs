@@ -1,5 +1,6 @@
-//! The bytes of one request: a HEADERS and a DATA frame, of which only stream ID, key and lease change.
+//! The bytes of one request: a HEADERS and a DATA frame, of which only stream ID, key, lease and pod change.
 
+use crate::kubernetes::Resource;
 use crate::link::has_tls;
 use std::ops::Range;
 use std::sync::OnceLock;
@@ -17,12 +18,16 @@ const FILL_PUTS: usize = 10;
 /// Lease IDs count from here: all up to 2^35 are varints of the same length.
 pub const FIRST_LEASE: u64 = 1 << 28;
 const LEASE_BYTES: usize = 5;
+/// No pod has fewer.
+const POD_BYTES: usize = 4000;
 
 /// What is called.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Call {
     /// A random key.
     Put,
+    /// A random key, whose value is the first `POD_BYTES` of a pod of its own.
+    PutPod,
     /// Key n, with lease n.
     PutLease,
     /// A transaction of `FILL_PUTS` puts, whose keys follow from the request's number.
@@ -58,6 +63,7 @@ impl Call {
         let list = |form| Some(Call::List { limit, form });
         match name {
             "put" => Some(Call::Put),
+            "put-pod" => Some(Call::PutPod),
             "put-lease" => Some(Call::PutLease),
             "fill" => Some(Call::Fill),
             "filled" => Some(Call::Filled),
@@ -76,7 +82,7 @@ impl Call {
 
     fn path(self) -> &'static str {
         match self {
-            Call::Put | Call::PutLease => "/etcdserverpb.KV/Put",
+            Call::Put | Call::PutPod | Call::PutLease => "/etcdserverpb.KV/Put",
             Call::List {
                 form: ListForm::Streamed,
                 ..
@@ -104,6 +110,7 @@ pub struct Requests {
     /// The first of a connection puts its header fields into the server's table, as gRPC's clients do.
     first: Frames,
     next: Frames,
+    call: Call,
 }
 
 impl Requests {
@@ -114,6 +121,7 @@ impl Requests {
         Requests {
             first: Frames::of(&blocks.next(call.path()), &message),
             next: Frames::of(&blocks.next(call.path()), &message),
+            call,
         }
     }
 
@@ -136,6 +144,10 @@ impl Requests {
         }
         if let Some(at) = frames.lease {
             put_lease(&mut added[at..at + LEASE_BYTES], key);
+        }
+        if self.call == Call::PutPod {
+            let at = added.len() - POD_BYTES;
+            added[at..].copy_from_slice(&Resource::Pods.value(key, stream.into())[..POD_BYTES]);
         }
     }
 }
@@ -241,6 +253,7 @@ fn message(call: Call, prefix: &str, value_bytes: usize) -> Message {
             message.key(prefix);
             put_bytes(&mut message.bytes, 2, &value);
         }
+        Call::PutPod => return self::message(Call::Put, prefix, POD_BYTES),
         Call::PutLease => {
             message.key(LEASE_KEY_PREFIX);
             put_bytes(&mut message.bytes, 2, &value);

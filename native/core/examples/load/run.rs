@@ -261,7 +261,7 @@ impl<'a> Run<'a> {
 
     fn send(&mut self, at: usize, begin: u64) -> bool {
         let key = match self.settings.call {
-            Call::Put => splitmix(self.random) % self.settings.keys,
+            Call::Put | Call::PutPod => splitmix(self.random) % self.settings.keys,
             Call::Fill => splitmix(self.settings.first + self.sent),
             Call::Filled => splitmix(splitmix(self.random) % self.settings.keys),
             Call::Range { .. } | Call::List { .. } | Call::Count => 0,

@@ -16,7 +16,7 @@ use crate::streams::{Streams, WIDE};
 use apiserver::Apiserver;
 use cluster::{Cluster, SECOND, Task};
 use mio::{Events, Interest, Poll, Token};
-use objects::Resource;
+pub use objects::Resource;
 use std::collections::{HashMap, VecDeque};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
