@@ -146,14 +146,20 @@ export interface Programs {
   readonly other: readonly string[];
 }
 
-const failsAtEnd = async (programs: Programs, operations: readonly Operation[]): Promise<boolean> => {
+/** False when the time is over, too: with operations left out, a watch may wait for a revision that never comes. */
+const failsAtEnd = async (programs: Programs, operations: readonly Operation[], endMs: number): Promise<boolean> => {
   const pair = await Pair.start(programs.etcd, programs.other);
-  try {
-    const last = operations.length - 1;
-    return (await runOperations(pair, operations)).some(({ index }) => index === last);
-  } finally {
-    await pair.close();
+  let closed: Promise<void> | undefined;
+  const timer = setTimeout(() => void (closed = pair.close()), Math.max(1, endMs - performance.now()));
+  let fails = false;
+  for (const operation of operations) {
+    if (closed === undefined) fails = (await step(pair, operation)).differences.length > 0;
   }
+  clearTimeout(timer);
+  // Once more, for a restart that was under way.
+  await closed;
+  await pair.close();
+  return fails && closed === undefined;
 };
 
 /**
@@ -167,13 +173,13 @@ export const shrink = async (
 ): Promise<readonly Operation[]> => {
   const end = performance.now() + budgetMs;
   const culprit = operations.slice(-1);
-  if (await failsAtEnd(programs, culprit)) return culprit;
+  if (await failsAtEnd(programs, culprit, end)) return culprit;
   let before = operations.slice(0, -1);
   for (let chunk = Math.ceil(before.length / 2); chunk >= 1; chunk = chunk === 1 ? 0 : Math.ceil(chunk / 2)) {
     for (let at = 0; at < before.length;) {
       if (performance.now() > end) return [...before, ...culprit];
       const fewer = [...before.slice(0, at), ...before.slice(at + chunk)];
-      if (await failsAtEnd(programs, [...fewer, ...culprit])) before = fewer;
+      if (await failsAtEnd(programs, [...fewer, ...culprit], end)) before = fewer;
       else at += chunk;
     }
   }

@@ -12,6 +12,10 @@ const withIndexes = (message: JsonObject): JsonObject => {
     : { ...others, unappliedEntries: Number(raftIndex) - Number(raftAppliedIndex) };
 };
 
+/** Whether reduced messages, or one, tell of entries that are not applied yet. */
+export const isApplying = (body: Json): boolean =>
+  isJsonList(body) ? body.some(isApplying) : isJsonObject(body) && Number(body["unappliedEntries"] ?? 0) > 0;
+
 const withoutIgnored = (value: Json): Json => {
   if (isJsonList(value)) return value.map((item) => withoutIgnored(item));
   if (!isJsonObject(value)) return value;

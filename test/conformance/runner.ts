@@ -11,6 +11,7 @@ import {
   hangMs,
   HttpClient,
   rpcTypes,
+  until,
   type GrpcReply,
   type HttpReply,
   type Json,
@@ -25,7 +26,7 @@ import type {
   WatchOperation,
 } from "./operation.js";
 import { LiveWatches } from "./live-watches.js";
-import { reduced } from "./reduced.js";
+import { isApplying, reduced } from "./reduced.js";
 
 /** Headers that are the transport's own business; a server chooses freely whether it compresses. */
 const ignoredHeaders = new Set([
@@ -151,7 +152,20 @@ export class Target {
     this.#live = new LiveWatches(port, this.#grpc);
   }
 
+  /** A status is asked for until all is applied: etcd answers a write before it counts the entry as applied. */
   async run(operation: RequestOperation): Promise<Outcome> {
+    let outcome!: Outcome;
+    await until(async () => !isApplying((outcome = await this.#runOnce(operation)).body), "all entries are applied");
+    return outcome;
+  }
+
+  close(): void {
+    this.#live.close();
+    this.#grpc.close();
+    this.#http.close();
+  }
+
+  async #runOnce(operation: RequestOperation): Promise<Outcome> {
     switch (operation.kind) {
       case "grpc":
         return this.#runGrpc(operation);
@@ -174,12 +188,6 @@ export class Target {
         return httpOutcome(await this.#http.send({ method, path, headers, body }));
       }
     }
-  }
-
-  close(): void {
-    this.#live.close();
-    this.#grpc.close();
-    this.#http.close();
   }
 
   async #runGrpc(operation: GrpcOperation): Promise<Outcome> {
