@@ -86,7 +86,9 @@ async function measurePuts(arena: Arena): Promise<Readings> {
     measureMs,
   });
   if (failed > 0) throw new Error(`${failed} puts failed`);
-  return { "puts, /s": (1000 * completed) / measureMs, "CPU of one, µs": cpuUs };
+  const { dbSizeInUse } = await arena.server.call("Maintenance/Status", {});
+  const disk = Number(dbSizeInUse) / (await arena.server.revision());
+  return { "puts, /s": (1000 * completed) / measureMs, "CPU of one, µs": cpuUs, "disk of one, bytes": disk };
 }
 
 const readings: Record<string, Readings[]> = {};
