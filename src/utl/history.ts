@@ -42,6 +42,7 @@ class Records {
       bytes += value.length;
       position.main = key.main;
       position.sub = key.sub + 1;
+      if (visitor.hasEnough === true) return true;
     }
     return records > 0;
   }

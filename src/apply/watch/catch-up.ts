@@ -14,10 +14,11 @@
  */
 import type { Backend, RecordVisitor, ScanPosition } from "../../storage/backend/index.js";
 import type { MvccStore } from "../../storage/mvcc/index.js";
-import { EventBatch, type PreviousReads } from "./event-batch.js";
+import type { EventBatch } from "./event-batch.js";
 import type { LongResponse } from "./long-response.js";
 import type { SendTimes } from "./metrics.js";
 import type { MatchVisitor, RangeIndex, RangeIndices } from "./range-index.js";
+import type { SpareBatches } from "./spare-batches.js";
 import type { WatchResponses } from "./watch-responses.js";
 import { none, type Watcher, type WatcherTable } from "./watcher-table.js";
 
@@ -45,7 +46,7 @@ export interface CatchUpSurroundings {
   readonly backend: Backend;
   readonly responses: WatchResponses;
   readonly times: SendTimes;
-  readonly counts: PreviousReads;
+  readonly batches: SpareBatches;
   /** All passes'. */
   readonly long: LongResponse;
   /** These watchers have all there is up to the current revision. */
@@ -93,7 +94,7 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     this.#keepsRecords = keepsRecords;
     this.index = index;
     this.#watchers = surroundings.watchers;
-    this.#batch = new EventBatch(surroundings.store, this.#watchers, surroundings.counts);
+    this.#batch = surroundings.batches.take();
     this.#position = { main: from, sub: 0 };
   }
 
@@ -110,6 +111,11 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
   /** The store is another one, of which records may be gone. */
   restored(): void {
     this.#keepsRecords = false;
+  }
+
+  /** `step` has returned true, and is not called again. */
+  end(): void {
+    this.#surroundings.batches.give(this.#batch);
   }
 
   /** Sends at most about `bytesMax`, or reads a slice; true when the group has all there is. */
@@ -216,8 +222,11 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     return true;
   }
 
+  get hasEnough(): boolean {
+    return this.#cutMain !== 0;
+  }
+
   visit(main: number, sub: number, tombstone: boolean, bytes: Uint8Array, start: number, end: number): void {
-    if (this.#cutMain !== 0) return;
     const isNew = main !== this.#lastMain;
     const isAbove = main > this.#surroundings.store.currentRevision;
     if (isAbove || (isNew && this.#isSliceDone)) {

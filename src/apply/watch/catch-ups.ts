@@ -150,6 +150,7 @@ export class CatchUps {
   #step(pass: Pass): void {
     if (!pass.catchUp.step(sendBytesMax)) return;
     this.#passes.splice(this.#passes.indexOf(pass), 1);
+    pass.catchUp.end();
     this.#surroundings.joined(pass.catchUp.index);
   }
 }

@@ -26,7 +26,7 @@ const Kind = { put: 0, delete: 1, create: 2 } as const;
 const blockBytesMin = 1 << 14;
 const blockBytes = 1 << 20;
 /** Blocks kept for the next batch. */
-const blocksKept = 4;
+const usualBlocksKept = 4;
 /** Tags and lengths around an event's parts. */
 const overheadMax = 64;
 /** Deliveries of one watcher without a look at its events' bytes. */
@@ -98,8 +98,8 @@ export class EventBatch {
     return this.#deliveryEvents.length;
   }
 
-  /** Forgets everything; no watcher may be touched any more. */
-  clear(): void {
+  /** Forgets everything; no watcher may be touched any more. The memory of so many blocks is kept. */
+  clear(blocksKept = usualBlocksKept): void {
     this.#length = this.#filled = this.#blockAt = 0;
     this.#blocks.length = Math.min(this.#blocks.length, blocksKept);
     if (this.#blocks.some((block) => block.length > blockBytes))

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { GrpcCode } from "../../errors/index.js";
+import { CatchUp } from "./catch-up.js";
 import { usualLongLimits, type LongLimits } from "./long-response.js";
 import { eventsOf, revisionOf, textOf, WatchRig, type Client } from "./rig.test-support.js";
 
@@ -284,6 +285,22 @@ test("a reader that stops costs a bounded number of bytes, and misses nothing wh
   rig.settle();
   assert.equal(eventsOf(client.take()).length, 1000);
   assert.equal(rig.watches.slowWatchers, 0);
+});
+
+test("who is read up response by response costs one reading of each record, and no new memory for each response", async (t) => {
+  const { rig, client } = await open();
+  // Of two keys, so that responses and slices of the scan end at different places.
+  for (let i = 0; i < 2000; i++) rig.put(i % 10 === 0 ? "other" : "a", "x".repeat(10_000));
+  const scans = t.mock.method(rig.backend, "scanRecords");
+  const visits = t.mock.method(CatchUp.prototype, "visit");
+  const blocks = t.mock.method(Buffer, "allocUnsafeSlow");
+  rig.create(1, { key: "a", startRevision: 1 });
+  rig.settle();
+  assert.equal(eventsOf(client.responses).length, 1800);
+  assert.ok(client.responses.length > 50);
+  // A scan ends with the first record that is left to the next one.
+  assert.ok(visits.mock.callCount() <= 2000 + scans.mock.callCount(), `${visits.mock.callCount()} records were read`);
+  assert.ok(blocks.mock.callCount() < 10, `${blocks.mock.callCount()} blocks were made`);
 });
 
 test("requests without end whose answers nobody reads end the stream", async () => {

@@ -13,9 +13,11 @@ import { ErrCompacted, ErrTooManyRequests, grpcCodeNames, unmarshalMessageError 
 import { CallKind, ReplyBatchWriter, type CallBatchReader } from "../../native/index.js";
 import { decodeWatchRequest, validate, WatchRequestDescriptor, type WatchCreateRequest } from "../../proto/index.js";
 import { CatchUps } from "./catch-ups.js";
+import { EventBatch, type PreviousReads } from "./event-batch.js";
 import { RangeIndices, type RangeIndex } from "./range-index.js";
 import { type LongLimits, LongResponse, usualLongLimits } from "./long-response.js";
 import { attachWatchMetrics, SendTimes } from "./metrics.js";
+import { SpareBatches } from "./spare-batches.js";
 import { SyncedWatchers } from "./synced-watchers.js";
 import { WatchProgress } from "./watch-progress.js";
 import { WatchResponses } from "./watch-responses.js";
@@ -28,7 +30,6 @@ import type { Backend } from "../../storage/backend/index.js";
 import type { MvccStore } from "../../storage/mvcc/index.js";
 import type { Judge } from "../requests/judge.js";
 import type { HeaderWriter } from "../requests/response.js";
-import type { PreviousReads } from "./event-batch.js";
 
 /** The watch ID of answers that are about no watcher. */
 const noWatchId = -1;
@@ -89,14 +90,15 @@ export class Watches {
       this.#end(stream, tooLargeError(size)),
     );
     this.#longResponse = long;
-    const shared = { store, watchers, indices, responses, times, counts };
+    const shared = { store, watchers, indices, responses, times };
     const compacted = (watcher: Watcher): void => this.#refuseCompacted(watcher);
     const joined = (group: RangeIndex): void => this.#synced.join(group);
-    const catchUps = (this.#catchUps = new CatchUps({ ...shared, backend, long, compacted, joined }));
+    const batches = new SpareBatches(() => new EventBatch(store, watchers, counts));
+    const catchUps = (this.#catchUps = new CatchUps({ ...shared, backend, batches, long, compacted, joined }));
     const flushMuch = (): void => {
       if (this.#writer.length >= flushBytes) this.flush();
     };
-    this.#synced = new SyncedWatchers({ ...shared, catchUps, flushMuch, wake });
+    this.#synced = new SyncedWatchers({ ...shared, counts, catchUps, flushMuch, wake });
     this.#progress = new WatchProgress({
       intervalMs: options.progressIntervalMs,
       clock: options.clock,

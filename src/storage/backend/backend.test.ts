@@ -15,6 +15,7 @@ import {
   metaKey,
   smallBuckets,
   type Backend,
+  type ScanPosition,
   type LmdbBackendOptions,
 } from "./index.js";
 
@@ -43,15 +44,21 @@ function recordOf(backend: Backend, main: number, sub: number, tombstone: boolea
   return Buffer.from(view.bytes.subarray(view.start, view.end)).toString("hex");
 }
 
-function scanAll(backend: Backend, from: { main: number; sub: number }, records: number, bytes: number): string[] {
+/** `enough`: with so many records of a scan its visitor has enough. */
+function scanAll(backend: Backend, from: ScanPosition, records: number, bytes: number, enough = Infinity): string[] {
   const found: string[] = [];
   const position = { ...from };
+  let visited = 0;
   const visitor = {
+    get hasEnough(): boolean {
+      return visited === enough;
+    },
     visit(main: number, sub: number, tombstone: boolean, value: Uint8Array, start: number, end: number): void {
+      assert.ok(++visited <= Math.min(records, enough), "the scan goes on");
       found.push(`${main}.${sub}${tombstone ? "t" : ""} ${Buffer.from(value.subarray(start, end)).toString("hex")}`);
     },
   };
-  while (backend.scanRecords(position, { records, bytes }, visitor));
+  while (backend.scanRecords(position, { records, bytes }, visitor)) visited = 0;
   return found;
 }
 
@@ -69,7 +76,8 @@ function assertEqual(lmdb: Backend, memory: Backend, prng: SeededPrng, lastMain:
   const from = { main: prng.below(lastMain + 2), sub: prng.below(3) };
   const records = 1 + prng.below(20);
   const bytes = 1 + prng.below(3000);
-  assert.deepEqual(scanAll(lmdb, from, records, bytes), scanAll(memory, from, 1000, Infinity));
+  const all = scanAll(memory, from, 1000, Infinity, 1 + prng.below(20));
+  assert.deepEqual(scanAll(lmdb, from, records, bytes, 1 + prng.below(10)), all);
   for (let i = 0; i < 10; i++) {
     const main = prng.below(lastMain + 3);
     const sub = prng.below(4);

@@ -42,6 +42,8 @@ export interface RecordVisitor {
     end: number,
     checksum?: number,
   ): void;
+  /** True ends a scan behind the record that was visited last. */
+  readonly hasEnough?: boolean;
 }
 
 /** Tells records from any others: how many they are, and the sum of their checksums modulo `checksumsModulus`. */
@@ -120,8 +122,8 @@ export interface Backend {
   deleteRecord(main: number, sub: number, tombstone: boolean): void;
   putApart(bucket: SmallBucket, key: Uint8Array, value: Uint8Array): void;
   /**
-   * Visits records in order of revision from `position` on, tombstones included, until a limit is
-   * reached, and moves `position` behind them. False when there was nothing more to visit.
+   * Visits records in order of revision from `position` on, tombstones included, until a limit is reached or the
+   * visitor has enough, and moves `position` behind them. False when there was nothing more to visit.
    */
   scanRecords(position: ScanPosition, limits: ScanLimits, visitor: RecordVisitor): boolean;
 

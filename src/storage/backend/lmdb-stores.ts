@@ -279,7 +279,7 @@ export class LmdbStores {
       for (const { value: size } of key.getRange(range)) {
         records++;
         bytes += size;
-        if (bytes >= limits.bytes) break;
+        if (bytes >= limits.bytes || visitor.hasEnough === true) break;
       }
     } finally {
       decoder.visitor = undefined;

@@ -285,6 +285,7 @@ export class MemoryBackend implements Backend {
       position.sub = record.sub + 1;
       records++;
       bytes += record.bytes.length;
+      if (visitor.hasEnough === true) break;
     }
     return records > 0;
   }

@@ -115,6 +115,7 @@ export class SegmentQueue {
         position.sub = sub + 1;
         records++;
         bytes += end - start;
+        if (visitor.hasEnough === true) return true;
       }
     }
     return records > 0;
