@@ -9,6 +9,7 @@
 //! Dictionaries are entries of `checks`. Whoever opens an environment lets all threads know those that it has.
 
 mod dictionary;
+mod expander;
 mod instructions;
 mod packer;
 #[cfg(test)]
@@ -20,10 +21,7 @@ pub use packer::Packer;
 
 use super::crc::append_both;
 use super::{CHECKSUM_BYTES, entry_checksum, split_checked};
-use dictionary::Dictionary;
-use std::cell::RefCell;
-use std::sync::Arc;
-use zstd_safe::{DCtx, WriteBuf};
+use zstd_safe::WriteBuf;
 
 const MAGIC: [u8; 4] = zstd_safe::MAGICNUMBER.to_le_bytes();
 /// Longer records are stored plain: what a frame says of its length must not take any amount of memory.
@@ -88,34 +86,8 @@ pub fn hash(crc: u32, key: &[u8], stored: &[u8], room: &mut Vec<u8>) -> Option<(
 pub fn expand<B: WriteBuf + ?Sized>(key: &[u8], stored: &[u8], room: &mut B) -> Option<()> {
     let (frame, checksums) =
         stored.split_at_checked(stored.len().checked_sub(2 * CHECKSUM_BYTES)?)?;
-    let length = EXPANDER.with_borrow_mut(|expander| expander.expand(frame, room))?;
+    let length = expander::expand(frame, dictionary_of(frame)?, room)?;
     let is_whole = plain_length(frame) == Some(length);
     let checksum = entry_checksum(key, &room.as_slice()[..length]).to_le_bytes();
     (is_whole && checksums.starts_with(&checksum)).then_some(())
-}
-
-thread_local! {
-    static EXPANDER: RefCell<Expander> = RefCell::new(Expander {
-        context: DCtx::create(),
-        dictionary: None,
-    });
-}
-
-struct Expander {
-    context: DCtx<'static>,
-    /// That of the record before.
-    dictionary: Option<Arc<Dictionary>>,
-}
-
-impl Expander {
-    fn expand<B: WriteBuf + ?Sized>(&mut self, frame: &[u8], room: &mut B) -> Option<usize> {
-        let id = dictionary_of(frame)?;
-        let former = self.dictionary.take().filter(|former| former.id == id);
-        let dictionary = former.or_else(|| dictionary::find(id))?;
-        let length = self
-            .context
-            .decompress_using_ddict(room, frame, &dictionary.expander);
-        self.dictionary = Some(dictionary);
-        length.ok()
-    }
 }

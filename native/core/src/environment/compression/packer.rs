@@ -7,11 +7,18 @@ use crate::priority;
 use std::mem;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
-use zstd_safe::{CCtx, CDict};
+use zstd_safe::{CCtx, CParameter, DictAttachPref, ParamSwitch};
 
-/// Of zstd. Its faster levels, and LZ4 with the same dictionary, expand a record in two thirds of the time or more, and
-/// leave 1.6 to 2.4 times as much of it.
-const LEVEL: i32 = 1;
+/// A record is read more often than written, so these are what expands fastest.
+const PARAMETERS: [CParameter; 3] = [
+    // Faster levels, and LZ4 with the same dictionary, find less of it: they leave more, and expand it no sooner.
+    CParameter::CompressionLevel(1),
+    // What no dictionary has, IDs and hashes, stays as it is. Huffman's code would take a third off a record, and make
+    // its expansion twice as long.
+    CParameter::LiteralCompressionMode(ParamSwitch::Disable),
+    // Else the dictionary's tables are copied for each record of more than 8 KiB.
+    CParameter::ForceAttachDict(DictAttachPref::ForceAttach),
+];
 /// Shorter records are hardly more than their keys.
 const PLAIN_BYTES_MIN: usize = 64;
 /// A dictionary is made of so many bytes of samples. One of 4 MB leaves 1 % less of a kube-apiserver's objects, but comes so
@@ -23,7 +30,7 @@ const SAMPLE_BYTES_MAX: usize = 64 << 10;
 /// next ones have seen what a cluster is used for.
 const SPARSER: u64 = 8;
 /// An environment has no more.
-const DICTIONARIES_MAX: u32 = 8;
+pub const DICTIONARIES_MAX: u32 = 8;
 /// Of the thread that makes a dictionary while there is one: it can wait, and puts cannot.
 const LATER_NICENESS: i32 = 19;
 /// Compressed records lie in pieces of this size, which do not move.
@@ -38,8 +45,8 @@ pub struct Packer {
 
 #[derive(Default)]
 struct State {
-    context: CCtx<'static>,
-    dictionary: Option<CDict<'static>>,
+    /// It has the dictionary; `None`: there is none.
+    context: Option<CCtx<'static>>,
     frame: Vec<u8>,
     /// Records of the transaction under way.
     pieces: Vec<Vec<u8>>,
@@ -57,7 +64,7 @@ impl Packer {
         }
         let state = &mut *lock(&self.state);
         state.samples.begin(number);
-        state.dictionary = (number > 0).then(|| CDict::create(bytes, LEVEL));
+        state.context = (number > 0).then(|| context_with(bytes));
         true
     }
 
@@ -87,15 +94,13 @@ impl Packer {
 impl State {
     /// Leaves a frame that is shorter than the value with what else is stored; `None`: there is none.
     fn compress(&mut self, value: &[u8]) -> Option<()> {
-        let dictionary = self.dictionary.as_ref()?;
+        let context = self.context.as_mut()?;
         if !(PLAIN_BYTES_MIN..=PLAIN_BYTES_MAX).contains(&value.len()) {
             return None;
         }
         self.frame.clear();
         self.frame.reserve(value.len());
-        let length = self
-            .context
-            .compress_using_cdict(&mut self.frame, value, dictionary);
+        let length = context.compress2(&mut self.frame, value);
         (length.ok()? + CHECKSUM_BYTES < value.len()).then_some(())
     }
 
@@ -129,7 +134,7 @@ impl State {
             let samples = mem::take(&mut self.samples.bytes);
             let lengths = mem::take(&mut self.samples.lengths);
             self.samples.is_wanted = false;
-            let is_later = self.dictionary.is_some();
+            let is_later = self.context.is_some();
             let make = move || {
                 if is_later {
                     priority::stand_back(LATER_NICENESS);
@@ -141,6 +146,15 @@ impl State {
         }
         None
     }
+}
+
+fn context_with(dictionary: &[u8]) -> CCtx<'static> {
+    let mut context = CCtx::create();
+    for parameter in PARAMETERS {
+        context.set_parameter(parameter).expect("zstd has it");
+    }
+    context.load_dictionary(dictionary).expect("it is one");
+    context
 }
 
 /// Records from which the next dictionary is made.

@@ -140,14 +140,63 @@ fn what_goes_in_comes_out() {
     }
 }
 
+/// What is stored of one record.
+fn packed(packer: &Packer, record: &[u8]) -> Vec<u8> {
+    let mut transaction = Transaction::of(&[record.to_vec()]);
+    packer.pack(&mut transaction.instructions(), DATABASE);
+    transaction.stored(DATABASE).remove(0)
+}
+
+#[test]
+fn records_of_any_number_of_dictionaries_are_read_in_any_order() {
+    let mut state = 1_234_567;
+    let packer = Packer::default();
+    let pack = |id: u32| {
+        let mut bytes = dictionary().to_vec();
+        bytes[4..8].copy_from_slice(&id.to_le_bytes());
+        // With other contents, too: the wrong one gives another record.
+        let end = bytes.len() - 1 - id as usize % 100;
+        bytes.truncate(end);
+        assert!(packer.set_dictionary(&bytes, 1));
+        let record = object(&mut state);
+        let stored = packed(&packer, &record);
+        assert_eq!(dictionary_of(&stored), Some(id));
+        (stored, record)
+    };
+    let ids = 100_000..100_000 + 2 * packer::DICTIONARIES_MAX;
+    let all: Vec<_> = ids.map(pack).collect();
+    let mut room = Vec::new();
+    for _ in 0..200 {
+        let (stored, record) = &all[random(&mut state) as usize % all.len()];
+        assert_eq!(open(&key_of(0), stored, &mut room), Some(&record[..]));
+    }
+}
+
+#[test]
+fn what_no_dictionary_has_is_stored_as_it_is_and_read_in_huffman_s_code_too() {
+    let mut state = 815;
+    let digits = noise(&mut state, 500).into_iter();
+    let own: Vec<u8> = digits.map(|byte| b'0' + byte % 10).collect();
+    let record = [object(&mut state), own.clone(), object(&mut state)].concat();
+    let has_own = |stored: &[u8]| stored.windows(8).any(|bytes| bytes == &own[..8]);
+    let stored = packed(&packer(), &record);
+    assert!(is_compressed(&stored) && has_own(&stored));
+
+    // As zstd compresses unless it is told otherwise, and as earlier releases have stored records.
+    let mut stored = Vec::with_capacity(record.len());
+    let made = zstd_safe::CCtx::create().compress_using_dict(&mut stored, &record, dictionary(), 1);
+    assert!(made.is_ok() && !has_own(&stored));
+    stored.extend(entry_checksum(&key_of(0), &record).to_le_bytes());
+    stored.extend(entry_checksum(&key_of(0), &stored).to_le_bytes());
+    let mut room = Vec::new();
+    assert_eq!(open(&key_of(0), &stored, &mut room), Some(&record[..]));
+}
+
 #[test]
 fn every_bit_counts() {
     let mut state = 4711;
     let record = object(&mut state);
-    let mut transaction = Transaction::of(std::slice::from_ref(&record));
-    let packer = packer();
-    packer.pack(&mut transaction.instructions(), DATABASE);
-    let stored = transaction.stored(DATABASE).remove(0);
+    let stored = packed(&packer(), &record);
     let mut room = Vec::new();
     for bit in 0..stored.len() * 8 {
         let mut other = stored.clone();
