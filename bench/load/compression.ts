@@ -3,8 +3,9 @@
  *
  *   node dist/bench/load/compression.js --turns=3 --nodes=4000 [--puts]
  *
- * With --puts, puts of pods that nobody watches are all. Each turn starts both servers from empty folders. Prints one
- * JSON line with the medians of each and all readings.
+ * With --puts, puts of pods that nobody watches are all. Each turn starts both servers from empty folders, and takes each
+ * measurement of one right after the other: a machine's speed drifts. Prints one JSON line with the medians of each, of
+ * their ratios, and all readings.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { open } from "node:fs/promises";
@@ -27,8 +28,13 @@ const { values } = parseArgs({
     folder: { type: "string", default: tmpdir() },
   },
 });
-const servers = { plain: [], compressed: ["--backend-compression"] } as const;
-const pods = { call: "list", prefix: "/registry/pods/", connections: 1, streams: 1, "warmup-ms": 1000 } as const;
+const pods = { call: "list", prefix: "/registry/pods/", connections: 1, streams: 1, "warmup-ms": 400 } as const;
+
+interface Listed {
+  readonly completed: number;
+  readonly seconds: number;
+  readonly serverCpuSeconds: number;
+}
 
 /** The next list comes from the disk, as from a database that does not fit into memory. Nobody may have read the file yet. */
 async function leaveCache({ dataDir }: Server): Promise<void> {
@@ -37,7 +43,9 @@ async function leaveCache({ dataDir }: Server): Promise<void> {
   await file.close();
 }
 
-async function measure(arena: Arena): Promise<Readings> {
+type Measurement = (arena: Arena) => Promise<Readings>;
+
+async function writes(arena: Arena): Promise<Readings> {
   const { server } = arena;
   const cluster = new Commanded(arena, { call: "kubernetes" });
   /** Writes a second while the cluster grows to so many nodes. */
@@ -49,35 +57,31 @@ async function measure(arena: Arena): Promise<Readings> {
   // The first dictionaries are made during the first quarter.
   const [first, later] = [await grow(Math.ceil(Number(values.nodes) / 4)), await grow(Number(values.nodes))];
   cluster.close();
-  const list = async (limit: number): Promise<{ rate: number; cpuMs: number }> => {
-    const measured = { completed: 0, seconds: 0, serverCpuSeconds: 0 };
-    const { completed, seconds, serverCpuSeconds } = await arena.load<typeof measured>({
-      ...pods,
-      limit,
-      "measure-ms": 4000,
-    });
-    return { rate: completed / seconds, cpuMs: (1000 * serverCpuSeconds) / completed };
+  return { "first writes, /s": first, "later writes, /s": later };
+}
+
+function lists(limit: number): Measurement {
+  return async (arena) => {
+    const { completed, seconds, serverCpuSeconds } = await arena.load<Listed>({ ...pods, limit, "measure-ms": 1000 });
+    return {
+      [`${limit} pods, /s`]: completed / seconds,
+      [`CPU of ${limit}, ms`]: (1000 * serverCpuSeconds) / completed,
+    };
   };
-  const [all, page] = [await list(10_000), await list(500)];
+}
+
+async function disk(arena: Arena): Promise<Readings> {
+  const { server } = arena;
   // All is in the file then, compressed with a dictionary, and nothing else.
   await server.call("Maintenance/Defragment", {});
   const { dbSizeInUse } = await server.call("Maintenance/Status", {});
   await leaveCache(server);
-  const cold = await arena.load<{ seconds: number }>({ ...pods, limit: 10_000, total: 1, "warmup-ms": 0 });
-  return {
-    "disk, MB": Number(dbSizeInUse) / 1e6,
-    "first writes, /s": first,
-    "later writes, /s": later,
-    "10,000 pods, /s": all.rate,
-    "CPU of them, ms": all.cpuMs,
-    "from the disk, ms": 1000 * cold.seconds,
-    "500 pods, /s": page.rate,
-    "CPU of these, ms": page.cpuMs,
-  };
+  const { seconds } = await arena.load<Listed>({ ...pods, limit: 10_000, total: 1, "warmup-ms": 0 });
+  return { "disk, MB": Number(dbSizeInUse) / 1e6, "from the disk, ms": 1000 * seconds };
 }
 
-/** Puts alone, on a server of their own; the first dictionaries are made during the warm-up. */
-async function measurePuts(arena: Arena): Promise<Readings> {
+/** The first dictionaries are made during the warm-up. */
+async function puts(arena: Arena): Promise<Readings> {
   const measureMs = 3000;
   const { completed, cpuUs, failed } = await arena.requests({
     call: "put-pod",
@@ -91,23 +95,36 @@ async function measurePuts(arena: Arena): Promise<Readings> {
   return { "puts, /s": (1000 * completed) / measureMs, "CPU of one, µs": cpuUs, "disk of one, bytes": disk };
 }
 
-const readings: Record<string, Readings[]> = {};
+const listRounds = Array.from({ length: 4 }, () => [lists(10_000), lists(500)]).flat();
+const measurements = values.puts ? [puts] : [writes, ...listRounds, disk];
+/** By figure: each reading without and with compression. */
+const readings: Record<string, [plain: number, compressed: number][]> = {};
+
+async function compare(plain: Arena, compressed: Arena): Promise<Readings> {
+  for (const measure of measurements) {
+    const both = [await measure(plain), await measure(compressed)] as const;
+    for (const figure of Object.keys(both[0])) (readings[figure] ??= []).push([both[0][figure]!, both[1][figure]!]);
+    process.stderr.write(`${JSON.stringify(both)}\n`);
+  }
+  return {};
+}
+
 const folder = mkdtempSync(join(values.folder, "etcd-ts-load-"));
 try {
-  for (let turn = 1; turn <= Number(values.turns); turn++) {
-    for (const [name, flags] of Object.entries(servers)) {
+  for (let seed = 1; seed <= Number(values.turns); seed++) {
+    const withServer = async (flags: string[], run: Measurement): Promise<Readings> => {
       const server = await Server.start({ name: "ours", command: ourCommand() }, values.folder, { flags });
-      const options = { program: values.load, folder, seed: turn, scale: 1, curves: [] };
-      const found = await Arena.run({ run: values.puts ? measurePuts : measure }, server, options);
-      (readings[name] ??= []).push(found);
-      process.stderr.write(`${name}: ${JSON.stringify(found)}\n`);
-    }
+      return await Arena.run({ run }, server, { program: values.load, folder, seed, scale: 1, curves: [] });
+    };
+    await withServer([], (plain) => withServer(["--backend-compression"], (other) => compare(plain, other)));
   }
 } finally {
   rmSync(folder, { recursive: true, force: true });
 }
-const medians = Object.entries(readings).map(([name, all]) => {
-  const figures = Object.keys(all[0]!).map((figure) => [figure, median(all.map((one) => one[figure]!))] as const);
-  return [name, Object.fromEntries(figures)] as const;
-});
-process.stdout.write(`${JSON.stringify({ ...values, medians: Object.fromEntries(medians), readings })}\n`);
+const medians = Object.entries(readings).map(([figure, pairs]) => ({
+  figure,
+  plain: median(pairs.map(([plain]) => plain)),
+  compressed: median(pairs.map(([, compressed]) => compressed)),
+  ratio: median(pairs.map(([plain, compressed]) => compressed / plain)),
+}));
+process.stdout.write(`${JSON.stringify({ ...values, medians, readings })}\n`);
