@@ -28,7 +28,9 @@ const { values } = parseArgs({
     folder: { type: "string", default: tmpdir() },
   },
 });
-const pods = { call: "list", prefix: "/registry/pods/", connections: 1, streams: 1, "warmup-ms": 400 } as const;
+const pods = { call: "list", prefix: "/registry/pods/", connections: 1, streams: 1, "warmup-ms": 0 } as const;
+const namespaces = 100;
+const roomyQuota = "--quota-backend-bytes=64000000000";
 
 interface Listed {
   readonly completed: number;
@@ -60,14 +62,25 @@ async function writes(arena: Arena): Promise<Readings> {
   return { "first writes, /s": first, "later writes, /s": later };
 }
 
+/** The same first pods, again and again. */
 function lists(limit: number): Measurement {
   return async (arena) => {
-    const { completed, seconds, serverCpuSeconds } = await arena.load<Listed>({ ...pods, limit, "measure-ms": 1000 });
+    const { completed, seconds, serverCpuSeconds } = await arena.load<Listed>({ ...pods, limit, total: 1e5 / limit });
     return {
       [`${limit} pods, /s`]: completed / seconds,
       [`CPU of ${limit}, ms`]: (1000 * serverCpuSeconds) / completed,
     };
   };
+}
+
+/** Each pod once, a namespace at a time. */
+async function allPods(arena: Arena): Promise<Readings> {
+  let seconds = 0;
+  for (let number = 0; number < namespaces; number++) {
+    const prefix = `${pods.prefix}team-${String(number).padStart(2, "0")}/`;
+    seconds += (await arena.load<Listed>({ ...pods, prefix, limit: 0, total: 1 })).seconds;
+  }
+  return { "all pods, ms": 1000 * seconds };
 }
 
 async function disk(arena: Arena): Promise<Readings> {
@@ -76,7 +89,7 @@ async function disk(arena: Arena): Promise<Readings> {
   await server.call("Maintenance/Defragment", {});
   const { dbSizeInUse } = await server.call("Maintenance/Status", {});
   await leaveCache(server);
-  const { seconds } = await arena.load<Listed>({ ...pods, limit: 10_000, total: 1, "warmup-ms": 0 });
+  const { seconds } = await arena.load<Listed>({ ...pods, limit: 10_000, total: 1 });
   return { "disk, MB": Number(dbSizeInUse) / 1e6, "from the disk, ms": 1000 * seconds };
 }
 
@@ -96,7 +109,7 @@ async function puts(arena: Arena): Promise<Readings> {
 }
 
 const listRounds = Array.from({ length: 4 }, () => [lists(10_000), lists(500)]).flat();
-const measurements = values.puts ? [puts] : [writes, ...listRounds, disk];
+const measurements = values.puts ? [puts] : [writes, allPods, ...listRounds, allPods, disk];
 /** By figure: each reading without and with compression. */
 const readings: Record<string, [plain: number, compressed: number][]> = {};
 
@@ -112,7 +125,8 @@ async function compare(plain: Arena, compressed: Arena): Promise<Readings> {
 const folder = mkdtempSync(join(values.folder, "etcd-ts-load-"));
 try {
   for (let seed = 1; seed <= Number(values.turns); seed++) {
-    const withServer = async (flags: string[], run: Measurement): Promise<Readings> => {
+    const withServer = async (own: string[], run: Measurement): Promise<Readings> => {
+      const flags = [roomyQuota, ...own];
       const server = await Server.start({ name: "ours", command: ourCommand() }, values.folder, { flags });
       return await Arena.run({ run }, server, { program: values.load, folder, seed, scale: 1, curves: [] });
     };
