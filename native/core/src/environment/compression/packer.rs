@@ -9,12 +9,16 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use zstd_safe::{CCtx, CParameter, DictAttachPref, ParamSwitch};
 
-/// A record is read more often than written, so these are what expands fastest.
-const PARAMETERS: [CParameter; 3] = [
-    // Faster levels, and LZ4 with the same dictionary, find less of it: they leave more, and expand it no sooner.
-    CParameter::CompressionLevel(1),
-    // What no dictionary has, IDs and hashes, stays as it is. Huffman's code would take a third off a record, and make
-    // its expansion twice as long.
+/// Of zstd. Its faster levels leave more of a record and expand it no sooner. LZ4 with the same dictionary expands a pod in
+/// two thirds of the time or more, and leaves 1.7 times as much.
+pub const LEVEL: i32 = 1;
+/// A record is read more often than written, so these favour its expansion.
+const PARAMETERS: [CParameter; 4] = [
+    CParameter::CompressionLevel(LEVEL),
+    // The greatest: few and long copies.
+    CParameter::MinMatch(7),
+    // What no dictionary has, IDs and hashes, stays as it is. Huffman's code would take up to a third off a record, and
+    // make its expansion twice as long.
     CParameter::LiteralCompressionMode(ParamSwitch::Disable),
     // Else the dictionary's tables are copied for each record of more than 8 KiB.
     CParameter::ForceAttachDict(DictAttachPref::ForceAttach),

@@ -173,6 +173,39 @@ fn records_of_any_number_of_dictionaries_are_read_in_any_order() {
 }
 
 #[test]
+fn a_number_names_one_dictionary() {
+    let mut other = dictionary().to_vec();
+    *other.last_mut().expect("it has some") ^= 1;
+    assert!(!Packer::default().set_dictionary(&other, 1));
+    assert!(learn(dictionary()));
+}
+
+#[test]
+fn any_samples_give_a_dictionary_or_none() {
+    let mut state = 99;
+    for (length, count) in [
+        (0, 0),
+        (64 << 10, 2),
+        (0, 100),
+        (1, 100),
+        (3, 200_000),
+        (64 << 10, 9),
+    ] {
+        for samples in [vec![7; length * count], noise(&mut state, length * count)] {
+            let Some(made) = dictionary::make(&samples, &vec![length; count]) else {
+                continue;
+            };
+            let packer = Packer::default();
+            assert!(packer.set_dictionary(&made, 1));
+            let record = [&samples[..samples.len().min(5000)], &[0; 500]].concat();
+            let (stored, mut room) = (packed(&packer, &record), Vec::new());
+            assert!(is_compressed(&stored));
+            assert_eq!(open(&key_of(0), &stored, &mut room), Some(&record[..]));
+        }
+    }
+}
+
+#[test]
 fn what_no_dictionary_has_is_stored_as_it_is_and_read_in_huffman_s_code_too() {
     let mut state = 815;
     let digits = noise(&mut state, 500).into_iter();
