@@ -1,7 +1,7 @@
 /**
  * What --backend-compression costs and saves: the objects of a kube-apiserver are written and listed, without and with it.
  *
- *   node dist/bench/load/compression.js --turns=3 --nodes=4000 [--puts]
+ *   node dist/bench/load/compression.js --turns=6 --nodes=4000 [--puts]
  *
  * With --puts, puts of pods that nobody watches are all. Each turn starts both servers from empty folders, and takes each
  * measurement of one right after the other: a machine's speed drifts. Prints one JSON line with the medians of each, of
@@ -21,7 +21,7 @@ import { Arena, type Readings } from "./trials/trial.js";
 
 const { values } = parseArgs({
   options: {
-    turns: { type: "string", default: "3" },
+    turns: { type: "string", default: "6" },
     nodes: { type: "string", default: "4000" },
     puts: { type: "boolean", default: false },
     load: { type: "string", default: join(packageRoot, "native", "target", "release", "examples", "load") },
@@ -113,9 +113,11 @@ const measurements = values.puts ? [puts] : [writes, allPods, ...listRounds, all
 /** By figure: each reading without and with compression. */
 const readings: Record<string, [plain: number, compressed: number][]> = {};
 
+/** Who goes second meets what the first has left to do, so that changes from turn to turn. */
 async function compare(plain: Arena, compressed: Arena): Promise<Readings> {
   for (const measure of measurements) {
-    const both = [await measure(plain), await measure(compressed)] as const;
+    const early = plain.seed % 2 === 0 ? await measure(compressed) : null;
+    const both = [await measure(plain), early ?? (await measure(compressed))] as const;
     for (const figure of Object.keys(both[0])) (readings[figure] ??= []).push([both[0][figure]!, both[1][figure]!]);
     process.stderr.write(`${JSON.stringify(both)}\n`);
   }
