@@ -19,6 +19,8 @@ export const cursorMore = 2;
 
 const noBytes = new Uint8Array(0);
 const bufferBytesMin = 256;
+/** Of the two keys of a range that has a name. */
+const namedBytesMax = 1024;
 
 /** `buffer`, or a larger one, with `bytes[start, end)` at its start. */
 export function copyInto(buffer: Uint8Array, bytes: Uint8Array, start: number, end: number): Uint8Array {
@@ -26,6 +28,10 @@ export function copyInto(buffer: Uint8Array, bytes: Uint8Array, start: number, e
   const target = length <= buffer.length ? buffer : new Uint8Array(Math.max(bufferBytesMin, length * 2));
   for (let i = 0; i < length; i++) target[i] = bytes[start + i]!;
   return target;
+}
+
+function latin1Of(bytes: Uint8Array, length: number): string {
+  return Buffer.from(bytes.buffer, bytes.byteOffset, length).toString("latin1");
 }
 
 /** Whether a record with these revisions is to be given. */
@@ -169,6 +175,15 @@ export class KeyIndexCursor {
       if (records.read(record, this.#atRevision)) this.count++;
     }
     return cursorMore;
+  }
+
+  /** Equal for all cursors that have the same range left at the same revision. Null: at most one key is, or keys are long. */
+  nameOfRest(): string | null {
+    if (this.#done || this.#single) return null;
+    this.pause();
+    if (this.#positionLength + this.#endLength > namedBytesMax) return null;
+    const from = latin1Of(this.#position, this.#positionLength) + (this.#afterPosition ? "\0" : "");
+    return `${this.#atRevision} ${from.length} ${from}${latin1Of(this.#end, this.#endLength)}`;
   }
 
   /** To be called before slots of the index may move under a cursor that is to go on. */

@@ -1,6 +1,6 @@
 /**
  * The lives that have begun or ended last: with them the keys that live now are enough to count those that lived a little
- * earlier, as the pages of one long list ask.
+ * earlier.
  * Invariant: all changes above revision `since` are here. Their keys are in the index as long as anybody may ask: a
  * compaction takes away only keys that have not changed above its revision, and below that nothing is read.
  */

@@ -10,6 +10,7 @@ import { fail } from "../../base/index.js";
 import { KeyArena } from "./key-index-arena.js";
 import { GenerationTable } from "./key-index-generations.js";
 import { LifeLog } from "./key-index-lives.js";
+import { RestCounts } from "./key-index-rests.js";
 import { KeyIndexScan } from "./key-index-scan.js";
 import { KeyTree } from "./key-index-tree.js";
 
@@ -23,6 +24,7 @@ export class KeyIndex {
   records: GenerationTable = new GenerationTable();
   tree: KeyTree = new KeyTree(this.arena, this.records);
   lives: LifeLog = new LifeLog();
+  rests: RestCounts = new RestCounts();
 
   /** Becomes what `other` is, which must not be used any more. Cursors must be paused; scans must begin anew. */
   adopt(other: KeyIndex): void {
@@ -30,6 +32,7 @@ export class KeyIndex {
     this.records = other.records;
     this.tree = other.tree;
     this.lives = other.lives;
+    this.rests = other.rests;
   }
 
   /* Results of the last get, put or tombstone. */

@@ -13,7 +13,7 @@ import {
   type Revisions,
   type SliceLimits,
 } from "./contract.js";
-import { cursorEnd, cursorItem, isWithin, KeyIndexCursor, type KeyIndex } from "./key-index.js";
+import { cursorEnd, cursorItem, cursorMore, isWithin, KeyIndexCursor, type KeyIndex } from "./key-index.js";
 import { keyValueOverheadMax, writeKeyOnly, writeRevisions } from "./key-value.js";
 import { readIndexed } from "./indexed-record.js";
 
@@ -26,6 +26,7 @@ type Phase = (typeof Phase)[keyof typeof Phase];
 
 export class RangeScan {
   readonly #revisions: Revisions;
+  readonly #index: KeyIndex;
   readonly #backend: Backend;
   readonly #cursor: KeyIndexCursor;
   readonly #view = emptyRecordView();
@@ -45,10 +46,16 @@ export class RangeScan {
   #visitedBefore = 0;
   /** True: the rest is counted. False: one key more is looked for. */
   #countRest = false;
+  /** The count, as the page before has left it; NaN: it is not known. */
+  #knownCount = Number.NaN;
+  /** What the next page would ask for, and how many keys stand before that. */
+  #rest: string | null = null;
+  #countBeforeRest = 0;
 
   /** Made by `MvccStore.newRangeScan`. */
   constructor(revisions: Revisions, index: KeyIndex, backend: Backend) {
     this.#revisions = revisions;
+    this.#index = index;
     this.#backend = backend;
     this.#cursor = new KeyIndexCursor(index);
   }
@@ -94,6 +101,8 @@ export class RangeScan {
     this.#phase = query.countOnly ? Phase.Count : Phase.Records;
     const { bytes, keyStart, keyEnd, endStart, endEnd } = query;
     this.#cursor.seek(bytes, keyStart, keyEnd, bytes, endStart, endEnd, this.#revision);
+    this.#knownCount = this.#index.rests.of(this.#countRest && query.revision > 0 ? this.#cursor.nameOfRest() : null);
+    this.#rest = null;
     return status;
   }
 
@@ -181,6 +190,9 @@ export class RangeScan {
   /** Returns how many keys may still be looked at in this slice. Without bounds the count tells. */
   #lookForMore(keysMax: number): number {
     if (this.#bounds === null) {
+      // An open transaction may still change what lives at its revision.
+      if (this.#countRest && this.#revision <= this.#revisions.currentRevision) this.#rest = this.#cursor.nameOfRest();
+      this.#countBeforeRest = this.#cursor.count;
       this.#phase = Phase.Count;
       return keysMax;
     }
@@ -217,7 +229,12 @@ export class RangeScan {
 
   /** Counts what lies beyond the limit, or only looks whether anything does. */
   #countOn(keysMax: number): void {
-    const state = this.#countRest ? this.#cursor.countRest(keysMax) : this.#cursor.next(keysMax);
-    if (state === cursorEnd || (state === cursorItem && !this.#countRest)) this.#phase = Phase.Done;
+    const cursor = this.#cursor;
+    if (!this.#countRest) {
+      if (cursor.next(keysMax) === cursorMore) return;
+    } else if (!Number.isNaN(this.#knownCount)) cursor.count = this.#knownCount;
+    else if (cursor.countRest(keysMax) === cursorMore) return;
+    this.#index.rests.keep(this.#rest, cursor.count - this.#countBeforeRest);
+    this.#phase = Phase.Done;
   }
 }

@@ -1,0 +1,113 @@
+/** The counts of the pages of lists, while keys come and go. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { SeededPrng } from "../../base/index.js";
+import { MemoryBackend } from "../backend/index.js";
+import { KeyValueReader, MvccStore, RevisionStatus, type RangeSink } from "./index.js";
+
+interface Page {
+  readonly from: string;
+  readonly end: string;
+  readonly limit: number;
+  readonly revision: number;
+}
+
+/** A store, and the keys that live in it. */
+class Rig {
+  readonly keys = new Set<string>();
+  readonly prng = new SeededPrng(Number(process.env["SEED"] ?? 7));
+  readonly store: MvccStore;
+  readonly #backend: MemoryBackend;
+  #entry = 0;
+
+  private constructor(store: MvccStore, backend: MemoryBackend) {
+    this.store = store;
+    this.#backend = backend;
+  }
+
+  static async open(): Promise<Rig> {
+    const backend = new MemoryBackend();
+    const rig = new Rig(await MvccStore.open({ backend, yield: () => Promise.resolve(), crc32c: () => 0 }), backend);
+    rig.txn(() => rig.churn(6000));
+    return rig;
+  }
+
+  txn(changes: () => void): void {
+    this.store.begin();
+    changes();
+    this.store.end();
+    this.#backend.endEntry(++this.#entry, 1);
+  }
+
+  /** So many keys come or go. Some are others with a zero behind them, as the beginning of a page is. */
+  churn(changes: number): void {
+    for (let i = 0; i < changes; i++) {
+      const key = `${"abc"[this.prng.below(3)]!}/${this.prng.below(2000)}${"\0".repeat(this.prng.below(2))}`;
+      const bytes = Buffer.from(key);
+      if (this.keys.delete(key)) this.store.deleteKey(bytes, 0, bytes.length);
+      else {
+        this.keys.add(key);
+        this.store.put(bytes, 0, bytes.length, bytes, 0, 0, 0, 0);
+      }
+    }
+  }
+
+  /** `visited`: the keys that it has looked at. */
+  read({ from, end, limit, revision }: Page): { count: number; last: string; visited: number } {
+    const bytes = Buffer.from(from + end);
+    const places = { bytes, keyStart: 0, keyEnd: from.length, endStart: from.length, endEnd: bytes.length };
+    const scan = this.store.newRangeScan();
+    const status = scan.start({ ...places, revision, limit, count: true, countOnly: false, keysOnly: false });
+    assert.equal(status, RevisionStatus.Ok);
+    const kv = new KeyValueReader();
+    let [last, visited] = ["", 0];
+    const sink: RangeSink = {
+      record: (record, start, stop) => {
+        kv.read(record, start, stop);
+        last = Buffer.from(record.subarray(kv.keyStart, kv.keyEnd)).toString();
+      },
+    };
+    for (let isDone = false; !isDone; visited += scan.visited) {
+      isDone = scan.next(sink, { keys: 1 + this.prng.below(100), bytes: Infinity });
+    }
+    return { count: scan.count, last, visited };
+  }
+}
+
+const countOf = (keys: Iterable<string>, { from, end }: Page): number =>
+  [...keys].filter((key) => key >= from && (end === "\0" || key < end)).length;
+
+test("the pages of lists at one revision have their counts without a walk, however much changes between them", async () => {
+  const rig = await Rig.open();
+  const limit = 100;
+  const lists = ["b", "c", "\0", "\0"].flatMap((end) => {
+    rig.txn(() => rig.churn(50));
+    const list = { from: "a", end, limit, revision: rig.store.currentRevision, keys: [...rig.keys] };
+    // Two clients in step, whose first pages are of the present.
+    return [list, list].map((one) => ({ ...one, from: `${rig.read({ ...one, revision: 0 }).last}\0` }));
+  });
+  for (let page = 2; page <= 6; page++) {
+    rig.txn(() => rig.churn(10_000));
+    for (const list of lists) {
+      const { count, last, visited } = rig.read(list);
+      assert.equal(count, countOf(list.keys, list));
+      // Three in ten of all keys lived then.
+      assert.ok(count > 5 * limit && visited < 5 * limit, `${visited} keys of ${count} were looked at`);
+      list.from = `${last}\0`;
+      for (const other of [{ from: last }, { from: `${last}\0\0` }, { end: "b/5" }]) {
+        assert.equal(rig.read({ ...list, ...other }).count, countOf(list.keys, { ...list, ...other }));
+      }
+    }
+  }
+});
+
+test("what a transaction has counted before its end is not the count of its revision", async () => {
+  const rig = await Rig.open();
+  const page = { from: "a", end: "\0", limit: 10, revision: 0 };
+  rig.txn(() => {
+    rig.churn(1);
+    page.from = `${rig.read(page).last}\0`;
+    rig.churn(501);
+  });
+  assert.equal(rig.read({ ...page, revision: rig.store.currentRevision }).count, countOf(rig.keys, page));
+});
