@@ -10,10 +10,10 @@ const sizes = [1000, 2000, 3000, 5000, 7500, 10_000, 15_000, 20_000, 30_000, 40_
 const steadyMs = 10_000;
 const compactingMs = 4000;
 /** No further size is begun after it. */
-const sideMsMax = 240_000;
+const sideMsMax = 360_000;
 
-/** As docs/kubernetes.md advises. */
-export const kubernetesFlags = ["--quota-backend-bytes=8589934592", "--watch-progress-notify-interval=5s"] as const;
+/** As docs/kubernetes.md advises, but with room for more than the 50,000 nodes that fill 8 GiB. */
+export const kubernetesFlags = ["--quota-backend-bytes=32000000000", "--watch-progress-notify-interval=5s"] as const;
 
 /** What a write may take, p99; and, p99 as well, beside a compaction, and until watches tell of it. */
 const writeMsMax = 50;
@@ -89,8 +89,10 @@ async function run(arena: Arena): Promise<Readings> {
       let step = await measure(nodes);
       // The machine may have been busy with something else: what is slow twice is slow.
       if (shortcoming(step) !== null) step = await measure(nodes);
-      readings[`p99At${size}`] = step.writes.p99;
-      points.push([nodes, step.writes.p99]);
+      if (step.writes.count > 0) {
+        readings[`p99At${size}`] = step.writes.p99;
+        points.push([nodes, step.writes.p99]);
+      }
       if (shortcoming(step) !== null) break;
       readings["nodes"] = nodes;
       readings["rate"] = step.writes.count / step.seconds;
