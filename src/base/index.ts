@@ -31,6 +31,7 @@ export { goJsonString, quoteByte, quoteBytes, quoteText, runeLength } from "./go
 export type { Environment } from "./environment.js";
 export { hashOfBytes, KeyBytes } from "./key-bytes.js";
 export { hasPrefix, prefixEnd, PrefixMap, type PrefixEntry } from "./key-prefix.js";
+export { latin1Of } from "./latin1-of.js";
 export { LogSampler } from "./log-sampler.js";
 export { bytesText, clockText, durationText, nowMs, type Clock } from "./log-text.js";
 export {

@@ -2,6 +2,7 @@
  * An HTTP/1.1 answer, read in whatever pieces it comes. Its body goes on as views of what came: a stream between members
  * brings thousands of pieces a second, for each of which Node's own client makes objects and copies.
  */
+import { latin1Of } from "../base/index.js";
 const headBytesMax = 64 << 10;
 const [lineFeed, lineBytesMax] = [0x0a, 64];
 
@@ -50,7 +51,7 @@ export class AnswerReader {
 
   #readHead(bytes: Uint8Array): number {
     const before = this.#text.length;
-    this.#text += Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("latin1");
+    this.#text += latin1Of(bytes);
     const end = this.#text.indexOf("\r\n\r\n");
     if (end === -1) {
       if (this.#text.length > headBytesMax) throw new AnswerError("the answer's head is too long");

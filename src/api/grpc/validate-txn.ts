@@ -2,6 +2,7 @@
  * etcd's checks of a Txn request before it is proposed, in etcd's order (reference/errors.md §5, semantics.md).
  * Pure. The first wrong thing found decides the error, so the order of these loops is part of the contract.
  */
+import { latin1Of } from "../../base/index.js";
 import {
   ErrDuplicateKey,
   ErrEmptyKey,
@@ -92,11 +93,11 @@ function openDeletionAfter(ops: readonly RequestOp[], before: string): string | 
   let from = before;
   for (const { request } of ops) {
     if (request?.case === "requestDeleteRange" && isOpenEnd(request.value.rangeEnd)) {
-      const begin = binary(request.value.key);
+      const begin = latin1Of(request.value.key);
       if (begin < from) from = begin;
     } else if (request?.case === "requestPut") {
       const { key, ignoreValue, ignoreLease } = request.value;
-      if ((ignoreValue || ignoreLease) && binary(key) >= from) return undefined;
+      if ((ignoreValue || ignoreLease) && latin1Of(key) >= from) return undefined;
     } else if (request?.case === "requestTxn") {
       const success = openDeletionAfter(request.value.success, from);
       const failure = openDeletionAfter(request.value.failure, from);
@@ -133,14 +134,10 @@ interface Touched {
   readonly deletions: Deletion[];
 }
 
-function binary(bytes: Uint8Array): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString("latin1");
-}
-
 /** A range end of "\0" makes an empty interval here, as in etcd: puts beside "delete from this key on" pass. */
 function deletionOf({ key, rangeEnd }: DeleteRangeRequest, since: number): Deletion {
-  const begin = binary(key);
-  return { begin, end: rangeEnd.length === 0 ? `${begin}\0` : binary(rangeEnd), since };
+  const begin = latin1Of(key);
+  return { begin, end: rangeEnd.length === 0 ? `${begin}\0` : latin1Of(rangeEnd), since };
 }
 
 /**
@@ -168,7 +165,7 @@ function touchedBy(ops: readonly RequestOp[]): Touched | undefined {
   }
   for (const { request } of ops) {
     if (request?.case !== "requestPut") continue;
-    const key = binary(request.value.key);
+    const key = latin1Of(request.value.key);
     if (puts.has(key)) return undefined;
     puts.add(key);
     placed.push({ key, order: sibling + 1 });

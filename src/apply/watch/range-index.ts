@@ -7,7 +7,7 @@
  * knows the greatest end below it.
  * Invariant: a watcher is in one index at most; nothing is added or removed while `match` runs.
  */
-import type { Prng } from "../../base/index.js";
+import { latin1Of, type Prng } from "../../base/index.js";
 import { Buckets } from "./buckets.js";
 import { none, type Watcher, type WatcherTable } from "./watcher-table.js";
 
@@ -93,10 +93,6 @@ function remove(root: Node | null, node: Node): Node | null {
   if (compare(node.start, node.end, root) < 0) root.left = remove(root.left, node);
   else root.right = remove(root.right, node);
   return update(root);
-}
-
-function latin1(bytes: Uint8Array, start: number, end: number): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset + start, end - start).toString("latin1");
 }
 
 /** The indices that there are, under numbers that none has had before: a watcher's group. */
@@ -185,7 +181,7 @@ export class RangeIndex {
       while (watcher !== none && !table.startsAt(watcher, bytes, start, end)) watcher = table.byKey.next(watcher);
       for (; watcher !== none; watcher = table.next(watcher)) visitor.matched(watcher);
     }
-    if (this.#root !== null) this.#stab(this.#root, latin1(bytes, start, end), visitor);
+    if (this.#root !== null) this.#stab(this.#root, latin1Of(bytes, start, end), visitor);
   }
 
   /** All watchers, in no particular order. */

@@ -4,6 +4,7 @@
  *
  * Invariant: an answer is only kept if nothing was dropped since it was asked for.
  */
+import { latin1Of } from "../../base/index.js";
 import type { Value } from "../../metrics/index.js";
 import type { RangeRequest } from "../../proto/index.js";
 
@@ -22,10 +23,6 @@ interface Entry {
   readonly revision: number;
   readonly answer: Uint8Array;
 }
-
-/** Compares as bytes do. */
-const textOf = (bytes: Uint8Array): string =>
-  Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("latin1");
 
 const openEnd = "\0";
 
@@ -68,7 +65,7 @@ export class RangeCache {
   add(name: string, { key, rangeEnd, revision }: RangeRequest, answer: Uint8Array, moment: number): void {
     if (moment !== this.#drops) return;
     this.#delete(name);
-    const entry = { key: textOf(key), end: textOf(rangeEnd), revision, answer };
+    const entry = { key: latin1Of(key), end: latin1Of(rangeEnd), revision, answer };
     this.#entries.set(name, entry);
     this.#namesLike(entry).add(name);
     this.#bytes += answer.length;
@@ -81,7 +78,7 @@ export class RangeCache {
 
   /** Drops answers that keys of the span are in; those of a given revision stay as they are. */
   drop(span: KeySpan): void {
-    const [key, end] = [textOf(span.key), textOf(span.rangeEnd)];
+    const [key, end] = [latin1Of(span.key), latin1Of(span.rangeEnd)];
     const isOld = (entry: Entry): boolean => entry.revision === 0 && overlaps(entry, key, end);
     if (end !== "") return this.#dropWhere(isOld);
     this.#dropWhere(isOld, this.#ofKeys.get(key) ?? []);

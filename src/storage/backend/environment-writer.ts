@@ -4,6 +4,7 @@
  * last `flush` is one write transaction, made on a thread of libuv's pool. A failure leaves a file that is of no use
  * to anyone; whoever builds it removes it.
  */
+import { latin1Of } from "../../base/index.js";
 import type { LoadedRecords } from "../../native/index.js";
 import { BlockPool } from "./blocks.js";
 import { Bucket, metaKey, smallBuckets, type SmallBucket } from "./bucket.js";
@@ -14,12 +15,11 @@ import { dataFileOf } from "./lmdb-file.js";
 import { LmdbStores } from "./lmdb-stores.js";
 import { RecordCompression } from "./record-compression.js";
 import { SegmentQueue } from "./segment-queue.js";
-import { bytesToText } from "./small-overlay.js";
 import { decodeUint64 } from "./uint64.js";
 
 /** Entries of `meta` outside its digest. */
-const consistentIndexText = bytesToText(metaKey.consistentIndex);
-const termText = bytesToText(metaKey.term);
+const consistentIndexText = latin1Of(metaKey.consistentIndex);
+const termText = latin1Of(metaKey.term);
 /** Unused blocks kept for the next transaction. */
 const poolBytesMax = 64 << 20;
 
@@ -83,7 +83,7 @@ export class EnvironmentWriter {
 
   /** Keeps the digest of a bucket whose entries may be put again or removed. */
   #noteSmall(bucket: SmallBucket, key: Uint8Array, value: Uint8Array | null): void {
-    const text = bytesToText(key);
+    const text = latin1Of(key);
     if (bucket === Bucket.Meta && text === consistentIndexText) {
       this.#consistentIndex = value === null ? 0 : decodeUint64(value);
       return;

@@ -3,7 +3,7 @@
  * obvious where LMDB's is fast. What a crash would leave is kept apart: `crashed()` gives a backend as a
  * restart would find it, with everything flushed and nothing else.
  */
-import { assert, copyOf, fail } from "../../base/index.js";
+import { assert, copyOf, fail, latin1Of } from "../../base/index.js";
 import type {
   Backend,
   BackendEntry,
@@ -15,7 +15,6 @@ import type {
 } from "./backend.js";
 import { Bucket, metaKey, smallBuckets, type SmallBucket } from "./bucket.js";
 import { damagedEntry } from "./checks.js";
-import { bytesToText } from "./small-overlay.js";
 import { decodeUint64, encodeUint64 } from "./uint64.js";
 
 interface StoredRecord {
@@ -177,7 +176,7 @@ export class MemoryBackend implements Backend {
 
   #putSmall(bucket: SmallBucket, key: Uint8Array, value: Uint8Array): void {
     if (key.length === 0) fail("backend: a key of a small bucket is empty", { bucket });
-    const text = bytesToText(key);
+    const text = latin1Of(key);
     this.#damagedSmall.get(bucket)!.delete(text);
     this.#small.get(bucket)!.set(text, { key: copyOf(key), value: copyOf(value) });
   }
@@ -200,11 +199,11 @@ export class MemoryBackend implements Backend {
 
   delete(bucket: SmallBucket, key: Uint8Array): void {
     this.#entryOpen = true;
-    this.#small.get(bucket)!.delete(bytesToText(key));
+    this.#small.get(bucket)!.delete(latin1Of(key));
   }
 
   get(bucket: SmallBucket, key: Uint8Array): Uint8Array | undefined {
-    const text = bytesToText(key);
+    const text = latin1Of(key);
     this.#checkSmall(bucket, text);
     const entry = this.#small.get(bucket)!.get(text);
     return entry === undefined ? undefined : copyOf(entry.value);

@@ -2,6 +2,7 @@
  * Whether the records of a database make a history: each revision behind the last compaction is there, what a record says
  * of its key follows from those before it, and the leases of keys exist.
  */
+import { latin1Of } from "../../base/index.js";
 import type { BackendEntry, RecordVisitor } from "../backend/index.js";
 import type { HistoryOptions } from "./contract.js";
 import { KeyIndex } from "./key-index.js";
@@ -93,7 +94,7 @@ class HistoryChecker implements RecordVisitor {
 
   #key(): string {
     const { bytes, keyStart, keyEnd } = this.#record;
-    return Buffer.from(bytes.buffer, bytes.byteOffset + keyStart, keyEnd - keyStart).toString("latin1");
+    return latin1Of(bytes, keyStart, keyEnd);
   }
 
   #fault(main: number, sub: number, text: string): void {

@@ -6,7 +6,7 @@
  * revision, so whether the cursor meets it makes no difference. A compaction beyond the range's revision takes its
  * revisions away: the owner must check that before going on.
  */
-import { fail } from "../../base/index.js";
+import { fail, latin1Of } from "../../base/index.js";
 import { arenaChunkShift, arenaUnitMask } from "./key-index-arena.js";
 import { leafKind } from "./key-index-nodes.js";
 import type { RevisionBounds } from "./contract.js";
@@ -28,10 +28,6 @@ export function copyInto(buffer: Uint8Array, bytes: Uint8Array, start: number, e
   const target = length <= buffer.length ? buffer : new Uint8Array(Math.max(bufferBytesMin, length * 2));
   for (let i = 0; i < length; i++) target[i] = bytes[start + i]!;
   return target;
-}
-
-function latin1Of(bytes: Uint8Array, length: number): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, length).toString("latin1");
 }
 
 /** Whether a record with these revisions is to be given. */
@@ -182,8 +178,8 @@ export class KeyIndexCursor {
     if (this.#done || this.#single) return null;
     this.pause();
     if (this.#positionLength + this.#endLength > namedBytesMax) return null;
-    const from = latin1Of(this.#position, this.#positionLength) + (this.#afterPosition ? "\0" : "");
-    return `${this.#atRevision} ${from.length} ${from}${latin1Of(this.#end, this.#endLength)}`;
+    const from = latin1Of(this.#position, 0, this.#positionLength) + (this.#afterPosition ? "\0" : "");
+    return `${this.#atRevision} ${from.length} ${from}${latin1Of(this.#end, 0, this.#endLength)}`;
   }
 
   /** To be called before slots of the index may move under a cursor that is to go on. */
