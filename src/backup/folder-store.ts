@@ -2,9 +2,8 @@
  * Backups in a folder, which may be another machine's. Files pass through the system's cache piece by piece and do not
  * stay there: the database's pages do, and what is read back comes from the disk.
  */
-import { mkdir, open, readdir, rename, rmdir } from "node:fs/promises";
+import { mkdir, open, readdir, rename, rmdir, stat } from "node:fs/promises";
 import { dirname, extname, join } from "node:path";
-import { syncPath } from "../base/index.js";
 import { removeLargeFile, writeThrough } from "../native/index.js";
 import type { BackupStore } from "./backup-store.js";
 import { seriesForm } from "./catalog.js";
@@ -68,19 +67,34 @@ export class FolderStore implements BackupStore {
       await writeFlushed(partial, pieces);
       await rename(partial, path);
     } catch (error) {
-      await removeLargeFile(partial);
+      await removeFile(partial).catch(() => {});
       throw error;
     }
-    syncPath(dirname(path));
-    syncPath(this.#folder);
+    await syncDirectory(dirname(path));
+    await syncDirectory(this.#folder);
   }
 
   async remove(name: string): Promise<void> {
     const path = join(this.#folder, name);
-    await removeLargeFile(path);
+    await removeFile(path);
     // The last file takes its folder along.
     await rmdir(dirname(path)).catch(() => {});
   }
+}
+
+async function syncDirectory(path: string): Promise<void> {
+  const directory = await open(path, "r");
+  try {
+    await directory.sync();
+  } finally {
+    await directory.close();
+  }
+}
+
+/** `removeLargeFile` opens the file synchronously. The asynchronous `stat` makes a hung mount block before that. */
+async function removeFile(path: string): Promise<void> {
+  await stat(path).catch(() => {});
+  await removeLargeFile(path);
 }
 
 async function writeFlushed(path: string, pieces: AsyncIterable<Uint8Array>): Promise<void> {

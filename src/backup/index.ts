@@ -26,5 +26,7 @@ export {
   type Series,
   type StoredLog,
 } from "./catalog.js";
+export { IsolatedStore } from "./isolated-store.js";
+export { BackupKeyError } from "./store-errors.js";
 export { storedLog } from "./stored-log.js";
 export { encodeBatches, readBatches, type EntriesPart, type TimedBatch } from "./log-file.js";

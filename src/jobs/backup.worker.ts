@@ -4,7 +4,7 @@ import type { MessagePort } from "node:worker_threads";
 import {
   BackupError,
   BackupJob,
-  openBackupStore,
+  IsolatedStore,
   type BackupSource,
   type EntriesPart,
   type Point,
@@ -72,8 +72,9 @@ class Member implements BackupSource {
 export async function work({ init, port }: BackupTask): Promise<void> {
   const { place, environment, member: writer, intervalMs, retentionMs } = init;
   const member = new Member(port);
+  const store = new IsolatedStore(place, { environment, writer });
   const job = new BackupJob({
-    store: openBackupStore(place, { environment, writer }),
+    store,
     source: member,
     member: writer,
     intervalMs,
@@ -91,4 +92,6 @@ export async function work({ init, port }: BackupTask): Promise<void> {
   });
   await Promise.race([job.run(), late]);
   port.close();
+  // The member starts no other job until this one returns, so there is never more than one store process.
+  await store.close();
 }

@@ -11,9 +11,9 @@ import type { RebuildInit } from "./rebuild-messages.js";
 
 /**
  * Jobs at a time: all snapshots, which take turns in one, since each waits for its client again and again; a rebuild,
- * which must not wait for them; backups, for as long as this member leads; and two that are short, passwords one at a time.
+ * which must not wait for them; and two that are short, passwords one at a time.
  */
-const threadsMax = 5;
+const threadsMax = 4;
 /** Jobs that wait for a thread; all that may be asked for at a time are fewer. */
 const waitingMax = 16;
 const defaultIdleMs = 10_000;
@@ -41,7 +41,6 @@ export interface BackupTask {
 const files: Readonly<Partial<Record<string, string>>> = {
   hash: "jobs/password.worker.js",
   fits: "jobs/password.worker.js",
-  backup: "jobs/backup.worker.js",
 };
 
 /** Jobs that ask for a part of the store. */
@@ -64,6 +63,8 @@ export class JobPool {
   readonly #running = new Set<Promise<unknown>>();
   /** null before the first job. */
   #pool: Promise<Piscina> | null = null;
+  /** The backup has its own thread, so that storage jobs and shutdown never wait for it. */
+  #backupPool: Promise<Piscina> | null = null;
 
   constructor(options: JobPoolOptions) {
     this.#options = options;
@@ -93,7 +94,9 @@ export class JobPool {
 
   /** Backs up, with what `port` gives, until it says "stop". Rejects when the thread has died. */
   async backup(init: BackupInit, port: MessagePort): Promise<void> {
-    await this.#run({ kind: "backup", init, port }, port);
+    const pool = await (this.#backupPool ??= this.#start(1));
+    const task: BackupTask = { kind: "backup", init, port };
+    await pool.run(task, { filename: fileOf("jobs/backup.worker.js"), name: "work", transferList: [port] });
   }
 
   /** A password's hash, as etcd stores it. */
@@ -109,6 +112,7 @@ export class JobPool {
   async close(): Promise<void> {
     await Promise.allSettled(this.#running);
     await (await this.#pool)?.destroy();
+    await (await this.#backupPool)?.destroy();
   }
 
   async #withStore(job: StoreJob): Promise<void> {
@@ -120,8 +124,8 @@ export class JobPool {
     }
   }
 
-  #run(job: Job | PasswordJob | BackupTask, ...transferList: MessagePort[]): Promise<unknown> {
-    this.#pool ??= this.#start();
+  #run(job: Job | PasswordJob, ...transferList: MessagePort[]): Promise<unknown> {
+    this.#pool ??= this.#start(threadsMax);
     const filename = fileOf(files[job.kind] ?? "jobs/job.worker.js");
     const running = this.#pool
       .then((pool) => pool.run(job, { filename, name: "work", transferList }) as Promise<unknown>)
@@ -130,12 +134,12 @@ export class JobPool {
     return running;
   }
 
-  async #start(): Promise<Piscina> {
+  async #start(maxThreads: number): Promise<Piscina> {
     // Most members never need it.
     const { Piscina } = await import("piscina");
     const pool = new Piscina({
       minThreads: 0,
-      maxThreads: threadsMax,
+      maxThreads,
       maxQueue: waitingMax,
       idleTimeout: this.#options.idleMs ?? defaultIdleMs,
       // Jobs hear of messages and timers; an idle thread waits for the next job as for any other message.

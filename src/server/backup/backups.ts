@@ -114,7 +114,7 @@ export class Backups {
     port1.on("message", (message: FromBackup) => this.#onMessage(message));
     const init = {
       place: config.backupTo,
-      environment: Object.fromEntries(Object.entries(environment).filter(([name]) => name.startsWith("AWS_"))),
+      environment: { ...environment },
       member: memberIdText(memberId),
       intervalMs: config.backupInterval,
       retentionMs: config.backupRetention,

@@ -1,0 +1,53 @@
+/** Helpers for tests of hung destinations. A FIFO without a writer blocks its reader the way a hung mount does. */
+import { execFileSync } from "node:child_process";
+import { constants, openSync, readdirSync, readFileSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+
+const pollMs = 10;
+const pollsMax = 30_000;
+
+export const makeFifo = (path: string): void => void execFileSync("mkfifo", [path]);
+
+/** Polls until `probe` returns a value. `sleep` is bound at import, so this also works with mocked timers. */
+export async function eventually<T>(what: string, probe: () => T | undefined): Promise<T> {
+  for (let i = 0; i < pollsMax; i++) {
+    const value = probe();
+    if (value !== undefined) return value;
+    await sleep(pollMs);
+  }
+  throw new Error(`timed out waiting for ${what}`);
+}
+
+/** Waits until a process opens the FIFO for reading. That process stays blocked while the returned descriptor is open. */
+export function blockReader(fifo: string): Promise<number> {
+  return eventually(`a reader of ${fifo}`, () => {
+    try {
+      return openSync(fifo, constants.O_WRONLY | constants.O_NONBLOCK);
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code === "ENXIO") return undefined;
+      throw error;
+    }
+  });
+}
+
+/** Returns the parent of a running process, or undefined if the process has exited. */
+function parentOf(pid: number): number | undefined {
+  try {
+    const [state, parent] = readFileSync(`/proc/${pid}/stat`, "latin1")
+      .replace(/^.*\) /s, "")
+      .split(" ");
+    return state === "Z" ? undefined : Number(parent);
+  } catch {
+    return undefined;
+  }
+}
+
+export const isRunning = (pid: number): boolean => parentOf(pid) !== undefined;
+
+export const childrenOf = (parent: number): number[] =>
+  readdirSync("/proc")
+    .map(Number)
+    .filter((pid) => pid > 0 && parentOf(pid) === parent);
+
+export const exitOf = (pid: number): Promise<true> =>
+  eventually(`process ${pid} to exit`, () => (isRunning(pid) ? undefined : true));

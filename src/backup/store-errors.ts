@@ -1,0 +1,11 @@
+/** Failures of a backup store that callers must distinguish from a corrupt file. */
+import { BackupError } from "./backup-error.js";
+
+/**
+ * The key file is missing or invalid, or none of its keys decrypts a file. The file itself may be intact, so it must not
+ * be skipped, replaced or deleted.
+ */
+export class BackupKeyError extends BackupError {}
+
+/** The destination or a credential source did not respond. The blocked call may still hold a thread or a subprocess. */
+export class StoreTimeoutError extends BackupError {}
