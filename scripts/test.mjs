@@ -1,6 +1,6 @@
 /**
- * `npm test` and `npm run check`: set-up where it is missing, then the suites of test/suites/.
- * A set-up that fails is a failed run, with the same closing line.
+ * `npm test`, `npm run test:extended` and `npm run check`: any missing set-up, then the suites of test/suites/.
+ * A failed set-up is a failed run, with the same closing line.
  */
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
@@ -8,8 +8,8 @@ import { root, setUp, SetupError } from "./setup.mjs";
 
 const args = process.argv.slice(2);
 try {
-  // Where all suites run, one of them builds the addon, which keeps but one processor busy, beside those that need none.
-  await setUp({ withAddon: args.length > 0 });
+  // In a whole tier a suite builds the addon, concurrently with the suites that do not need it.
+  await setUp({ withAddon: args.some((arg) => arg !== "--extended") });
 } catch (error) {
   process.stderr.write(`\n${error instanceof SetupError ? error.message : error.stack}\n`);
   process.stdout.write("0 passed, 1 failed, 0 skipped\n");

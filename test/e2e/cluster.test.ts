@@ -1,24 +1,21 @@
 /** Members on real sockets: of ours alone, and beside real etcd members, where either kind leads. */
 import assert from "node:assert/strict";
-import { after, before, describe, test } from "node:test";
+import { after, describe } from "node:test";
 import {
   base64,
   Cluster,
-  etcdBinaries,
+  etcdTest,
+  testWithBoth,
   ourCommand,
   steady,
+  test,
   type ClusterMember,
   type JsonObject,
 } from "../support/index.js";
 
 const ours = ourCommand();
-let etcd: readonly string[] | null = null;
 const started: Cluster[] = [];
 
-before(async () => {
-  const cache = await etcdBinaries();
-  if (cache.kind === "ready") etcd = [cache.binaries.etcd];
-});
 after(async () => {
   await Promise.all(started.map((cluster) => cluster.stop()));
 });
@@ -78,21 +75,19 @@ describe("a cluster", () => {
     assert.equal(await get(leader, "after"), "the leader's end");
   });
 
-  test("of real etcd members takes one of ours, and ours takes etcd's", async (t) => {
-    if (etcd === null) return t.skip("no Go, no etcd");
-    const cluster = await start([etcd, etcd, ours]);
+  etcdTest("of real etcd members takes one of ours, and ours takes etcd's", async (_, { etcd }) => {
+    const cluster = await start([[etcd], [etcd], ours]);
     for (const member of cluster.members) {
       await cluster.moveLeader(member);
       await exercise(cluster, member.name);
     }
   });
 
-  test("grows by members that need a snapshot, of either kind from either kind", async (t) => {
-    if (etcd === null) return t.skip("no Go, no etcd");
+  testWithBoth("grows by members that need a snapshot, of either kind from either kind", async (_, { etcd }) => {
     const cluster = await start([ours], ["--snapshot-count=20", "--snapshot-catchup-entries=5"]);
     const [first] = cluster.members as [ClusterMember];
     for (let i = 0; i < 100; i++) await put(first, `key ${i}`, "x".repeat(1000));
-    const foreign = await cluster.add(etcd);
+    const foreign = await cluster.add([etcd]);
     await exercise(cluster, "joined by etcd");
     await cluster.moveLeader(foreign);
     for (let i = 0; i < 100; i++) await put(foreign, `key ${i}`, "y".repeat(1000));

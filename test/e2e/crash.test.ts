@@ -1,21 +1,23 @@
 /**
- * kill -9 at random moments under concurrent load, at least 50 times, on one data folder. After each
+ * kill -9 at random moments under concurrent load, many times, on one data folder. After each
  * restart every acknowledged write must be there at its revision, none applied twice, and HashKV
  * must equal that of a model which has applied the same history. Watchers go along: each is told every event of its
  * range exactly once and in order, over all kills. SEED=<n> replays the choices,
- * ROUNDS=<n> sets their number.
+ * ROUNDS=<n> sets their number in the extended test.
  */
 import assert from "node:assert/strict";
 import { join } from "node:path";
-import { test } from "node:test";
+import type { TestContext } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
 import {
   chooseSeed,
+  extendedTest,
   freePorts,
   Member,
   ourCommand,
   Prng,
   temporaryFolder,
+  test,
   type MemberOptions,
 } from "../support/index.js";
 import { checkRound } from "./crash-check.js";
@@ -24,7 +26,8 @@ import { CrashWatcher, type WatchOptions } from "./crash-watch.js";
 import { History } from "./history.js";
 
 const command = ourCommand();
-const rounds = Number(process.env["ROUNDS"] ?? 50);
+const basicRounds = 8;
+const extendedRounds = Number(process.env["ROUNDS"] ?? 50);
 
 /** Starts a member and, now and then, kills it while it is still starting, before it may go on. */
 const restart = async (options: MemberOptions, prng: Prng): Promise<Member> => {
@@ -87,7 +90,7 @@ const checkWatchers = async (watchers: readonly CrashWatcher[], port: number, hi
   return events;
 };
 
-test(`${rounds} times kill -9 under load loses nothing and applies nothing twice`, async (t) => {
+async function killUnderLoad(t: TestContext, rounds: number): Promise<void> {
   const seed = chooseSeed();
   process.stdout.write(`crash: SEED=${seed}\n`);
   const prng = new Prng(seed);
@@ -132,4 +135,8 @@ test(`${rounds} times kill -9 under load loses nothing and applies nothing twice
     await member.kill();
     await folder.remove();
   }
-});
+}
+
+const title = "times kill -9 under load loses nothing and applies nothing twice";
+test(`${basicRounds} ${title}`, (t) => killUnderLoad(t, basicRounds));
+extendedTest(`${extendedRounds} ${title}`, (t) => killUnderLoad(t, extendedRounds));

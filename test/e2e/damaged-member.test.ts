@@ -2,14 +2,15 @@
 import assert from "node:assert/strict";
 import { readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { after, describe, test } from "node:test";
+import { after, describe } from "node:test";
 import {
   base64,
   callAt,
   Cluster,
-  etcdBinaries,
   ourCommand,
   steady,
+  test,
+  testWithBoth,
   until,
   type ClusterMember,
   type JsonObject,
@@ -55,9 +56,8 @@ async function enableUsers({ clientPort }: ClusterMember): Promise<() => Promise
 const databaseOf = (member: ClusterMember): string => join(member.member!.options.dataDir, "member", "db", "data.mdb");
 
 describe("a damaged database", () => {
-  test("is replaced by another member's state, and the member goes on under its ID", async () => {
-    const cache = await etcdBinaries();
-    const other = cache.kind === "ready" ? [cache.binaries.etcd] : ours;
+  testWithBoth("is replaced by another member's state, and the member goes on under its ID", async (_, { etcd }) => {
+    const other = [etcd];
     const cluster = await Cluster.start([ours, ours, other], steady);
     started.push(cluster);
     const [member, second] = cluster.members as [ClusterMember, ClusterMember];

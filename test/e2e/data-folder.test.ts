@@ -6,26 +6,26 @@ import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { chmod, chown, mkdir, readdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { after, test } from "node:test";
+import { after } from "node:test";
 import {
   base64,
   callOn,
   encodeMessage,
-  etcdBinaries,
+  etcdTest,
   freePorts,
   GrpcClient,
-  type GrpcReply,
   hangMs,
   longRequests,
   Member,
   ourCommand,
   SmallDisk,
   temporaryFolder,
-  type MemberOptions,
+  test,
   until,
+  type GrpcReply,
+  type MemberOptions,
 } from "../support/index.js";
 
-const cache = await etcdBinaries();
 const ours = ourCommand();
 const isRoot = process.getuid?.() === 0;
 /** Nobody's ID; what root starts as it has no rights but its own. */
@@ -101,10 +101,8 @@ const canRunAsNobody =
   !isRoot || spawnSync(ours[0]!, [...ours.slice(1), "--version"], { uid: nobody, gid: nobody }).status === 0;
 
 for (const { name, make, says, asNobody = false } of unusable) {
-  const skip =
-    cache.kind === "skipped" ? cache.reason : asNobody && !canRunAsNobody && "nobody may not enter this folder";
-  test(`${name} in place of the data folder ends the start as a real etcd's, with what to do`, { skip }, async () => {
-    assert.ok(cache.kind === "ready");
+  const skip = asNobody && !canRunAsNobody && "nobody may not enter this folder";
+  test(`${name} in place of the data folder ends the start with what to do`, { skip }, async () => {
     const folder = await newFolder();
     await chmod(folder, 0o755);
     const dataDir = await make(folder);
@@ -114,8 +112,12 @@ for (const { name, make, says, asNobody = false } of unusable) {
     assert.equal(refused.code, 1, refused.log);
     assert.match(refused.log, says);
     assert.deepEqual(await readdir(folder, { recursive: true }), before, "nothing was made");
-    // Its program lies where only root gets to.
-    if (!asNobody) assert.equal((await refusal(await newOptions([cache.binaries.etcd], dataDir))).code, refused.code);
+  });
+  // Only root can reach the cache that holds etcd.
+  if (asNobody) continue;
+  etcdTest(`${name} in place of the data folder ends a real etcd with the same exit code`, async (_, { etcd }) => {
+    const dataDir = await make(await newFolder());
+    assert.equal((await refusal(await newOptions([etcd], dataDir))).code, 1);
   });
 }
 

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { after, before, test } from "node:test";
+import { after, before } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
 import {
   base64,
@@ -13,7 +13,6 @@ import {
   chooseSeed,
   decodeMessage,
   encodeMessage,
-  etcdBinaries,
   GrpcClient,
   GrpcStream,
   HttpClient,
@@ -23,6 +22,8 @@ import {
   Prng,
   rpcTypes,
   temporaryFolder,
+  test,
+  testWithBoth,
   until,
   type JsonObject,
 } from "../support/index.js";
@@ -176,16 +177,14 @@ test("with StopGRPCServiceOnDefrag health checks hear of it", async () => {
   ]);
 });
 
-test("over the gateway, and by etcd's own etcdctl", async (t) => {
+testWithBoth("over the gateway, and by etcdctl", async (_, { etcdctl }) => {
   const http = new HttpClient(member.port);
   const request = { method: "POST", path: "/v3/maintenance/defragment", headers: {}, body: Buffer.from("{}") };
   const reply = await http.send(request);
   http.close();
   assert.deepEqual([reply.status, reply.body.toString()], [200, "{}"]);
-  const cache = await etcdBinaries();
-  if (cache.kind === "skipped") return t.diagnostic(cache.reason);
   const endpoint = `127.0.0.1:${member.port}`;
-  const { stdout, code } = await runProgram(cache.binaries.etcdctl, [`--endpoints=${endpoint}`, "defrag"]);
+  const { stdout, code } = await runProgram(etcdctl, [`--endpoints=${endpoint}`, "defrag"]);
   assert.equal(code, 0);
   assert.match(stdout, new RegExp(`^Finished defragmenting etcd member\\[${endpoint}\\]\\. took `));
 });

@@ -3,18 +3,19 @@ import assert from "node:assert/strict";
 import { spawnSync, execFile } from "node:child_process";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { after, test } from "node:test";
+import { after } from "node:test";
 import { promisify } from "node:util";
 import {
   base64,
   callAt,
-  etcdBinaries,
+  etcdTest,
   freePorts,
   hangMs,
   Member,
   ourCommand,
   packageRoot,
   temporaryFolder,
+  testWithBoth,
   type JsonObject,
 } from "../support/index.js";
 
@@ -43,55 +44,55 @@ async function launch(command: readonly string[], name: string, flags: readonly 
   return member;
 }
 
-test("members find each other by a token, and who comes too late is told that the cluster is full; a service may ask who they are", async () => {
-  const ours = ourCommand();
-  const cache = await etcdBinaries();
-  const other = cache.kind === "ready" ? [cache.binaries.etcd] : ours;
-  const service = await launch(ours, "service", []);
-  // A member without --initial-cluster is a cluster of one.
-  await service.ready();
-  const registry = "/_etcd/registry/token";
-  const flags = [`--discovery-endpoints=http://127.0.0.1:${service.port}`, "--discovery-token=token"];
-  const setSize = (size: string): Promise<unknown> =>
-    callAt(service.port, "KV/Put", { key: base64(`${registry}/_config/size`), value: base64(size) });
-  const refuses = async (name: string, error: string): Promise<void> => {
-    for (const [i, command] of [ours, other].entries()) {
-      const refused = await launch(command, `${name}${i}`, flags);
-      assert.equal((await refused.exited).code, 1);
-      assert.ok(refused.log.join().includes(error), refused.log.at(-1));
+testWithBoth(
+  "members find each other by a token, and who comes too late is told that the cluster is full; a service may ask who they are",
+  async (_, { etcd }) => {
+    const ours = ourCommand();
+    const other = [etcd];
+    const service = await launch(ours, "service", []);
+    // A member without --initial-cluster is a cluster of one.
+    await service.ready();
+    const registry = "/_etcd/registry/token";
+    const flags = [`--discovery-endpoints=http://127.0.0.1:${service.port}`, "--discovery-token=token"];
+    const setSize = (size: string): Promise<unknown> =>
+      callAt(service.port, "KV/Put", { key: base64(`${registry}/_config/size`), value: base64(size) });
+    const refuses = async (name: string, error: string): Promise<void> => {
+      for (const [i, command] of [ours, other].entries()) {
+        const refused = await launch(command, `${name}${i}`, flags);
+        assert.equal((await refused.exited).code, 1);
+        assert.ok(refused.log.join().includes(error), refused.log.at(-1));
+      }
+    };
+    await refuses("early", "discovery: size key not found");
+    await setSize("two");
+    await refuses("misled", "discovery: size key is bad");
+
+    await setSize("2");
+    const members = [await launch(ours, "a", flags), await launch(other, "b", flags)];
+    await Promise.all(members.map((member) => member.ready()));
+    for (const member of members) {
+      const list = (await callAt(member.port, "Cluster/MemberList", {}))["members"] as JsonObject[];
+      assert.deepEqual(list.map(({ name }) => name).toSorted(), ["a", "b"]);
     }
-  };
-  await refuses("early", "discovery: size key not found");
-  await setSize("two");
-  await refuses("misled", "discovery: size key is bad");
+    await refuses("late", "discovery: cluster is full");
 
-  await setSize("2");
-  const members = [await launch(ours, "a", flags), await launch(other, "b", flags)];
-  await Promise.all(members.map((member) => member.ready()));
-  for (const member of members) {
-    const list = (await callAt(member.port, "Cluster/MemberList", {}))["members"] as JsonObject[];
-    assert.deepEqual(list.map(({ name }) => name).toSorted(), ["a", "b"]);
-  }
-  await refuses("late", "discovery: cluster is full");
+    const call = (path: string, request: JsonObject): Promise<JsonObject> => callAt(service.port, path, request);
+    await call("KV/Put", { key: base64("/_etcd/registry/users/_config/size"), value: base64("1") });
+    await call("Auth/UserAdd", { name: "root", password: "secret" });
+    await call("Auth/UserGrantRole", { user: "root", role: "root" });
+    await call("Auth/AuthEnable", {});
+    const user = ["--discovery-user=root", "--discovery-password=secret", "--discovery-dial-timeout=1m"];
+    await (await launch(ours, "known", [flags[0]!, "--discovery-token=users", ...user])).ready();
+  },
+);
 
-  const call = (path: string, request: JsonObject): Promise<JsonObject> => callAt(service.port, path, request);
-  await call("KV/Put", { key: base64("/_etcd/registry/users/_config/size"), value: base64("1") });
-  await call("Auth/UserAdd", { name: "root", password: "secret" });
-  await call("Auth/UserGrantRole", { user: "root", role: "root" });
-  await call("Auth/AuthEnable", {});
-  const user = ["--discovery-user=root", "--discovery-password=secret", "--discovery-dial-timeout=1m"];
-  await (await launch(ours, "known", [flags[0]!, "--discovery-token=users", ...user])).ready();
-});
-
-test("members find each other by DNS SRV records", async (t) => {
+etcdTest("members find each other by DNS SRV records", async (t, { etcd }) => {
   const resolver = join(folder.path, "resolv.conf");
   await writeFile(resolver, "nameserver 127.0.0.1\n");
   const script = 'ip link set lo up && mount --bind "$0" /etc/resolv.conf && exec "$@"';
   const inOwnNetwork = ["-n", "-m", "sh", "-c", script, resolver];
   const { status, stderr } = spawnSync("unshare", [...inOwnNetwork, "true"], { encoding: "utf8" });
   if (status !== 0) return t.skip(`no network of its own: ${stderr}`);
-  const cache = await etcdBinaries();
-  const other = cache.kind === "ready" ? [cache.binaries.etcd] : [];
   const program = join(packageRoot, "dist", "test", "e2e", "srv-cluster.js");
-  await promisify(execFile)("unshare", [...inOwnNetwork, process.execPath, program, ...other], { timeout: hangMs });
+  await promisify(execFile)("unshare", [...inOwnNetwork, process.execPath, program, etcd], { timeout: hangMs });
 });

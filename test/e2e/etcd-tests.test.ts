@@ -90,7 +90,7 @@ const run = async (t: TestContext, name: "e2e" | "common"): Promise<void> => {
   const { bin, cwd } = await placesFor(t, name, { etcd: ourCommand()[0]!, etcdctl, etcdutl });
   const { short, skipped, passedMin } = chosen[name];
   const left = [...skipped, ...(isLong ? [] : [sameButForTls, sameButForMembers, sameButForPorts])].join("|");
-  const args = [`-bin-dir=${bin}`, "-test.timeout=20m", `-test.skip=${left}`];
+  const args = [`-bin-dir=${bin}`, "-test.timeout=0", `-test.skip=${left}`];
   await goTestsPass(t, {
     command: inOwnNetwork(program, ...args),
     ...(!isLong && { only: short }),
@@ -109,7 +109,7 @@ const runMixed = async (t: TestContext): Promise<void> => {
   const programs = { etcd: ourCommand()[0]!, "etcd-last-release": former.binaries.etcd, etcdctl, etcdutl };
   const { bin, cwd } = await placesFor(t, "e2e", programs);
   await goTestsPass(t, {
-    command: inOwnNetwork(program, `-bin-dir=${bin}`, "-test.timeout=20m"),
+    command: inOwnNetwork(program, `-bin-dir=${bin}`, "-test.timeout=0"),
     only: isLong ? "^TestMixVersions" : "^TestMixVersions.*/(LastVersion-|MinorityLastVersion)",
     passedMin: isLong ? 8 : 4,
     cwd,
@@ -124,7 +124,7 @@ const runRobustness = async (t: TestContext): Promise<void> => {
   const programs = { etcd, "etcd-last-release": ourCommand()[0]!, etcdctl, etcdutl };
   const { bin, cwd } = await placesFor(t, "robustness", programs);
   await goTestsPass(t, {
-    command: inOwnNetwork(program, `-bin-dir=${bin}`, "-test.timeout=20m"),
+    command: inOwnNetwork(program, `-bin-dir=${bin}`, "-test.timeout=0"),
     only: "^TestRobustnessExploratory$/.*/ClusterOfSize3",
     passedMin: 8,
     cwd,

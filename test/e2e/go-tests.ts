@@ -7,6 +7,8 @@ import { spawn } from "node:child_process";
 import type { TestContext } from "node:test";
 
 const againMax = 5;
+/** Minimum time between progress reports. The runner stops a test file that is silent for too long. */
+const progressMsMin = 120_000;
 
 export interface GoTests {
   /** The program with its arguments, or what starts it. */
@@ -36,7 +38,15 @@ const run = async ({ command, only, cwd, env = {} }: GoTests): Promise<Outcome> 
     stdio: ["ignore", "pipe", "pipe"],
   });
   let output = "";
-  for (const stream of [child.stdout, child.stderr]) stream.on("data", (chunk: Buffer) => (output += chunk));
+  let reportedAtMs = performance.now();
+  const collect = (chunk: Buffer): void => {
+    output += chunk.toString();
+    const started = /^=== RUN +(\S+)/m.exec(chunk.toString());
+    if (started === null || performance.now() - reportedAtMs < progressMsMin) return;
+    reportedAtMs = performance.now();
+    process.stdout.write(`  running ${started[1]}\n`);
+  };
+  for (const stream of [child.stdout, child.stderr]) stream.on("data", collect);
   const code = await new Promise<number | null>((resolve, reject) => {
     child.once("error", reject);
     child.once("close", resolve);

@@ -4,11 +4,9 @@ import { existsSync } from "node:fs";
 import { get, type RequestOptions } from "node:http";
 import { createServer, type Server } from "node:net";
 import { join } from "node:path";
-import { after, before, test } from "node:test";
-import { etcdBinaries, freePorts, Member, optionsAlike, ourCommand, temporaryFolder } from "../support/index.js";
+import { after, before } from "node:test";
+import { freePorts, Member, optionsAlike, ourCommand, temporaryFolder, test, testWithBoth } from "../support/index.js";
 import { runProgram } from "./pair.js";
-
-const cache = await etcdBinaries();
 
 let folder: Awaited<ReturnType<typeof temporaryFolder>>;
 let member: Member;
@@ -61,8 +59,7 @@ test("a unix socket serves what its option says", async () => {
   assert.match(await ask("/version", { socketPath: paths.metrics }), /404/);
 });
 
-test("etcdctl works over a unix socket", { skip: cache.kind === "ready" ? false : cache.reason }, async () => {
-  const etcdctl = cache.kind === "ready" ? cache.binaries.etcdctl : "";
+testWithBoth("etcdctl works over a unix socket", async (_, { etcdctl }) => {
   const run = (...args: string[]) => runProgram(etcdctl, [`--endpoints=unix://${paths.clients}`, ...args]);
   assert.equal((await run("put", "a", "b")).stdout, "OK\n");
   assert.equal((await run("get", "a")).stdout, "a\nb\n");

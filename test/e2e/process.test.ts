@@ -7,10 +7,10 @@ import { execFileSync } from "node:child_process";
 import { constants, cp, mkdir, readdir, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { createServer } from "node:net";
 import { join } from "node:path";
-import { after, test } from "node:test";
+import { after } from "node:test";
 import {
   encodeMessage,
-  etcdBinaries,
+  etcdTest,
   freePorts,
   GrpcClient,
   hangMs,
@@ -19,14 +19,13 @@ import {
   ourCommand,
   readStatus,
   temporaryFolder,
-  type MemberOptions,
+  test,
   waitForStorageVersion,
+  type MemberOptions,
 } from "../support/index.js";
 import { Load } from "./crash-load.js";
 
-const cache = await etcdBinaries();
 const ours = ourCommand();
-const skip = cache.kind === "skipped" ? cache.reason : false;
 
 const folders: (() => Promise<void>)[] = [];
 after(async () => {
@@ -83,9 +82,8 @@ const firstPutIndex = async (command: readonly string[]): Promise<unknown> => {
   return raftIndex;
 };
 
-test("a new member's first entries are as many as a real etcd's", { skip }, async () => {
-  assert.ok(cache.kind === "ready");
-  assert.equal(await firstPutIndex(ours), await firstPutIndex([cache.binaries.etcd]));
+etcdTest("a new member's first entries are as many as a real etcd's", async (_, binaries) => {
+  assert.equal(await firstPutIndex(ours), await firstPutIndex([binaries.etcd]));
 });
 
 interface FlagCase {
@@ -159,11 +157,10 @@ const endOf = async (command: readonly string[], one: FlagCase): ReturnType<type
   return refusal(member);
 };
 
-test(`bad flags end with etcd's exit codes (${flagCases.length} cases)`, { skip }, async () => {
-  if (cache.kind === "skipped") return;
+etcdTest(`bad flags end with etcd's exit codes (${flagCases.length} cases)`, async (_, binaries) => {
   const differing: string[] = [];
   for (const one of flagCases) {
-    const [etcd, other] = await Promise.all([endOf([cache.binaries.etcd], one), endOf(ours, one)]);
+    const [etcd, other] = await Promise.all([endOf([binaries.etcd], one), endOf(ours, one)]);
     if (etcd.code === other.code) continue;
     differing.push(
       `${one.name}: etcd ${etcd.code}, ours ${other.code}\n${etcd.log.slice(-500)}\n${other.log.slice(-500)}`,
@@ -277,9 +274,8 @@ test("a second process on the same data folder is refused, the first goes on", a
   await first.kill();
 });
 
-test("a real etcd's data folder is refused with what to do, and left as it is", { skip }, async () => {
-  if (cache.kind === "skipped") return;
-  const options = await newOptions([cache.binaries.etcd]);
+etcdTest("a real etcd's data folder is refused with what to do, and left as it is", async (_, binaries) => {
+  const options = await newOptions([binaries.etcd]);
   const etcd = await Member.start(options);
   await put(options.clientPort, "theirs");
   await etcd.stop();

@@ -5,17 +5,19 @@ import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { createServer, type AddressInfo } from "node:net";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
-import { afterEach, beforeEach, describe, test } from "node:test";
+import { afterEach, beforeEach, describe } from "node:test";
 import {
   base64,
   callAt,
   encodeMessage,
+  extendedTest,
   freePorts,
   GrpcClient,
   Member,
   ourCommand,
   patience,
   temporaryFolder,
+  test,
   until,
   type MemberOptions,
 } from "../support/index.js";
@@ -163,11 +165,11 @@ print(struct.unpack("3i", sender)[0], text.decode(), flush=True)`;
     return word;
   };
 
-  test("hears from the main process that the server is ready", { ...bounded, skip }, async () => {
+  extendedTest("hears from the main process that the server is ready", { ...bounded, skip }, async () => {
     assert.equal(await heard(join(folder.path, "notify")), `${member!.pid} READY=1`);
   });
 
-  test("hears it on an abstract socket, too", { ...bounded, skip }, async () => {
+  extendedTest("hears it on an abstract socket, too", { ...bounded, skip }, async () => {
     assert.equal(await heard(`@etcd-ts-test-${process.pid}`), `${member!.pid} READY=1`);
   });
 

@@ -1,17 +1,18 @@
 /** Settings for tenants on real members: made by etcdctl, in force on all of them, and never beside a member of etcd. */
 import assert from "node:assert/strict";
 import { join } from "node:path";
-import { after, test } from "node:test";
+import { after } from "node:test";
 import { EtcdClient, renewals, Watch } from "../../src/client/index.js";
 import { decodeLeaseGrantResponse, encodeLeaseGrantRequest, encodePutRequest } from "../../src/proto/index.js";
 import {
   base64,
   Cluster,
-  etcdBinaries,
+  etcdTest,
   ourCommand,
   packageRoot,
   readMetric,
   steady,
+  test,
   until,
   type ClusterMember,
 } from "../support/index.js";
@@ -110,10 +111,11 @@ test("who has no credentials has the role that it was given, with those that it 
   assert.match(await ctl(first, "--user=root:pw", "auth", "disable"), /Disabled/);
 });
 
-test("a member of etcd is kept out until there are no settings, and lets none be made", async (t) => {
-  const cache = await etcdBinaries();
-  if (cache.kind === "skipped") return t.skip(cache.reason);
-  const joining = cluster.add([cache.binaries.etcd], { isLearner: true });
+etcdTest("a member of etcd is kept out until there are no settings, and lets none be made", async (_, { etcd }) => {
+  assert.equal(await ctl(first, "quota", "set", "a/", "--keys=3"), "Quota of a/ set\n");
+  for (const key of ["a/0", "a/1", "a/2"]) await put(first, key);
+  await assert.rejects(put(first, "a/3"), /quota of 3 keys/);
+  const joining = cluster.add([etcd], { isLearner: true });
   await Promise.race([joining, first.member!.waitForLog("refused a member that does not know tenants' settings")]);
   await put(first, "b");
   assert.equal(await ctl(first, "quota", "delete", "a/"), "Quota of a/ deleted\n");

@@ -2,22 +2,20 @@
 import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { test } from "node:test";
 import { connect, type ConnectionOptions } from "node:tls";
 import { Authority } from "../../src/tls/authority.test-support.js";
 import {
   base64,
   Cluster,
-  etcdBinaries,
   ourCommand,
   temporaryFolder,
+  testWithBoth,
   until,
   type ClusterMember,
 } from "../support/index.js";
 
-test("a cluster of ours and etcd's speaks mutual TLS, grows, and lets no stranger in", async (t) => {
-  const cache = await etcdBinaries();
-  const other = cache.kind === "ready" ? [cache.binaries.etcd] : ourCommand();
+testWithBoth("a cluster speaks mutual TLS, grows, and lets no stranger in", async (t, { etcd }) => {
+  const other = [etcd];
   const folder = await temporaryFolder();
   t.after(() => folder.remove());
   const authority = new Authority(folder.path);

@@ -6,19 +6,20 @@ import { connect as connectHttp2, type ClientHttp2Session, type OutgoingHttpHead
 import { request } from "node:https";
 import { connect as connectPlainly } from "node:net";
 import { join } from "node:path";
-import { after, before, describe, test } from "node:test";
+import { after, before, describe } from "node:test";
 import { connect, type ConnectionOptions } from "node:tls";
 import { Authority, type Pair } from "../../src/tls/authority.test-support.js";
 import {
   base64,
   decodeMessage,
   encodeMessage,
-  etcdBinaries,
+  etcdTest,
   frame,
   freePorts,
   Member,
   ourCommand,
   temporaryFolder,
+  test,
   unframe,
   until,
 } from "../support/index.js";
@@ -40,7 +41,6 @@ describe("TLS for clients", () => {
   /** Options of a member that knows its clients by their certificates. */
   let secure: readonly string[];
   let member: Member;
-  let etcdctl: string | null = null;
   let port = 0;
   let metricsPort = 0;
 
@@ -74,12 +74,12 @@ describe("TLS for clients", () => {
     `--cert=${client.certFile}`,
     `--key=${client.keyFile}`,
   ];
-  const ctl = (...args: string[]): Promise<ProgramResult> =>
-    runProgram(etcdctl!, [`--endpoints=https://127.0.0.1:${port}`, ...certificates(), ...args]);
+  const ctlBy =
+    (etcdctl: string) =>
+    (...args: string[]): Promise<ProgramResult> =>
+      runProgram(etcdctl, [`--endpoints=https://127.0.0.1:${port}`, ...certificates(), ...args]);
 
   before(async () => {
-    const cache = await etcdBinaries();
-    if (cache.kind === "ready") etcdctl = cache.binaries.etcdctl;
     folder = await temporaryFolder();
     authority = new Authority(join(folder.path, "pki"));
     server = authority.issue("server");
@@ -116,8 +116,8 @@ describe("TLS for clients", () => {
     await folder.remove();
   });
 
-  test("etcdctl puts, gets and watches", async (t) => {
-    if (etcdctl === null) return t.skip("skipped: Go is missing");
+  etcdTest("etcdctl puts, gets and watches", async (_, { etcdctl }) => {
+    const ctl = ctlBy(etcdctl);
     assert.deepEqual(await ctl("put", "foo", "bar"), { stdout: "OK\n", stderr: "", code: 0 });
     assert.equal((await ctl("get", "foo")).stdout, "foo\nbar\n");
     const long = "x".repeat(1_000_000);
@@ -303,8 +303,8 @@ describe("TLS for clients", () => {
     await member.waitForLog("i/o timeout");
   });
 
-  test("a certificate's common name is the user who calls", async (t) => {
-    if (etcdctl === null) return t.skip("skipped: Go is missing");
+  etcdTest("a certificate's common name is the user who calls", async (_, { etcdctl }) => {
+    const ctl = ctlBy(etcdctl);
     for (const line of [
       "user add root --no-password",
       "user grant-role root root",

@@ -1,9 +1,9 @@
 /**
- * Runs test files under node:test, one process a file or a folder, and tells its parent of every outcome as it comes.
- * `node node-suite.js <concurrency> by-file|by-folder <files…>`; prints what failed, and what the tests themselves print.
+ * Runs test files under node:test, one process per file or directory, and reports each outcome to its parent.
+ * Usage: `node node-suite.js <concurrency> by-file|by-directory <stall seconds> <files…>`.
  *
- * Files with failures run once more, alone, when all others are done: real processes on a machine
- * that does much else may be late. What passes only then is named.
+ * A file with failures runs once more, alone, after all others, because real processes can be late on a busy machine.
+ * Tests that pass only then are listed.
  */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -12,8 +12,8 @@ import { run } from "node:test";
 import { pathToFileURL } from "node:url";
 import { inspect } from "node:util";
 import { packageRoot } from "../../src/base/index.js";
-import { patience } from "../support/until.js";
 import { endedCpuMs } from "./ended-cpu.js";
+import { StallTimer } from "./stall.js";
 import { outcomeOf, type Outcome, type TestEvent } from "./tally.js";
 
 /** What this process tells its parent: a test's outcome, and which files run. */
@@ -25,10 +25,10 @@ function send(message: NodeSuiteMessage): void {
   process.send?.(message);
 }
 
-/** A test that takes longer is named: the next one to look at when a budget gets tight. */
+/** Tests that take longer are listed. */
 const slowMs = 10_000;
 
-/** A file that takes more processor time is named, too: waiting costs other suites nothing, this does. */
+/** Files that use more CPU time are listed. */
 const heavyMs = 20_000;
 
 /** The assertion or error itself, not node:test's wrapping of it. */
@@ -58,7 +58,7 @@ function endOf(kind: "pass" | "fail", event: TestEvent & { details: { duration_m
   return { ...end, text: ms > slowMs ? `  slow: ${name}: ${(ms / 1000).toFixed(1)} s\n` : "" };
 }
 
-function tell({ outcome, text }: End): void {
+function report({ outcome, text }: End): void {
   process.stdout.write(outcome === "failed" ? `✖ ${text}` : text);
   send({ outcome });
 }
@@ -66,46 +66,64 @@ function tell({ outcome, text }: End): void {
 /** The events of node:test that are of interest here; its own types leave them `any`. */
 type RunEvent =
   | { readonly type: "test:pass" | "test:fail"; readonly data: TestEvent & { details: { duration_ms?: number } } }
-  | {
-      readonly type: "test:dequeue" | "test:complete";
-      readonly data: { readonly name: string; readonly file?: string };
-    }
   | { readonly type: "test:stdout" | "test:stderr"; readonly data: { readonly message: string } }
   | { readonly type: "test:diagnostic"; readonly data: { readonly message: string; readonly file?: string } };
 
-/** One that hangs is ended, and the others still run; waits within tests are given up sooner, and say for what. */
-const fileMsMax = 30 * 60_000 * patience;
+const [concurrency, grouping, stallSeconds, ...allFiles] = process.argv.slice(2);
 
-async function runFiles(files: readonly string[], concurrency: number, ended: (end: End) => void): Promise<void> {
-  let cpuMs = endedCpuMs();
-  const events = run({ files: [...files], concurrency, timeout: fileMsMax }) as AsyncIterable<RunEvent>;
-  for await (const event of events) {
-    if (event.type === "test:dequeue" || event.type === "test:complete") {
-      const { name, file } = event.data;
-      if (file === undefined || name !== file) continue;
-      const isDone = event.type === "test:complete";
-      send({ file, isDone });
-      if (!isDone) continue;
-      const fileMs = endedCpuMs() - cpuMs;
-      cpuMs += fileMs;
-      if (fileMs > heavyMs)
-        process.stdout.write(`  heavy: ${basename(file)}: ${(fileMs / 1000).toFixed(0)} s of CPU\n`);
-    } else if (event.type === "test:pass" || event.type === "test:fail") {
-      const end = endOf(event.type === "test:pass" ? "pass" : "fail", event.data);
-      if (end !== null) ended(end);
-    } else if (event.type === "test:stdout" || event.type === "test:stderr") process.stdout.write(event.data.message);
-    else if (event.type === "test:diagnostic" && event.data.file !== undefined)
-      process.stdout.write(`  ${event.data.message}\n`);
-  }
+/** CPU time of child processes that has been attributed to a file. */
+let countedCpuMs = endedCpuMs();
+
+function reportIfHeavy(file: string): void {
+  const fileMs = endedCpuMs() - countedCpuMs;
+  countedCpuMs += fileMs;
+  if (fileMs > heavyMs) process.stdout.write(`  heavy: ${basename(file)}: ${(fileMs / 1000).toFixed(0)} s of CPU\n`);
 }
 
-/** Writes a file for each folder of `files`, which runs these in one process; each keeps the hooks that it sets. */
-function joinByFolder(files: readonly string[], into: string): Map<string, readonly string[]> {
-  const folders = new Map<string, string[]>();
-  for (const file of files) folders.set(dirname(file), [...(folders.get(dirname(file)) ?? []), file]);
+function handleEvent(event: RunEvent, file: string, ended: (end: End) => void): void {
+  if (event.type === "test:pass" || event.type === "test:fail") {
+    // node:test attributes a test that a helper registered to the helper's file.
+    const data = /\.test\.m?js$/.test(event.data.file ?? "") ? event.data : { ...event.data, file };
+    const end = endOf(event.type === "test:pass" ? "pass" : "fail", data);
+    if (end !== null) ended(end);
+  } else if (event.type === "test:stdout" || event.type === "test:stderr") process.stdout.write(event.data.message);
+  else if (event.type === "test:diagnostic" && event.data.file !== undefined)
+    process.stdout.write(`  ${event.data.message}\n`);
+}
+
+/** Each file has its own `run`: within one, node:test withholds a file's events until the files before it finish. */
+async function runFile(file: string, ended: (end: End) => void): Promise<void> {
+  const stalled = new AbortController();
+  const timer = new StallTimer(Number(stallSeconds), () => {
+    process.stdout.write(`  hung: ${basename(file)} made no progress for ${stallSeconds} s\n`);
+    stalled.abort();
+  });
+  send({ file, isDone: false });
+  for await (const event of run({ files: [file], signal: stalled.signal }) as AsyncIterable<RunEvent>) {
+    timer.progress();
+    send({ file, isDone: false });
+    handleEvent(event, file, ended);
+  }
+  timer.stop();
+  send({ file, isDone: true });
+  reportIfHeavy(file);
+}
+
+async function runFiles(files: readonly string[], ended: (end: End) => void): Promise<void> {
+  const queue = files.values();
+  const worker = async (): Promise<void> => {
+    for (const file of queue) await runFile(file, ended);
+  };
+  await Promise.all(Array.from({ length: Number(concurrency) }, worker));
+}
+
+/** Writes a file for each directory of `files`, which runs these in one process; each keeps the hooks that it sets. */
+function joinByDirectory(files: readonly string[], into: string): Map<string, readonly string[]> {
+  const directories = new Map<string, string[]>();
+  for (const file of files) directories.set(dirname(file), [...(directories.get(dirname(file)) ?? []), file]);
   const joined = new Map<string, readonly string[]>();
-  for (const [folder, own] of folders) {
-    const path = join(into, `${relative(join(packageRoot(), "dist"), folder).replaceAll("/", "-")}.test.mjs`);
+  for (const [directory, own] of directories) {
+    const path = join(into, `${relative(join(packageRoot(), "dist"), directory).replaceAll("/", "-")}.test.mjs`);
     const texts = own.map((file) => JSON.stringify(pathToFileURL(file).href));
     const describes = texts.map((url) => `describe(${url}, async () => void (await import(${url})));\n`);
     writeFileSync(path, `import { describe } from "node:test";\n${describes.join("")}`);
@@ -114,15 +132,15 @@ function joinByFolder(files: readonly string[], into: string): Map<string, reado
   return joined;
 }
 
-async function main(concurrency: number, isByFolder: boolean, files: readonly string[]): Promise<void> {
+async function main(isByDirectory: boolean, files: readonly string[]): Promise<void> {
   const into = mkdtempSync(join(tmpdir(), "etcd-ts-suite-"));
-  const processes = isByFolder ? joinByFolder(files, into) : new Map(files.map((file) => [file, [file]]));
+  const processes = isByDirectory ? joinByDirectory(files, into) : new Map(files.map((file) => [file, [file]]));
   const counted = new Set<string>();
   const late = new Map<string, string[]>();
-  await runFiles([...processes.keys()], concurrency, (end) => {
+  await runFiles([...processes.keys()], (end) => {
     const { outcome, name, file, text } = end;
     if (file !== undefined) counted.add(file);
-    if (outcome !== "failed" || file === undefined) return tell(end);
+    if (outcome !== "failed" || file === undefined) return report(end);
     process.stdout.write(`once more: ${text}`);
     // A process that ended early, or could not load a file, says little of the others.
     for (const own of processes.get(file) ?? [file]) late.set(own, [...(late.get(own) ?? []), name]);
@@ -131,12 +149,13 @@ async function main(concurrency: number, isByFolder: boolean, files: readonly st
   for (const file of files) {
     const [failed, isNew] = [late.get(file), !counted.has(file)];
     if (failed === undefined && !isNew) continue;
-    await runFiles([file], 1, (end) => {
-      if (isNew || end.outcome === "failed" || failed?.includes(end.name) === true) tell(end);
+    await runFile(file, (end) => {
+      if (isNew || end.outcome === "failed" || failed?.includes(end.name) === true) report(end);
     });
   }
   process.disconnect?.();
 }
 
-const [concurrency, how, ...files] = process.argv.slice(2);
-await main(Number(concurrency), how === "by-folder", files);
+// Each `run` adds listeners to the process.
+process.setMaxListeners(0);
+await main(grouping === "by-directory", allFiles);

@@ -1,6 +1,6 @@
 /**
- * Runs one suite in a process group of its own, within its budget: at the end of the budget, or when this run is
- * interrupted, the whole group is killed, servers that a test started included.
+ * Runs one suite in its own process group. If the suite stops making progress, or the run is interrupted, the whole
+ * group is killed, including servers that tests started.
  */
 import { spawn, type ChildProcess, type StdioOptions } from "node:child_process";
 import { basename } from "node:path";
@@ -9,6 +9,7 @@ import { fileURLToPath } from "node:url";
 import { packageRoot } from "../../src/base/index.js";
 import { endedCpuMs } from "./ended-cpu.js";
 import type { NodeSuiteMessage } from "./node-suite.js";
+import { stallSecondsMax, StallTimer } from "./stall.js";
 import { addCargoLine, type Counts } from "./tally.js";
 import type { Suite } from "./suites.js";
 
@@ -16,13 +17,13 @@ export interface SuiteResult {
   readonly name: string;
   readonly counts: Readonly<Counts>;
   readonly seconds: number;
-  /** Of processor time. */
+  /** CPU time, including that of child processes. */
   readonly cpuSeconds: number;
   /** What went wrong besides failing tests. */
   readonly problem: string | undefined;
 }
 
-/** Groups that run now, for kills from outside. */
+/** Leaders of the running process groups. */
 const running = new Set<ChildProcess>();
 
 function killGroup({ pid }: ChildProcess): void {
@@ -40,16 +41,17 @@ export function killRunning(): void {
   for (const child of running) killGroup(child);
 }
 
-/** Takes what a suite prints, as it comes. */
+/** Receives a suite's output. */
 export type Write = (text: string) => void;
 
-function commandOf(suite: Suite): { command: string; args: readonly string[]; stdio: StdioOptions } {
+function commandOf(suite: Suite, stallS: number): { command: string; args: readonly string[]; stdio: StdioOptions } {
   switch (suite.kind) {
     case "node": {
       const args = [
         fileURLToPath(new URL("node-suite.js", import.meta.url)),
         String(suite.concurrency),
-        suite.isByFolder ? "by-folder" : "by-file",
+        suite.isByDirectory ? "by-directory" : "by-file",
+        String(stallS),
         ...suite.files,
       ];
       return { command: process.execPath, args, stdio: ["ignore", "pipe", "pipe", "ipc"] };
@@ -63,23 +65,25 @@ function commandOf(suite: Suite): { command: string; args: readonly string[]; st
 
 interface End {
   readonly code: number | null;
-  readonly isLate: boolean;
+  readonly isStalled: boolean;
   readonly error: Error | undefined;
 }
 
-function watch(child: ChildProcess, budgetS: number): Promise<End> {
-  let isLate = false;
-  const timer = setTimeout(() => {
-    isLate = true;
+function watch(child: ChildProcess, stallS: number): Promise<End> {
+  let isStalled = false;
+  const timer = new StallTimer(stallS, () => {
+    isStalled = true;
     killGroup(child);
-  }, budgetS * 1000);
+  });
+  for (const stream of [child.stdout!, child.stderr!]) stream.on("data", () => timer.progress());
+  child.on("message", () => timer.progress());
   return new Promise((resolve) => {
     const end = (code: number | null, error?: Error): void => {
-      clearTimeout(timer);
+      timer.stop();
       // A test that leaves a server behind must not disturb the next suite.
       killGroup(child);
       running.delete(child);
-      resolve({ code, isLate, error });
+      resolve({ code, isStalled, error });
     };
     child.once("error", (error) => end(null, error));
     child.once("close", (code) => end(code));
@@ -89,7 +93,7 @@ function watch(child: ChildProcess, budgetS: number): Promise<End> {
 /** What is known of a suite while it runs. */
 interface State {
   readonly counts: Counts;
-  /** Test files under way. */
+  /** Test files in progress. */
   readonly files: Set<string>;
 }
 
@@ -108,38 +112,44 @@ function follow(suite: Suite, child: ChildProcess, { counts, files }: State, wri
   }
 }
 
-/** What to say of an end that the counts alone do not tell. */
-function problemOf(suite: Suite, { counts, files }: State, { code, isLate, error }: End): string | undefined {
+/** Describes a problem that the counts do not show. */
+function problemOf(suite: Suite, { counts, files }: State, { code, isStalled, error }: End): string | undefined {
   if (error !== undefined) return `cannot run: ${error.message}`;
   const during = files.size === 0 ? "" : ` while running ${[...files].map((file) => basename(file)).join(", ")}`;
-  if (isLate) return `killed after its budget of ${suite.budgetS} s${during}`;
+  if (isStalled) return `killed because it made no progress${during}`;
   if (code !== 0 && (suite.kind !== "node" || counts.failed === 0)) return `ended with ${code}${during}`;
   if (suite.kind !== "command" && counts.passed + counts.failed + counts.skipped === 0) return "ran no test";
   return undefined;
 }
 
-/** Of the set-up and the suites that have ended: what comes on top is that of the next one to end. */
+/** CPU time already attributed to the set-up and to finished suites. */
 let countedCpuMs = endedCpuMs();
 
-/** Runs the suite. Never throws: what goes wrong is in the result, as at least one failure. */
-export async function runSuite(suite: Suite, write: Write): Promise<SuiteResult> {
+function environmentOf(suite: Suite): NodeJS.ProcessEnv {
+  // A run started by a test, as in this runner's own tests, must not inherit that test's context or tier.
+  const { NODE_TEST_CONTEXT: _, TEST_TIER: __, NODE_EXTRA_CA_CERTS: extraCas, ...env } = process.env;
+  // Node 20 parses these certificates at each start, which costs 0.2 s of CPU per test file.
+  if (extraCas !== undefined) env["CALLERS_EXTRA_CA_CERTS"] = extraCas;
+  if (suite.tier !== null) env["TEST_TIER"] = suite.tier;
+  return env;
+}
+
+/** Runs the suite. Never throws: any problem counts as at least one failure in the result. */
+export async function runSuite(suite: Suite, write: Write, stallS = stallSecondsMax): Promise<SuiteResult> {
   const counts: Counts = { passed: 0, failed: 0, skipped: 0 };
   const start = performance.now();
-  const { command, args, stdio } = commandOf(suite);
-  // A run inside a test, as this runner's own tests are, must not take itself for a part of that test's file.
-  const { NODE_TEST_CONTEXT: _, NODE_EXTRA_CA_CERTS: extraCas, ...env } = process.env;
-  // Node 20 reads these certificates at each start: 0.2 s of processor time for each file of tests.
-  if (extraCas !== undefined) env["CALLERS_EXTRA_CA_CERTS"] = extraCas;
-  const child = spawn(command, args, { cwd: packageRoot(), env, stdio, detached: true });
+  const { command, args, stdio } = commandOf(suite, stallS);
+  const child = spawn(command, args, { cwd: packageRoot(), env: environmentOf(suite), stdio, detached: true });
   running.add(child);
   const state: State = { counts, files: new Set() };
   follow(suite, child, state, write);
-  const end = await watch(child, suite.budgetS);
+  // A suite of test files stops a hung file itself and continues with the others, so its own limit is longer.
+  const end = await watch(child, suite.kind === "node" ? 2 * stallS : stallS);
   const cpuMs = endedCpuMs();
   const cpuSeconds = (cpuMs - countedCpuMs) / 1000;
   countedCpuMs = cpuMs;
   const problem = problemOf(suite, state, end);
-  if (problem !== undefined && (suite.kind === "command" || counts.failed === 0 || end.isLate)) counts.failed++;
+  if (problem !== undefined && (suite.kind === "command" || counts.failed === 0 || end.isStalled)) counts.failed++;
   else if (suite.kind === "command") counts.passed++;
   return { name: suite.name, counts, seconds: (performance.now() - start) / 1000, cpuSeconds, problem };
 }

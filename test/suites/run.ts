@@ -1,18 +1,20 @@
 /**
- * `npm test` and `npm run check`: runs the suites of the table, as many side by side as there are processors, and sums
- * up. What a suite prints comes as one block when it has ended, or at once when it is the only one.
+ * Runs the suites of the table, as many concurrently as there are processors, and prints a summary. A suite's output
+ * is printed as one block when it finishes, or immediately if it is the only suite.
  *
- *   npm test                     every suite
- *   npm run check                the quick ones
- *   npm test -- unit tidy        those named
+ *   npm test                        the basic tier
+ *   npm run test:extended           the extended tier
+ *   npm run check                   the quick suites of the basic tier
+ *   npm test -- unit tidy           the named suites, both tiers
+ *   npm test -- --basic e2e         the basic tier of the named suites
  *
- * The last line is `N passed, N failed, N skipped`. The exit status is 0 only when something passed and nothing
- * failed, no budget was exceeded and no test file was left out.
+ * The last line is `N passed, N failed, N skipped`. The exit status is 0 only if a test passed, none failed, no suite
+ * hung and every test file belongs to a suite.
  */
 import { availableParallelism } from "node:os";
 import { killRunning, runSuite, type SuiteResult } from "./run-suite.js";
 import { runSideBySide } from "./side-by-side.js";
-import { allSuites, runSecondsMax, testFiles, type Suite } from "./suites.js";
+import { allSuites, suitesOfTier, testFiles, type Suite } from "./suites.js";
 
 /** Compiled test files that no suite of the table runs. */
 export function forgottenFiles(suites: readonly Suite[], files: readonly string[]): string[] {
@@ -20,15 +22,20 @@ export function forgottenFiles(suites: readonly Suite[], files: readonly string[
   return files.filter((file) => !known.has(file));
 }
 
-/** The suites that the arguments ask for; undefined when they name one that is not there. */
+const flags = ["--basic", "--extended", "--quick"];
+
+/** Returns the suites that the arguments select, or undefined if an argument is unknown. */
 export function chosenSuites(suites: readonly Suite[], args: readonly string[]): readonly Suite[] | undefined {
-  const names = args.filter((arg) => !arg.startsWith("--"));
+  const names = args.filter((arg) => !flags.includes(arg));
   if (names.some((name) => !suites.some((suite) => suite.name === name))) return undefined;
-  if (names.length > 0) return suites.filter((suite) => names.includes(suite.name));
-  return args.includes("--quick") ? suites.filter((suite) => suite.quick) : suites;
+  const isChosen = (suite: Suite): boolean =>
+    names.length > 0 ? names.includes(suite.name) : suite.quick || !args.includes("--quick");
+  const chosen = suites.filter(isChosen);
+  if (args.includes("--extended")) return suitesOfTier(chosen, "extended");
+  return names.length === 0 || args.includes("--basic") ? suitesOfTier(chosen, "basic") : chosen;
 }
 
-/** One line a suite. */
+/** Returns a suite's line of the summary. */
 export function resultLine({ name, counts, seconds, cpuSeconds, problem }: SuiteResult): string {
   const { passed, failed, skipped } = counts;
   const tail = problem === undefined ? "" : `: ${problem}`;
@@ -42,7 +49,7 @@ export function closingLine(results: readonly SuiteResult[]): string {
   return `${sum((r) => r.counts.passed)} passed, ${sum((r) => r.counts.failed)} failed, ${sum((r) => r.counts.skipped)} skipped`;
 }
 
-/** What the suites that run now have printed, by their names. */
+/** Output of the running suites, by name. */
 const blocks = new Map<string, string[]>();
 
 function printBlock(name: string): void {
@@ -64,7 +71,7 @@ function stopOnSignals(): void {
   }
 }
 
-/** The beginning of each failure, to be said again at the end: of a long output little more may be kept. */
+/** The first lines of each failure. They are repeated at the end, because CI may keep only the tail of the output. */
 const failures: string[] = [];
 const failure = /^(✖|once more:) .*\n( {4}.*\n){0,8}/gm;
 
@@ -79,17 +86,12 @@ async function runInBlock(suite: Suite): Promise<SuiteResult> {
   return result;
 }
 
-/** Runs the suites; those that have not ended when the time of all is over are killed. */
 async function runAll(suites: readonly Suite[]): Promise<SuiteResult[]> {
   if (suites.length === 1) return [await runSuite(suites[0]!, (text) => void process.stdout.write(text))];
-  const endMs = performance.now() + runSecondsMax * 1000;
-  return runSideBySide(suites, availableParallelism(), (suite) => {
-    const leftS = Math.max(1, Math.ceil((endMs - performance.now()) / 1000));
-    return runInBlock({ ...suite, budgetS: Math.min(suite.budgetS, leftS) });
-  });
+  return runSideBySide(suites, availableParallelism(), runInBlock);
 }
 
-/** Runs what the arguments ask for and returns the exit status. */
+/** Runs the suites that the arguments select and returns the exit status. */
 export async function main(args: readonly string[]): Promise<number> {
   stopOnSignals();
   const suites = allSuites();

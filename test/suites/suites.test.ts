@@ -1,5 +1,6 @@
 /** The runner of the suites: that it counts right, and that each way to fail is a failure. */
 import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -7,18 +8,37 @@ import { after, describe, test } from "node:test";
 import { packageRoot } from "../../src/base/index.js";
 import { until } from "../support/index.js";
 import { chosenSuites, closingLine, forgottenFiles, resultLine } from "./run.js";
-import { runSuite, type SuiteResult } from "./run-suite.js";
+import { runSuite, type SuiteResult, type Write } from "./run-suite.js";
 import { runSideBySide } from "./side-by-side.js";
-import { allSuites, runSecondsMax, testFiles, type Suite } from "./suites.js";
+import { allSuites, testFiles, type Suite } from "./suites.js";
 import { addCargoLine, outcomeOf, type TestEvent } from "./tally.js";
+import { extendedFiles, isMixed } from "./tiers.js";
 
 const suites = allSuites();
+const support = new URL("../support/index.js", import.meta.url).href;
+const directory = mkdtempSync(join(tmpdir(), "etcd-ts-suites-"));
+after(() => rmSync(directory, { recursive: true }));
+const about = { name: "x", quick: true, tier: null, after: [] };
+const ignore = (): void => {};
+
+interface RunOptions {
+  readonly stallS?: number;
+  readonly isByDirectory?: boolean;
+  readonly tier?: Suite["tier"];
+  readonly write?: Write;
+}
+
+/** Runs a suite of files with these contents. */
+function runFiles(texts: readonly string[], { stallS, write = ignore, ...options }: RunOptions): Promise<SuiteResult> {
+  const files = texts.map((text) => {
+    const file = join(directory, `${Math.random()}.test.mjs`);
+    writeFileSync(file, `import { beforeEach, test } from "node:test";\n${text}`);
+    return file;
+  });
+  return runSuite({ ...about, kind: "node", concurrency: 1, isByDirectory: false, ...options, files }, write, stallS);
+}
 
 describe("the table", () => {
-  test("gives no suite more time than all have together", () => {
-    for (const { name, budgetS } of suites) assert.ok(budgetS < runSecondsMax, `${name}: ${budgetS} s`);
-  });
-
   test("lets suites wait for others that are there", () => {
     const names = new Set(suites.map(({ name }) => name));
     for (const { name, after } of suites) for (const other of after) assert.ok(names.has(other), `${name}: ${other}`);
@@ -35,15 +55,83 @@ describe("the table", () => {
     assert.deepEqual(forgottenFiles(suites, ["/x/lost.test.js"]), ["/x/lost.test.js"]);
   });
 
-  test("suites are chosen by name, or the quick ones, or all", () => {
-    const names = (args: string[]): string[] | undefined => chosenSuites(suites, args)?.map((suite) => suite.name);
-    assert.deepEqual(names(["unit", "tidy"]), ["tidy", "unit"]);
+  test("suites are chosen by name, by tier, or as the quick ones", () => {
+    const names = (...args: string[]): string[] | undefined => chosenSuites(suites, args)?.map((suite) => suite.name);
+    const tiers = (...args: string[]): unknown => chosenSuites(suites, args)?.map((suite) => suite.tier);
+    assert.deepEqual(names("unit", "tidy"), ["tidy", "unit"]);
     assert.deepEqual(
-      names(["--quick"]),
+      names("--quick"),
       suites.filter((suite) => suite.quick).map((suite) => suite.name),
     );
-    assert.equal(names([])?.length, suites.length);
-    assert.equal(names(["nope"]), undefined);
+    assert.deepEqual(
+      [tiers("e2e"), tiers("--basic", "e2e"), tiers("--extended", "e2e")],
+      [[null], ["basic"], ["extended"]],
+    );
+    for (const name of ["etcd", "programs"]) assert.ok(!names()!.includes(name) && names("--extended")!.includes(name));
+    assert.equal(names("nope"), undefined);
+    assert.equal(names("--nope"), undefined);
+  });
+});
+
+describe("the tiers", () => {
+  const filesOf = (args: string[]): string[] =>
+    chosenSuites(suites, args)!.flatMap((suite) => (suite.kind === "node" ? suite.files : []));
+
+  test("together run every suite and every file, and only mixed files are in both", () => {
+    const both = [...chosenSuites(suites, [])!, ...chosenSuites(suites, ["--extended"])!];
+    assert.deepEqual(new Set(both.map(({ name }) => name)), new Set(suites.map(({ name }) => name)));
+    assert.deepEqual(forgottenFiles(both, testFiles(".")), []);
+    const basic = new Set(filesOf([]));
+    for (const file of filesOf(["--extended"])) assert.ok(!basic.has(file) || isMixed(file), file);
+  });
+
+  test("every listed file exists", () => {
+    for (const name of extendedFiles) assert.ok(existsSync(join(packageRoot(), `${name}.test.ts`)), name);
+  });
+
+  test("a mixed file does not import node:test's `test`, which would run in both tiers", () => {
+    for (const file of testFiles(".").filter(isMixed))
+      assert.doesNotMatch(readFileSync(file, "utf8"), /^import \{[^}]*\b(test|it)\b[^}]*\} from "node:test"/m, file);
+  });
+
+  test("a file that is in both tiers runs only the tests of the current one", async () => {
+    const text = `import * as tiers from ${JSON.stringify(support)};
+      tiers.test("a", () => {}); tiers.extendedTest("b", () => {}); tiers.extendedTest("c", {}, () => {});`;
+    for (const [tier, passed] of [
+      ["basic", 1],
+      ["extended", 2],
+      [null, 3],
+    ] as const)
+      assert.deepEqual((await runFiles([text], { tier })).counts, { passed, failed: 0, skipped: 0 });
+  });
+
+  test("a test that a helper registers counts once", async () => {
+    const text = `import { testWithBoth } from ${JSON.stringify(support)}; testWithBoth("a", async () => {});`;
+    assert.deepEqual((await runFiles([text], { tier: "basic" })).counts, { passed: 1, failed: 0, skipped: 0 });
+  });
+
+  test("a basic test that needs an outside program fails", async () => {
+    const text = `import * as support from ${JSON.stringify(support)};
+      test("etcd", () => support.etcdBinaries());
+      test("Go", () => support.alertsProgram());
+      test("Python", () => support.pythonWith([]));
+      test("Node", () => support.nodeFolder("20.19.0"));
+      test("strace", { skip: !support.hasStrace }, () => new support.TracedMember());`;
+    let output = "";
+    const { counts } = await runFiles([text], { tier: "basic", write: (more) => void (output += more) });
+    assert.deepEqual(counts, { passed: 0, failed: 5, skipped: 0 });
+    assert.equal(new Set(output.match(/npm test must not need [^:]+/g)).size, 5);
+  });
+
+  test("CI runs the second tier after a failure of the first, and adds up their counts", () => {
+    const npm = join(directory, "npm");
+    const basic = "echo '3 passed, 1 failed, 0 skipped'; exit 1";
+    writeFileSync(npm, `#!/bin/sh\nif [ "$1" = test ]; then ${basic}; fi\necho '4 passed, 0 failed, 2 skipped'\n`, {
+      mode: 0o755,
+    });
+    const env = { PATH: `${directory}:${process.env["PATH"]}` };
+    const { status, stdout } = spawnSync(join(packageRoot(), ".ci", "run"), { env, encoding: "utf8" });
+    assert.deepEqual([status, stdout.trimEnd().split("\n").at(-1)], [1, "7 passed, 1 failed, 2 skipped"]);
   });
 });
 
@@ -98,8 +186,14 @@ describe("counting", () => {
 });
 
 test("suites begin in their order, as many at once as may, each after those that it needs", async () => {
-  const about = { kind: "command", command: "", args: [], budgetS: 1, quick: true } as const;
-  const made = (name: string, ...after: string[]): Suite => ({ ...about, name, after });
+  const made = (name: string, ...after: string[]): Suite => ({
+    ...about,
+    kind: "command",
+    command: "",
+    args: [],
+    name,
+    after,
+  });
   const ends = new Map<string, () => void>();
   const began: string[] = [];
   const run = async ({ name }: Suite): Promise<SuiteResult> => {
@@ -137,23 +231,7 @@ function isGone(pid: number): boolean {
 }
 
 describe("running", () => {
-  const folder = mkdtempSync(join(tmpdir(), "etcd-ts-suites-"));
-  after(() => rmSync(folder, { recursive: true }));
-  const about = { name: "x", budgetS: 300, quick: true, after: [] };
-  const ignore = (): void => {};
-
-  const runFiles = (
-    texts: readonly string[],
-    how: { budgetS?: number; isByFolder?: boolean },
-  ): Promise<SuiteResult> => {
-    const files = texts.map((text) => {
-      const file = join(folder, `${Math.random()}.test.mjs`);
-      writeFileSync(file, `import { beforeEach, test } from "node:test";\n${text}`);
-      return file;
-    });
-    return runSuite({ ...about, kind: "node", concurrency: 1, isByFolder: false, ...how, files }, ignore);
-  };
-  const run = (text: string, { budgetS = 300 } = {}): Promise<SuiteResult> => runFiles([text], { budgetS });
+  const run = (text: string): Promise<SuiteResult> => runFiles([text], {});
   const command = (script: string): Suite => {
     return { ...about, kind: "command", command: "/bin/sh", args: ["-c", script] };
   };
@@ -174,7 +252,7 @@ describe("running", () => {
   });
 
   test("a test that fails counts by its second run", async () => {
-    const flag = join(folder, "ran");
+    const flag = join(directory, "ran");
     const text = `import { existsSync, writeFileSync } from "node:fs";
       const isLate = !existsSync(${JSON.stringify(flag)});
       writeFileSync(${JSON.stringify(flag)}, "");
@@ -187,30 +265,39 @@ describe("running", () => {
   test("files that share a process have their own hooks, and fail each by itself", async () => {
     const good = `let ran = 0; beforeEach(() => void ran++);
       test("a", () => {}); test("b", () => { if (ran !== 2) throw new Error(String(ran)); });`;
-    const isByFolder = true;
-    assert.deepEqual((await runFiles([good, good], { isByFolder })).counts, { passed: 4, failed: 0, skipped: 0 });
+    const isByDirectory = true;
+    assert.deepEqual((await runFiles([good, good], { isByDirectory })).counts, { passed: 4, failed: 0, skipped: 0 });
     const fails = 'test("c", () => { throw new Error("on purpose"); });';
     for (const bad of [fails, "", 'throw new Error("on purpose");'])
-      assert.deepEqual((await runFiles([good, bad], { isByFolder })).counts, { passed: 2, failed: 1, skipped: 0 });
-    assert.ok((await runFiles([good, 'test("c", () => process.exit(3));'], { isByFolder })).counts.failed > 0);
+      assert.deepEqual((await runFiles([good, bad], { isByDirectory })).counts, { passed: 2, failed: 1, skipped: 0 });
+    assert.ok((await runFiles([good, 'test("c", () => process.exit(3));'], { isByDirectory })).counts.failed > 0);
   });
 
-  test("at the end of its budget a suite and all that it started are killed", async () => {
-    const pidFile = join(folder, "pid");
+  test("a hung file and all that it started are killed, and the other files still run", async () => {
+    const pidFile = join(directory, "pid");
     const text = `import { spawn } from "node:child_process"; import { writeFileSync } from "node:fs";
       test("a", async () => {
         writeFileSync(${JSON.stringify(pidFile)}, String(spawn("sleep", ["1000"]).pid));
         await new Promise((resolve) => setTimeout(resolve, 1_000_000));
       });`;
-    let budgetS = 2;
-    let result = await run(text, { budgetS });
-    // On a slow machine it has not begun by then.
-    while (!existsSync(pidFile)) result = await run(text, { budgetS: (budgetS *= 5) });
-    assert.equal(result.counts.failed, 1);
-    assert.match(result.problem ?? "", /^killed after its budget of \d+ s while running [\d.]+\.test\.mjs$/);
-    // The signal has been sent; a process takes a moment to die of it.
+    const runWith = (stallS: number): Promise<SuiteResult> => runFiles([text, 'test("b", () => {});'], { stallS });
+    let stallS = 2;
+    let { counts } = await runWith(stallS);
+    // On a slow machine a file may not have started within the limit.
+    while ((!existsSync(pidFile) || counts.passed === 0) && stallS < 50) ({ counts } = await runWith((stallS *= 5)));
+    assert.deepEqual(counts, { passed: 1, failed: 1, skipped: 0 });
     const pid = Number(readFileSync(pidFile, "utf8"));
-    await until(() => isGone(pid), "the end of what a test had started");
+    await until(() => isGone(pid), "the exit of the process that the test started");
+  });
+
+  test("a silent command is killed", async () => {
+    const { counts, problem } = await runSuite(command("sleep 1000"), ignore, 0.1);
+    assert.deepEqual([counts.failed, problem], [1, "killed because it made no progress"]);
+  });
+
+  test("a suite that makes progress runs for longer than the limit", async () => {
+    const script = "for i in $(seq 60); do echo .; sleep 0.1; done";
+    assert.equal((await runSuite(command(script), ignore, 5)).problem, undefined);
   });
 
   test("what a suite prints is handed on", async () => {
@@ -221,7 +308,7 @@ describe("running", () => {
 
   test("a suite without files ran no test", async () => {
     const { counts, problem } = await runSuite(
-      { ...about, kind: "node", concurrency: 1, isByFolder: false, files: [] },
+      { ...about, kind: "node", concurrency: 1, isByDirectory: false, files: [] },
       ignore,
     );
     assert.equal(counts.failed, 1);

@@ -1,45 +1,48 @@
 /**
- * Every suite, in the order in which they begin, with the time after which it hangs. `npm run check` runs those marked
- * quick, `npm test` all. A test file that no suite here runs fails the run (see run.ts).
+ * The table of suites, in the order in which they start. A test file that no suite runs fails the run (see run.ts).
  *
- * Suites run side by side, and on machines that do much else: none may measure time, and the limits are wide.
+ * Suites run concurrently, often on busy machines. No test may assert on elapsed time, and no limit applies to the
+ * duration of a suite or a run: only the absence of progress stops one.
  */
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { packageRoot } from "../../src/base/index.js";
-import { patience } from "../support/until.js";
+import type { Tier } from "../../src/base/test-tier.test-support.js";
+import { hasTestsOf } from "./tiers.js";
 
-interface About {
+interface Common {
   readonly name: string;
-  /** Seconds after which the suite is killed and counts as failed: several times what it takes on a busy machine. */
-  readonly budgetS: number;
-  /** Names of suites that must have ended before. */
+  /** Names of the suites that must finish first, if they are part of the run. */
   readonly after: readonly string[];
-  /** Also in `npm run check`. */
+  /** Whether `npm run check` runs it. */
   readonly quick: boolean;
+  /** The tier that a command belongs to, or that a suite of test files is restricted to. Null: both. */
+  readonly tier: Tier | null;
 }
 
 /** A suite is files for node:test, cargo's tests, or a command that passes or fails as a whole. */
 export type Suite =
-  | (About & {
+  | (Common & {
       readonly kind: "node";
       readonly files: readonly string[];
-      /** Processes at a time. */
+      /** Maximum number of concurrent processes. */
       readonly concurrency: number;
-      /** The files of a folder share a process: loading what they import takes many of them longer than their tests. */
-      readonly isByFolder: boolean;
+      /** Whether the files of a directory share a process. Many take longer to load their imports than to run. */
+      readonly isByDirectory: boolean;
     })
-  | (About & { readonly kind: "cargo"; readonly args: readonly string[] })
-  | (About & { readonly kind: "command"; readonly command: string; readonly args: readonly string[] });
+  | (Common & { readonly kind: "cargo"; readonly args: readonly string[] })
+  | (Common & { readonly kind: "command"; readonly command: string; readonly args: readonly string[] });
 
-/** All suites together, set-up not included: CI ends a run after 60 minutes, and then nobody hears what failed. */
-export const runSecondsMax = 50 * 60 * patience;
+interface Command {
+  readonly command: string;
+  readonly args: readonly string[];
+}
 
 const compiled = join(packageRoot(), "dist");
 
-/** Compiled test files below a folder of dist/, sorted. */
-export function testFiles(folder: string): string[] {
-  const path = join(compiled, folder);
+/** Returns the compiled test files below a directory of dist/, sorted. */
+export function testFiles(directory: string): string[] {
+  const path = join(compiled, directory);
   if (!existsSync(path)) return [];
   return readdirSync(path, { recursive: true, encoding: "utf8" })
     .filter((name) => name.endsWith(".test.js"))
@@ -47,13 +50,13 @@ export function testFiles(folder: string): string[] {
     .sort();
 }
 
-/** Those of one folder alone, not of the folders below it. */
-function testFilesIn(folder: string): string[] {
-  const path = join(compiled, folder);
-  return testFiles(folder).filter((file) => !file.slice(path.length + 1).includes("/"));
+/** Like testFiles, without subdirectories. */
+function testFilesIn(directory: string): string[] {
+  const path = join(compiled, directory);
+  return testFiles(directory).filter((file) => !file.slice(path.length + 1).includes("/"));
 }
 
-/** Files of minutes begin first, as one of them that comes last runs alone; those that need no program in Go before the others. */
+/** Files that take minutes start first, so that none runs alone at the end. Those that need no Go program lead. */
 const longFiles = ["crash", "failures", "faults", "install", "etcd-tests", "apiserver", "alerts"];
 
 function longestFirst(files: readonly string[]): string[] {
@@ -61,111 +64,99 @@ function longestFirst(files: readonly string[]): string[] {
   return [...new Set([...long, ...files])];
 }
 
-const bin = (name: string): string => join(packageRoot(), "node_modules", ".bin", name);
+const bin = (name: string, ...args: string[]): Command => ({
+  command: join(packageRoot(), "node_modules", ".bin", name),
+  args,
+});
 
-const cargo = (verb: string, ...args: string[]): { command: string; args: string[] } => ({
+const cargo = (verb: string, ...args: string[]): Command => ({
   command: "cargo",
   args: [verb, "--manifest-path", join(packageRoot(), "native", "Cargo.toml"), ...args],
 });
 
-const command = (name: string, budgetS: number, what: { command: string; args: readonly string[] }) => ({
-  kind: "command" as const,
-  name,
-  budgetS,
-  quick: true,
-  after: [],
-  ...what,
+const script = (name: string, ...args: string[]): Command => ({
+  command: process.execPath,
+  args: [join(packageRoot(), name), ...args],
 });
 
-interface NodeSuite {
-  readonly budgetS: number;
+const check = (name: string, command: Command, after: readonly string[] = []): Suite => ({
+  kind: "command",
+  name,
+  quick: true,
+  tier: "basic",
+  after,
+  ...command,
+});
+
+/** A suite that builds or downloads outside programs into the cache. */
+const outsidePrograms = (name: string, after: readonly string[] = []): Suite => ({
+  ...check(name, script("dist/test/suites/prepare.js", name), after),
+  quick: false,
+  tier: "extended",
+});
+
+interface NodeSuiteOptions {
   readonly quick?: boolean;
   readonly after?: readonly string[];
   readonly concurrency?: number;
-  readonly isByFolder?: boolean;
+  readonly isByDirectory?: boolean;
 }
 
 const node = (
   name: string,
   files: readonly string[],
-  { budgetS, quick = false, after = [], concurrency = 1, isByFolder = false }: NodeSuite,
-): Suite => ({
-  kind: "node",
-  name,
-  files,
-  budgetS,
-  quick,
-  after: ["addon", ...after],
-  concurrency,
-  isByFolder,
-});
+  { quick = false, after = [], concurrency = 1, isByDirectory = false }: NodeSuiteOptions,
+): Suite => ({ kind: "node", name, files, quick, tier: null, after: ["addon", ...after], concurrency, isByDirectory });
 
-const script = (name: string, ...args: string[]): { command: string; args: string[] } => ({
-  command: process.execPath,
-  args: [join(compiled, name), ...args],
-});
+/** Uses the addon's profile, whose macros and C libraries are already compiled. */
+const clippy = cargo(
+  "clippy",
+  "--release",
+  "--config",
+  'profile.release.panic="unwind"',
+  "--workspace",
+  "--all-targets",
+  "--locked",
+  "--",
+  "-Dwarnings",
+);
 
-/** What is built once to compare with, from Go's modules. */
-const built = (name: string, what: string, after: readonly string[] = []): Suite => ({
-  ...command(name, 1200, script("test/suites/prepare.js", what)),
-  quick: false,
-  after,
-});
+/** Without the examples, which clippy checks. */
+const cargoTest = cargo("test", "-p", "etcd-core", "--locked", "--lib", "--tests");
 
-/** The table. */
+/** Returns the table. */
 export function allSuites(): readonly Suite[] {
-  const suites: readonly Suite[] = [
-    // First, as others wait for them.
-    {
-      ...command("addon", 1800, { command: process.execPath, args: [join(packageRoot(), "scripts", "setup.mjs")] }),
-      quick: false,
-    },
-    built("etcd", "etcd"),
-    // The longest, and much of it is waiting. A file whose program is not built yet waits for that.
-    node("e2e", longestFirst(testFiles("test/e2e")), { budgetS: 2700, after: ["etcd"], concurrency: 3 }),
-    built("programs", "programs", ["etcd"]),
-    command("format", 600, { command: bin("oxfmt"), args: ["--check", "."] }),
-    command("lint", 900, { command: bin("oxlint"), args: ["--type-aware", "--deny-warnings"] }),
-    command("generated code", 600, script("scripts/generate-proto.js", "--check")),
-    { ...command("generated docs", 600, script("scripts/generate-docs.js", "--check")), after: ["addon"] },
-    command("cargo fmt", 600, cargo("fmt", "--all", "--check")),
-    // With the addon's profile, whose macros and C libraries are compiled already.
-    {
-      ...command(
-        "clippy",
-        1800,
-        cargo(
-          "clippy",
-          "--release",
-          "--config",
-          'profile.release.panic="unwind"',
-          "--workspace",
-          "--all-targets",
-          "--locked",
-          "--",
-          "-Dwarnings",
-        ),
-      ),
-      after: ["addon"],
-    },
-    {
-      kind: "cargo",
-      name: "cargo test",
-      budgetS: 1800,
-      quick: true,
-      after: [],
-      // Without the examples, which clippy has checked.
-      ...cargo("test", "-p", "etcd-core", "--locked", "--lib", "--tests"),
-    },
-    node("tidy", testFilesIn("test"), { budgetS: 900, quick: true }),
-    node("suites", testFiles("test/suites"), { budgetS: 900, quick: true }),
-    node("unit", testFiles("src"), { budgetS: 2400, quick: true, concurrency: 2, isByFolder: true }),
-    node("bench", testFiles("bench"), { budgetS: 900, quick: true, isByFolder: true }),
-    node("simulation", testFiles("test/simulation"), { budgetS: 2400, quick: true }),
-    node("scenario", testFiles("test/scenario"), { budgetS: 900, quick: true, isByFolder: true }),
-    node("conformance", testFiles("test/conformance"), { budgetS: 2400, after: ["etcd"] }),
-    node("gateway", testFiles("test/gateway"), { budgetS: 900, after: ["etcd"] }),
-    node("fuzz", testFiles("test/fuzz"), { budgetS: 900, after: ["programs"] }),
+  return [
+    // First, because others wait for them.
+    { ...check("addon", script("scripts/setup.mjs")), quick: false, tier: null },
+    outsidePrograms("etcd"),
+    // The longest suite, much of it waiting. A file whose program is not built yet waits for that build.
+    node("e2e", longestFirst(testFiles("test/e2e")), { after: ["etcd"], concurrency: 3 }),
+    outsidePrograms("programs", ["etcd"]),
+    check("format", bin("oxfmt", "--check", ".")),
+    check("lint", bin("oxlint", "--type-aware", "--deny-warnings")),
+    check("generated code", script("dist/scripts/generate-proto.js", "--check")),
+    check("generated docs", script("dist/scripts/generate-docs.js", "--check"), ["addon"]),
+    check("cargo fmt", cargo("fmt", "--all", "--check")),
+    check("clippy", clippy, ["addon"]),
+    { kind: "cargo", name: "cargo test", quick: true, tier: "basic", after: [], args: cargoTest.args },
+    node("tidy", testFilesIn("test"), { quick: true }),
+    node("suites", testFiles("test/suites"), { quick: true }),
+    node("unit", testFiles("src"), { quick: true, concurrency: 2, isByDirectory: true }),
+    node("bench", testFiles("bench"), { quick: true, isByDirectory: true }),
+    node("simulation", testFiles("test/simulation"), { quick: true }),
+    node("scenario", testFiles("test/scenario"), { quick: true, isByDirectory: true }),
+    node("conformance", testFiles("test/conformance"), { after: ["etcd"] }),
+    node("gateway", testFiles("test/gateway"), { after: ["etcd"] }),
+    node("fuzz", testFiles("test/fuzz"), { after: ["programs"] }),
   ];
-  return suites.map((suite) => ({ ...suite, budgetS: suite.budgetS * patience }));
+}
+
+/** Returns the parts of `suites` that belong to `tier`. */
+export function suitesOfTier(suites: readonly Suite[], tier: Tier): Suite[] {
+  return suites.flatMap((suite): Suite[] => {
+    if (suite.kind !== "node") return (suite.tier ?? tier) === tier ? [suite] : [];
+    const files = suite.files.filter((file) => hasTestsOf(tier, file));
+    return files.length > 0 ? [{ ...suite, files, tier }] : [];
+  });
 }

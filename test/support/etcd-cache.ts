@@ -11,6 +11,7 @@ import { homedir, tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { promisify } from "node:util";
+import { requireExtendedTier } from "../../src/base/test-tier.test-support.js";
 import { packageRoot } from "./package-root.js";
 
 const run = promisify(execFile);
@@ -63,6 +64,7 @@ const isComplete = async (binaries: EtcdBinaries, version: string): Promise<bool
 };
 
 const hasGo = async (): Promise<boolean> => {
+  requireExtendedTier("Go");
   try {
     await run("go", ["version"]);
     return true;
@@ -119,6 +121,7 @@ const hastyFlags = [...buildFlags, "-gcflags=all=-N -l -dwarf=false", "-gcflags=
 
 /** Runs a Go command; its own output goes to our stderr, so that a slow build is seen to move. */
 const go = async (args: readonly string[], cwd: string): Promise<void> => {
+  requireExtendedTier("Go");
   progress(`go ${args.join(" ")}`);
   const child = spawn("go", args, {
     cwd,
@@ -157,6 +160,7 @@ const buildEtcd = async (folder: string, version: string): Promise<void> => {
 
 /** The programs of a real etcd, built when they are not there yet. */
 export const etcdBinaries = async (version = etcdVersion): Promise<CacheResult> => {
+  requireExtendedTier("a real etcd");
   const folder = cacheFolder(version);
   const binaries = binariesIn(folder);
   if (await isComplete(binaries, version)) return { kind: "ready", binaries };
@@ -185,6 +189,7 @@ const cachedGoProgram = async (
   source: string,
   build: (work: string, target: string) => Promise<void>,
 ): Promise<string | null> => {
+  requireExtendedTier("Go");
   const folder = cacheFolder();
   const target = join(folder, `${name}-${await sourceHash(source)}`);
   if (existsSync(target)) return target;

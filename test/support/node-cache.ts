@@ -7,6 +7,7 @@ import { existsSync } from "node:fs";
 import { mkdir, mkdtemp, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
+import { requireExtendedTier } from "../../src/base/test-tier.test-support.js";
 import { cacheRoot } from "./etcd-cache.js";
 import { npmEnvironment } from "./npm-environment.js";
 
@@ -18,6 +19,7 @@ export const nodeVersions = ["20.19.0", "22.24.0", "24.24.0", "26.15.0"] as cons
 
 /** The folder with the program `node`; null when there is no package for this platform. */
 export const nodeFolder = async (version: string): Promise<string | null> => {
+  requireExtendedTier("another version of Node");
   if (process.platform !== "linux" || (process.arch !== "x64" && process.arch !== "arm64")) return null;
   const target = join(cacheRoot(), `node-${version}`);
   const folder = join(target, "package", "bin");

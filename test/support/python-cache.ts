@@ -8,6 +8,7 @@ import { existsSync } from "node:fs";
 import { mkdir, mkdtemp, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
+import { requireExtendedTier } from "../../src/base/test-tier.test-support.js";
 import { cacheRoot } from "./etcd-cache.js";
 
 const run = promisify(execFile);
@@ -29,6 +30,7 @@ const works = async (program: string, args: readonly string[]): Promise<boolean>
 
 /** An environment with exactly these packages, as "name==version"; all that they need must be among them. */
 export const pythonWith = async (packages: readonly string[]): Promise<PythonResult> => {
+  requireExtendedTier("Python");
   if (!(await works("python3", ["-m", "venv", "--help"])))
     return { kind: "skipped", reason: "skipped: python3 is missing" };
   if (!(await works("python3", ["-m", "pip", "--version"])))

@@ -1,10 +1,12 @@
 /** Members below strace, which tells their system calls in order and can delay them or let them fail. */
 import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
+import { requireExtendedTier, runsTier } from "../../src/base/test-tier.test-support.js";
 import { Member, type MemberOptions } from "./member.js";
 import { until } from "./until.js";
 
-export const hasStrace = spawnSync("strace", ["-o", "/dev/null", "true"]).status === 0;
+/** Always true in the basic tier, so that a misclassified test fails in TracedMember instead of being skipped. */
+export const hasStrace = !runsTier("extended") || spawnSync("strace", ["-o", "/dev/null", "true"]).status === 0;
 
 /** One system call, from its first line in the trace to its last. */
 export interface SystemCall {
@@ -52,6 +54,7 @@ export class TracedMember {
 
   /** `flags` are strace's: what to trace, and how to disturb it. The trace goes to the file `path`. */
   constructor(options: MemberOptions, path: string, calls: readonly string[], flags: readonly string[] = []) {
+    requireExtendedTier("strace");
     this.#path = path;
     // execve is there for the process's ID; not every machine has every call.
     const traced = ["execve", ...calls].map((name) => `?${name}`).join(",");

@@ -10,8 +10,8 @@ import { mkdtempSync, readFileSync, rmSync, writeSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
-import { test } from "node:test";
 import { fileURLToPath } from "node:url";
+import { extendedTest, test } from "../../base/test-tier.test-support.js";
 import { Bucket, emptyRecordView, LmdbBackend, lmdbBackendDefaults, type LmdbBackendOptions } from "./index.js";
 
 const thisFile = fileURLToPath(import.meta.url);
@@ -160,14 +160,14 @@ else if (role === "writeMarked") await writeMarked();
 else {
   const skip = hasStrace ? false : "strace is not installed";
   test("kill -9 leaves whole entries and nothing flushed is lost", inFolder(killedLeavesWholeEntries));
-  test("flushed comes after fdatasync and the meta page", { skip }, inFolder(flushedFollowsSync));
-  test(
+  extendedTest("flushed comes after fdatasync and the meta page", { skip }, inFolder(flushedFollowsSync));
+  extendedTest(
     "a flush that fails is fatal",
     { skip },
     inFolder((folder) => failedCallIsFatal(folder, "fdatasync:error=EIO:when=4+", /EIO/)),
   );
   // 1 is also what lmdb calls back with when a transaction is visible.
-  test(
+  extendedTest(
     "a file that may not be written any more is fatal, and named",
     { skip },
     inFolder((folder) =>
@@ -181,6 +181,6 @@ else {
     "pwrite64:error=ENOSPC:when=10+",
   ]) {
     const run = inFolder((folder) => failedCallIsFatal(folder, inject, /ENOSPC|EIO|MDB_PANIC|No space/));
-    test(`a full disk is fatal: ${inject}`, { skip }, run);
+    extendedTest(`a full disk is fatal: ${inject}`, { skip }, run);
   }
 }

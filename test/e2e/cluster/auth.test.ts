@@ -6,7 +6,6 @@
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { test } from "node:test";
 import { BoltFile } from "../../../src/bolt/index.js";
 import { type AuthCall, AuthCalls } from "../../conformance/auth-calls.js";
 import {
@@ -14,23 +13,22 @@ import {
   callAt,
   chooseSeed,
   Cluster,
-  type ClusterMember,
   decodeMessage,
   encodeMessage,
-  etcdBinaries,
+  etcdTest,
   GrpcClient,
-  type JsonObject,
   ourCommand,
   Prng,
   rpcTypes,
   steady,
   temporaryFolder,
+  test,
+  type ClusterMember,
+  type JsonObject,
 } from "../../support/index.js";
 
 const operations = Number(process.env["OPERATIONS"] ?? 400);
 const checksumBytes = 32;
-const cache = await etcdBinaries();
-const skip = cache.kind === "skipped" ? cache.reason : false;
 
 interface Reply {
   readonly status: number;
@@ -65,12 +63,11 @@ async function authOf(client: GrpcClient, token: string | undefined, file: strin
   return held;
 }
 
-test("a mixed cluster admits and denies alike, and its members stay equal", { skip }, async (t) => {
+etcdTest("a mixed cluster admits and denies alike, and its members stay equal", async (t, { etcd }) => {
   const seed = chooseSeed();
   t.diagnostic(`SEED=${seed}`);
   const prng = new Prng(seed);
-  const etcd = cache.kind === "ready" ? [cache.binaries.etcd] : [];
-  const cluster = await Cluster.start([etcd, ourCommand(), ourCommand()], ["--bcrypt-cost=4", ...steady]);
+  const cluster = await Cluster.start([[etcd], ourCommand(), ourCommand()], ["--bcrypt-cost=4", ...steady]);
   const folder = await temporaryFolder();
   const clients = cluster.members.map(({ clientPort }: ClusterMember) => new GrpcClient(clientPort));
   t.after(async () => {

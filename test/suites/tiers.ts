@@ -1,0 +1,68 @@
+/** Assigns test files to the two tiers (docs/testing.md). A file that is not listed here runs under `npm test`. */
+import { readFileSync } from "node:fs";
+import { join, relative } from "node:path";
+import { packageRoot } from "../../src/base/index.js";
+import type { Tier } from "../../src/base/test-tier.test-support.js";
+
+const inDirectory = (directory: string, names: readonly string[]): string[] =>
+  names.map((name) => `${directory}/${name}`);
+
+/** Files of which every test is extended, as paths without `.test.ts`. */
+export const extendedFiles: readonly string[] = [
+  // Comparisons with etcd, its tools or its Go libraries.
+  ...inDirectory("test/conformance", ["auth", "cluster", "compaction", "conformance", "lease", "membership", "watch"]),
+  ...inDirectory("test/fuzz", ["json", "proto", "txn"]),
+  ...inDirectory("test/gateway", ["node-http", "side-by-side"]),
+  ...inDirectory("test/e2e/cluster", ["migrate-page", "migration", "mixed"]),
+  ...inDirectory("test/e2e", [
+    "bolt",
+    "clientv3",
+    "convert",
+    "corrupt-member",
+    "etcd-tests",
+    "etcdctl",
+    "etcdctl-long",
+    "former-version",
+    "gateway-streams",
+    "gateway-streams-node",
+    "http-hostile",
+    "http2-misuse",
+    "lease-checkpoint",
+    "lock-election",
+    "metrics",
+    "options",
+    "own-etcdctl",
+    "own-etcdutl",
+    "proxy",
+    "slow-requests",
+    "snapshot",
+  ]),
+  // Other outside programs: Kubernetes, Prometheus, client libraries, strace, faketime, npm, other versions of Node.
+  ...inDirectory("test/e2e", [
+    "alerts",
+    "apiserver",
+    "clock",
+    "durability",
+    "install",
+    "node-versions",
+    "npm-etcd3",
+    "python-aetcd",
+    "secure-cluster",
+  ]),
+  // Long runs under faults or load.
+  ...inDirectory("test/e2e", ["bench-endpoints", "bench-kubernetes", "hostile-clients"]),
+  ...inDirectory("test/e2e/cluster", ["failures", "faults", "many-watches"]),
+  "test/fuzz/tls",
+];
+
+/** Returns whether the compiled test file has tests of both tiers. Each tier then loads it, and runs its own. */
+export function isMixed(file: string): boolean {
+  return /^import \{[^}]*\b(extendedTest|etcdTest|testWithBoth)\b/m.test(readFileSync(file, "utf8"));
+}
+
+/** Returns whether the compiled test file has tests of `tier`. */
+export function hasTestsOf(tier: Tier, file: string): boolean {
+  const name = relative(join(packageRoot(), "dist"), file).replace(/\.test\.js$/, "");
+  if (extendedFiles.includes(name)) return tier === "extended";
+  return tier === "basic" || isMixed(file);
+}

@@ -1,0 +1,25 @@
+/** Registers tests that use a real etcd's programs, in files that also have self-contained tests. */
+import { join } from "node:path";
+import type { TestContext } from "node:test";
+import { extendedTest, test } from "../../src/base/test-tier.test-support.js";
+import { etcdBinaries, type EtcdBinaries } from "./etcd-cache.js";
+import { packageRoot } from "./package-root.js";
+
+type Body = (t: TestContext, programs: EtcdBinaries) => Promise<void>;
+
+const ourProgram = (name: string): string => join(packageRoot, "dist", "bin", name);
+
+/** Registers an extended test that receives etcd's programs. It is skipped where Go is missing. */
+export function etcdTest(name: string, body: Body): void {
+  extendedTest(name, async (t) => {
+    const cache = await etcdBinaries();
+    return cache.kind === "ready" ? body(t, cache.binaries) : t.skip(cache.reason);
+  });
+}
+
+/** Registers a basic test that receives our programs, and an extended test that receives etcd's. */
+export function testWithBoth(name: string, body: Body): void {
+  const ours = { etcd: ourProgram("etcd"), etcdctl: ourProgram("etcdctl"), etcdutl: ourProgram("etcdutl") };
+  test(`${name} (with etcd-ts)`, (t) => body(t, ours));
+  etcdTest(`${name} (with etcd)`, body);
+}
