@@ -14,7 +14,7 @@
  */
 export { BackupError } from "./backup-error.js";
 export { BackupJob, type BackupSource, type BackupState, type SnapshotStream } from "./backup-job.js";
-export { openBackupStore, type BackupStore } from "./backup-store.js";
+export { openBackupStore, type BackupStore, type StoreOptions } from "./backup-store.js";
 export {
   planRestore,
   rangesOf,
@@ -27,6 +27,8 @@ export {
   type StoredLog,
 } from "./catalog.js";
 export { IsolatedStore } from "./isolated-store.js";
+export { isEncrypted, plaintextOf, signatureBytes } from "./age-stream.js";
+export { readKeyFile, type BackupKey } from "./key-file.js";
 export { BackupKeyError } from "./store-errors.js";
 export { storedLog } from "./stored-log.js";
 export { encodeBatches, readBatches, type EntriesPart, type TimedBatch } from "./log-file.js";

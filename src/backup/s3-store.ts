@@ -1,213 +1,161 @@
-/** Backups in a bucket of S3, or of a store that speaks its protocol. */
-import type { Environment } from "../base/index.js";
-import { readFileSync } from "node:fs";
-import { Agent as HttpAgent, request as httpRequest, type IncomingMessage } from "node:http";
-import { Agent as HttpsAgent, request as httpsRequest } from "node:https";
-import { setTimeout as sleep } from "node:timers/promises";
-import { systemCas } from "../tls/index.js";
+/** Backups in a bucket of Amazon S3 or a compatible object store. */
+import { createHash } from "node:crypto";
+import type { CompletedPart, PutObjectRequest } from "@aws-sdk/client-s3";
 import { BackupError } from "./backup-error.js";
-import type { BackupStore } from "./backup-store.js";
+import type { BackupStore, StoreOptions } from "./backup-store.js";
+import { S3Connection, S3Error } from "./s3-connection.js";
+import { listObjects } from "./s3-listing.js";
+import { s3SettingsOf, type S3Settings } from "./s3-settings.js";
 
-/** A longer file goes in parts, of which there may be 10,000. */
+/** Larger files are uploaded in parts of this size. S3 allows 10,000 parts. */
 const partBytes = 8 << 20;
-/** A connection may be silent for so long. */
-const silenceMs = 30_000;
-const attemptsMax = 4;
-const firstPauseMs = 200;
-/** No upload goes on for so long: whoever began it was killed, or could not reach the store to end it. */
-const forsakenMs = 24 * 3_600_000;
-/** The answer to a list. */
-const xmlEntities: Readonly<Record<string, string>> = { amp: "&", lt: "<", gt: ">", quot: '"', apos: "'" };
+/** Maximum number of consecutive download attempts that receive no data. */
+const downloadAttemptsMax = 4;
+/** An incomplete multipart upload of this age was left by a process that was killed or lost its connection. */
+const abandonedMs = 24 * 3_600_000;
 
-interface S3Settings {
-  /** Where the bucket is. */
-  readonly url: string;
-  readonly prefix: string;
-  readonly credentials: {
-    readonly accessKeyId: string;
-    readonly secretAccessKey: string;
-    readonly sessionToken?: string;
-    readonly region: string;
-  };
-  readonly caFile: string | undefined;
+interface ObjectId {
+  readonly Bucket: string;
+  readonly Key: string;
 }
 
-interface Request {
-  readonly method: "GET" | "PUT" | "POST" | "DELETE";
-  readonly name?: string;
-  readonly query?: Readonly<Record<string, string>>;
-  readonly headers?: Readonly<Record<string, string>>;
-  readonly body?: Uint8Array;
-}
-
-/** The answer says that another attempt may succeed. */
-class BusyError extends BackupError {}
-
-/** Reads the place and the variables that AWS's own tools know. Throws BackupError. */
-function settingsOf(place: string, environment: Environment): S3Settings {
-  const [, bucket, prefix = ""] = /^s3:\/\/([^/]+)(?:\/(.*?))?\/?$/.exec(place) ?? [];
-  if (bucket === undefined) throw new BackupError(`${place} is not like s3://bucket/prefix`);
-  const { AWS_ACCESS_KEY_ID: accessKeyId, AWS_SECRET_ACCESS_KEY: secretAccessKey } = environment;
-  if (!accessKeyId || !secretAccessKey)
-    throw new BackupError(`${place} needs the variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY`);
-  const region = environment["AWS_REGION"] || environment["AWS_DEFAULT_REGION"] || "us-east-1";
-  const endpoint = environment["AWS_ENDPOINT_URL_S3"] || environment["AWS_ENDPOINT_URL"];
-  const sessionToken = environment["AWS_SESSION_TOKEN"];
-  return {
-    url: endpoint ? `${endpoint.replace(/\/$/, "")}/${bucket}` : `https://${bucket}.s3.${region}.amazonaws.com`,
-    prefix: prefix === "" ? "" : `${prefix}/`,
-    credentials: { accessKeyId, secretAccessKey, region, ...(sessionToken ? { sessionToken } : {}) },
-    caFile: environment["AWS_CA_BUNDLE"],
-  };
+interface Part {
+  readonly bytes: Uint8Array;
+  readonly isLast: boolean;
 }
 
 export class S3Store implements BackupStore {
   readonly #settings: S3Settings;
-  readonly #agent: HttpAgent;
+  readonly #connection: S3Connection;
+  readonly #encryption: Pick<PutObjectRequest, "ServerSideEncryption" | "SSEKMSKeyId">;
 
-  /** `place`: s3://bucket/prefix. */
-  constructor(place: string, environment: Environment) {
-    this.#settings = settingsOf(place, environment);
-    const { url, caFile } = this.#settings;
-    this.#agent = url.startsWith("https:")
-      ? new HttpsAgent({ keepAlive: true, ca: caFile ? readFileSync(caFile) : systemCas() })
-      : new HttpAgent({ keepAlive: true });
+  /** `place` is s3://bucket/prefix. Does no I/O. */
+  constructor(place: string, { environment, sse, sseKmsKeyId }: StoreOptions) {
+    this.#settings = s3SettingsOf(place, environment);
+    this.#connection = new S3Connection(this.#settings, environment);
+    this.#encryption = {
+      ServerSideEncryption: sse || (sseKmsKeyId ? "aws:kms" : undefined),
+      SSEKMSKeyId: sseKmsKeyId || undefined,
+    };
   }
 
-  async list(): Promise<string[]> {
-    const { prefix } = this.#settings;
-    const names: string[] = [];
-    for (let token: string | undefined = ""; token !== undefined;) {
-      const query = { "list-type": "2", prefix, ...(token === "" ? {} : { "continuation-token": token }) };
-      const answer = await this.#text({ method: "GET", query });
-      names.push(...valuesOf("Key", answer).map((key) => key.slice(prefix.length)));
-      token = valuesOf("NextContinuationToken", answer)[0];
-    }
-    return names;
+  list(): Promise<string[]> {
+    return listObjects(this.#connection, this.#settings);
   }
 
-  /** Goes on where a connection was cut. */
+  /** Resumes an interrupted download, provided that the object has not changed. */
   async *read(name: string): AsyncGenerator<Uint8Array, void> {
-    let at = 0;
-    for (let attempt = 1; ; attempt++) {
-      const headers: Record<string, string> = at === 0 ? {} : { Range: `bytes=${at}-` };
-      const answer = await this.#send({ method: "GET", name, headers });
+    const object = this.#objectOf(name);
+    const action = `read ${urlOf(object)}`;
+    let offset = 0;
+    let etag: string | undefined;
+    for (let attempts = 1; ; attempts++) {
+      const range = offset === 0 ? {} : { Range: `bytes=${offset}-`, IfMatch: etag };
+      const response = await this.#connection.send(action, (client) => client.getObject({ ...object, ...range }));
+      etag = response.ETag;
+      // A store that ignores the range sends the object from its start.
+      let position = response.ContentRange === undefined ? 0 : offset;
       try {
-        for await (const piece of answer as AsyncIterable<Buffer>) {
-          at += piece.length;
-          yield piece;
+        for await (const chunk of response.Body as AsyncIterable<Uint8Array>) {
+          const unseen = chunk.subarray(offset - position);
+          position += chunk.length;
+          if (unseen.length === 0) continue;
+          [offset, attempts] = [position, 0];
+          yield unseen;
         }
         return;
       } catch (error) {
-        if (attempt === attemptsMax) throw new BackupError(`GET ${name}: ${(error as Error).message}`);
+        if (attempts === downloadAttemptsMax) throw new S3Error(action, error as Error);
       }
     }
   }
 
-  async write(name: string, pieces: AsyncIterable<Uint8Array>): Promise<void> {
-    let uploadId: string | null = null;
-    const tags: string[] = [];
+  async write(name: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
+    const object = this.#objectOf(name);
+    const action = `write ${urlOf(object)}`;
+    const parts: CompletedPart[] = [];
+    let upload: (ObjectId & { readonly UploadId: string }) | undefined;
     try {
-      for await (const { bytes: body, isLast } of partsOf(pieces)) {
-        if (isLast && uploadId === null) return void (await this.#text({ method: "PUT", name, body }));
-        uploadId ??= await this.#beginUpload(name);
-        const query = { partNumber: String(tags.length + 1), uploadId };
-        const { headers } = await this.#drained({ method: "PUT", name, query, body });
-        tags.push(String(headers.etag));
+      for await (const { bytes, isLast } of partsOf(chunks)) {
+        // Buckets with Object Lock reject an upload without a checksum.
+        const content = { Body: bytes, ContentMD5: createHash("md5").update(bytes).digest("base64") };
+        if (isLast && upload === undefined) {
+          await this.#connection.send(action, (client) =>
+            client.putObject({ ...object, ...content, ...this.#encryption }),
+          );
+          return;
+        }
+        upload ??= { ...object, UploadId: await this.#createUpload(object) };
+        const part = { ...upload, ...content, PartNumber: parts.length + 1 };
+        const { ETag } = await this.#connection.send(action, (client) => client.uploadPart(part));
+        parts.push({ PartNumber: part.PartNumber, ETag });
       }
-      const parts = tags.map((tag, i) => `<Part><PartNumber>${i + 1}</PartNumber><ETag>${tag}</ETag></Part>`);
-      const body = Buffer.from(`<CompleteMultipartUpload>${parts.join("")}</CompleteMultipartUpload>`);
-      const answer = await this.#text({ method: "POST", name, query: { uploadId: uploadId! }, body });
-      // It begins to answer before it knows.
-      if (answer.includes("<Error>")) throw new BackupError(`POST ${name}: ${errorOf(answer)}`);
+      const completion = { ...upload!, MultipartUpload: { Parts: parts } };
+      await this.#connection.send(action, (client) => client.completeMultipartUpload(completion));
     } catch (error) {
-      if (uploadId !== null) await this.#text({ method: "DELETE", name, query: { uploadId } }).catch(() => {});
+      if (upload !== undefined) await this.#abortUpload(upload).catch(() => {});
       throw error;
     }
   }
 
-  async #beginUpload(name: string): Promise<string> {
-    // They take room that no list of files shows. Not everybody may see them.
-    await this.#removeForsaken().catch(() => {});
-    return valuesOf("UploadId", await this.#text({ method: "POST", name, query: { uploads: "" } }))[0]!;
-  }
-
-  /** Removes the parts of files that were never completed. */
-  async #removeForsaken(): Promise<void> {
-    const { prefix } = this.#settings;
-    const answer = await this.#text({ method: "GET", query: { uploads: "", prefix } });
-    const [keys, ids, begun] = ["Key", "UploadId", "Initiated"].map((name) => valuesOf(name, answer));
-    for (const [i, uploadId] of ids!.entries())
-      if (Date.now() - Date.parse(begun![i]!) > forsakenMs)
-        await this.#text({ method: "DELETE", name: keys![i]!.slice(prefix.length), query: { uploadId } });
-  }
-
   async remove(name: string): Promise<void> {
-    await this.#text({ method: "DELETE", name });
-  }
-
-  async #text(request: Request): Promise<string> {
-    return (await this.#drained(request)).text;
-  }
-
-  async #drained(request: Request): Promise<{ readonly headers: IncomingMessage["headers"]; readonly text: string }> {
-    const answer = await this.#send(request);
-    return { headers: answer.headers, text: await textOf(answer) };
-  }
-
-  /** Sends it again while the store is busy or cannot be reached. */
-  async #send(request: Request): Promise<IncomingMessage> {
-    for (let attempt = 1; ; attempt++) {
-      try {
-        return await this.#sendOnce(request);
-      } catch (error) {
-        const mayPass = error instanceof BusyError || !(error instanceof BackupError);
-        if (!mayPass) throw error;
-        if (attempt === attemptsMax)
-          throw new BackupError(`${request.method} ${this.#urlOf(request)}: ${(error as Error).message}`);
-        await sleep(firstPauseMs * 2 ** (attempt - 1));
-      }
+    const object = this.#objectOf(name);
+    try {
+      await this.#connection.send(`delete ${urlOf(object)}`, (client) => client.deleteObject(object));
+    } catch (error) {
+      // S3 returns 204 for a missing object. Google Cloud Storage and others return 404.
+      const isMissing = error instanceof S3Error && error.status === 404 && error.code !== "NoSuchBucket";
+      if (!isMissing) throw error;
     }
   }
 
-  async #sendOnce({ method, name, query = {}, headers = {}, body }: Request): Promise<IncomingMessage> {
-    const { AwsV4Signer } = await import("aws4fetch");
-    const url = this.#urlOf({ name });
-    const target = `${url}?${new URLSearchParams(query).toString()}`;
-    const signer = new AwsV4Signer({ method, url: target, headers, service: "s3", ...this.#settings.credentials });
-    const signed = await signer.sign();
-    const answer = await new Promise<IncomingMessage>((resolve, reject) => {
-      const request = (signed.url.protocol === "https:" ? httpsRequest : httpRequest)(signed.url, {
-        method,
-        agent: this.#agent,
-        headers: { ...Object.fromEntries(signed.headers), "content-length": String(body?.length ?? 0) },
-      });
-      request.setTimeout(silenceMs, () => request.destroy(new Error(`nothing came for ${silenceMs / 1000} s`)));
-      request.once("response", resolve).on("error", reject);
-      request.end(body);
-    });
-    const { statusCode: status = 0 } = answer;
-    if (status < 300) return answer;
-    const reason = `${status} ${errorOf(await textOf(answer))}`;
-    if (status >= 500 || status === 429) throw new BusyError(reason);
-    throw new BackupError(`${method} ${url}: ${reason}`);
+  async #createUpload(object: ObjectId): Promise<string> {
+    // Best effort: the credentials may not permit listing uploads.
+    await this.#abortAbandonedUploads(object).catch(() => {});
+    const action = `write ${urlOf(object)}`;
+    const request = { ...object, ...this.#encryption };
+    const { UploadId } = await this.#connection.send(action, (client) => client.createMultipartUpload(request));
+    if (!UploadId) throw new BackupError(`cannot ${action}: the store returned no upload ID`);
+    return UploadId;
   }
 
-  #urlOf({ name }: { readonly name?: string | undefined }): string {
-    const { url, prefix } = this.#settings;
-    return `${url}/${name === undefined ? "" : `${prefix}${name}`.split("/").map(encodeURIComponent).join("/")}`;
+  /**
+   * Incomplete uploads are billed, but appear in no listing of objects. Only those in the directory of `current` are
+   * known to be ours: other clusters and other programs may share the bucket and the prefix.
+   */
+  async #abortAbandonedUploads({ Bucket, Key: current }: ObjectId): Promise<void> {
+    const Prefix = current.slice(0, current.lastIndexOf("/") + 1);
+    if (Prefix === this.#settings.prefix) return;
+    const { Uploads = [] } = await this.#connection.send("list multipart uploads", (client) =>
+      client.listMultipartUploads({ Bucket, Prefix }),
+    );
+    for (const { Key = "", UploadId = "", Initiated } of Uploads) {
+      const isOwn = Key.startsWith(Prefix) && /^[^/]+\.(db|log)$/.test(Key.slice(Prefix.length));
+      const isAbandoned = Initiated !== undefined && Date.now() - Initiated.getTime() > abandonedMs;
+      if (isOwn && isAbandoned) await this.#abortUpload({ Bucket, Key, UploadId });
+    }
+  }
+
+  async #abortUpload(upload: ObjectId & { readonly UploadId: string }): Promise<void> {
+    await this.#connection.send(`abort the upload of ${urlOf(upload)}`, (client) =>
+      client.abortMultipartUpload(upload),
+    );
+  }
+
+  #objectOf(name: string): ObjectId {
+    return { Bucket: this.#settings.bucket, Key: `${this.#settings.prefix}${name}` };
   }
 }
 
-/** The same bytes in parts of equal length, which some stores insist on, and the rest. */
-async function* partsOf(
-  pieces: AsyncIterable<Uint8Array>,
-): AsyncGenerator<{ readonly bytes: Uint8Array; readonly isLast: boolean }> {
+const urlOf = ({ Bucket, Key }: ObjectId): string => `s3://${Bucket}/${Key}`;
+
+/** Regroups chunks into parts. All but the last have the same size, which some stores require. */
+async function* partsOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Part, void> {
   let held: Uint8Array[] = [];
   let length = 0;
-  for await (const piece of pieces) {
-    held.push(piece);
-    length += piece.length;
+  for await (const chunk of chunks) {
+    held.push(chunk);
+    length += chunk.length;
     if (length <= partBytes) continue;
     let rest = Buffer.concat(held, length);
     for (; rest.length > partBytes; rest = rest.subarray(partBytes))
@@ -217,23 +165,3 @@ async function* partsOf(
   }
   yield { bytes: Buffer.concat(held, length), isLast: true };
 }
-
-async function textOf(answer: IncomingMessage): Promise<string> {
-  const pieces: Buffer[] = [];
-  for await (const piece of answer as AsyncIterable<Buffer>) pieces.push(piece);
-  return Buffer.concat(pieces).toString();
-}
-
-/** What stands in the elements of that name, which hold no others. */
-function valuesOf(name: string, xml: string): string[] {
-  return [...xml.matchAll(new RegExp(`<${name}>([^<]*)</${name}>`, "g"))].map(([, value]) =>
-    value!.replace(/&(?:#(\d+)|#x([0-9a-f]+)|(\w+));/gi, (_, decimal?: string, hex?: string, entity?: string) =>
-      entity === undefined
-        ? String.fromCodePoint(decimal ? Number(decimal) : Number.parseInt(hex!, 16))
-        : xmlEntities[entity]!,
-    ),
-  );
-}
-
-const errorOf = (xml: string): string =>
-  [...valuesOf("Code", xml), ...valuesOf("Message", xml)].join(": ") || "without a reason";

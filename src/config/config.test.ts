@@ -140,8 +140,8 @@ describe("the option table", () => {
     for (const name of Object.keys(options)) assert.match(help, new RegExp(`^ {2}--${name}( |$)`, "m"));
   });
 
-  test("has etcd's flags, and thirteen of its own", () => {
-    assert.equal(Object.keys(options).length, 124);
+  test("has etcd's flags, and its extensions", () => {
+    assert.equal(Object.keys(options).length, 127);
     for (const [name, { help }] of Object.entries(options)) assert.match(help, /^\S.*\.$/, name);
   });
 });

@@ -88,6 +88,7 @@ function check(config: Config, given: OptionValues): void {
   checkWords(config);
   checkCertificates(config);
   checkBackup(config);
+  checkBackupEncryption(config);
   checkFeatures(config);
   checkTracing(config);
 }
@@ -246,6 +247,16 @@ function checkBackup({ backupInterval, backupRetention }: Config): void {
     throw new ConfigError(`--backup-interval must be >0 (set to ${printDuration(backupInterval)})`);
   if (backupRetention <= 0)
     throw new ConfigError(`--backup-retention must be >0 (set to ${printDuration(backupRetention)})`);
+}
+
+function checkBackupEncryption({ backupTo, backupS3Sse, backupS3SseKmsKeyId }: Config): void {
+  if (backupS3Sse === "AES256" && backupS3SseKmsKeyId !== "")
+    throw new ConfigError("--backup-s3-sse-kms-key-id cannot be combined with --backup-s3-sse=AES256");
+  // Ignoring the request would store backups unencrypted.
+  if ((backupS3Sse !== "" || backupS3SseKmsKeyId !== "") && backupTo !== "" && !backupTo.startsWith("s3://"))
+    throw new ConfigError(
+      "server-side encryption requires an s3:// destination; use --backup-encryption-key-file for a directory",
+    );
 }
 
 function checkTracing({ enableDistributedTracing, distributedTracingSamplingRate: rate }: Config): void {

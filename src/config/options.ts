@@ -632,6 +632,23 @@ export const options = {
     default: 7 * 24 * 3_600_000,
     help: "How far back states can be restored. Not an option of etcd's.",
   }),
+  "backup-encryption-key-file": text({
+    section: "backup",
+    default: "",
+    help: "Encrypt backups with the age keys in this file, as created by age-keygen. Default: no encryption. (etcd-ts extension)",
+  }),
+  "backup-s3-sse": choice({
+    section: "backup",
+    default: "",
+    values: ["", "AES256", "aws:kms", "aws:kms:dsse"],
+    refusal: () => "must be AES256, aws:kms or aws:kms:dsse",
+    help: "Server-side encryption to request from S3: AES256, aws:kms or aws:kms:dsse. Default: the bucket's setting. (etcd-ts extension)",
+  }),
+  "backup-s3-sse-kms-key-id": text({
+    section: "backup",
+    default: "",
+    help: "ID, alias or ARN of the KMS key for server-side encryption. Implies --backup-s3-sse=aws:kms. (etcd-ts extension)",
+  }),
 
   // Features
   "corrupt-check-time": duration({

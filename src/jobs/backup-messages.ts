@@ -1,12 +1,13 @@
 /** What main and the job that makes backups say to each other (structured clone over its port). */
 import type { Environment } from "../base/index.js";
-import type { BackupState } from "../backup/index.js";
+import type { BackupState, StoreOptions } from "../backup/index.js";
 
 /** What the job is given. */
 export interface BackupInit {
   /** --backup-to */
   readonly place: string;
   readonly environment: Environment;
+  readonly destination?: Omit<StoreOptions, "environment"> | undefined;
   /** The member's ID in hex. */
   readonly member: string;
   readonly intervalMs: number;

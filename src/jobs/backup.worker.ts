@@ -72,7 +72,7 @@ class Member implements BackupSource {
 export async function work({ init, port }: BackupTask): Promise<void> {
   const { place, environment, member: writer, intervalMs, retentionMs } = init;
   const member = new Member(port);
-  const store = new IsolatedStore(place, { environment, writer });
+  const store = new IsolatedStore(place, { ...init.destination, environment, writer });
   const job = new BackupJob({
     store,
     source: member,

@@ -29,6 +29,9 @@ const onlyOurs: readonly string[] = [
   "backup-to",
   "backup-interval",
   "backup-retention",
+  "backup-encryption-key-file",
+  "backup-s3-sse",
+  "backup-s3-sse-kms-key-id",
 ];
 /** What etcd's help names and its command line refuses. */
 const onlyInHelp = ["discovery", "discovery-proxy"];

@@ -66,7 +66,16 @@ export const importTable: Readonly<Record<string, FolderRule>> = {
   auth: { folders: [...state, "config"] },
   membership: { folders: ["proto", "errors", "storage/backend"] },
   // tls: the CAs by which a store in S3 is known.
-  backup: { folders: ["native", "tls"], packages: ["aws4fetch"] },
+  backup: {
+    folders: ["native", "tls"],
+    packages: [
+      "@aws-sdk/client-s3",
+      "@smithy/node-http-handler",
+      "age-encryption",
+      "http-proxy-agent",
+      "https-proxy-agent",
+    ],
+  },
   jobs: {
     folders: ["proto", "errors", "metrics", "native", "bolt", "storage/backend", "storage/snap", "backup"],
     packages: ["piscina"],

@@ -14,6 +14,7 @@ import type { Registry, Value } from "../../metrics/index.js";
 import type { OpenedStorage } from "../disk/storage.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import { CommittedEntries } from "./committed-entries.js";
+import type { DestinationOptions } from "./store-options.js";
 
 const tickMs = 1000;
 /** What was committed so long ago should be in the backup. */
@@ -30,6 +31,7 @@ const nothing: BackupState = { restorableMs: null, snapshotMs: null, failure: nu
 export interface BackupsOptions {
   readonly config: Pick<Config, "backupTo" | "backupInterval" | "backupRetention">;
   readonly environment: Environment;
+  readonly destination?: DestinationOptions;
   readonly memberId: bigint;
   readonly jobs: Pick<JobPool, "backup">;
   readonly snapshots: Pick<SnapshotClient, "openFile">;
@@ -115,6 +117,7 @@ export class Backups {
     const init = {
       place: config.backupTo,
       environment: { ...environment },
+      destination: this.#options.destination,
       member: memberIdText(memberId),
       intervalMs: config.backupInterval,
       retentionMs: config.backupRetention,

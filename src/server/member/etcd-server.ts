@@ -16,6 +16,7 @@ import type { ApplyClient } from "../requests/apply-client.js";
 import { Defragmentations } from "../upkeep/defragmentations.js";
 import { markLost } from "../disk/data-dir.js";
 import { Backups } from "../backup/backups.js";
+import { destinationOptionsOf } from "../backup/store-options.js";
 import { DatabaseLock } from "../disk/database-lock.js";
 import { DiskSpace } from "../disk/disk-space.js";
 import { ShortageMark } from "../disk/shortage-mark.js";
@@ -119,6 +120,7 @@ export class EtcdServer {
     const defragmentations = new Defragmentations(replies);
     const { config, logger, fatal, removed, network } = surroundings;
     const tokens = openTokens(config.authToken, { ttlSeconds: config.authTokenTtl, logger });
+    const destination = await destinationOptionsOf(config);
     const jobs = new JobPool({ logger, fatal });
     const storage = await openStorage(
       { ...surroundings, jobs },
@@ -158,7 +160,10 @@ export class EtcdServer {
       const { environment = {} } = surroundings;
       const { progress } = apply;
       const { memberId } = storage.identity;
-      backups = new Backups({ config, environment, memberId, progress, jobs, snapshots, registry, logger }, storage);
+      backups = new Backups(
+        { config, environment, destination, memberId, progress, jobs, snapshots, registry, logger },
+        storage,
+      );
     }
     core = makeCore(surroundings, storage, { network, snapshots: files, replies, disk: space, backups });
     void files.dropUpTo(storage.ready.consistentIndex);

@@ -1,0 +1,62 @@
+/** The HTTP transport of the AWS SDK's clients (S3, STS and SSO): timeouts, trusted CAs and proxies. */
+import { readFile } from "node:fs/promises";
+import { Agent as HttpAgent } from "node:http";
+import { Agent as HttpsAgent } from "node:https";
+import type { NodeHttpHandler, NodeHttpHandlerOptions } from "@smithy/node-http-handler";
+import type { Environment } from "../base/index.js";
+import { systemCas } from "../tls/index.js";
+import { BackupError } from "./backup-error.js";
+import { proxyFor } from "./proxy-settings.js";
+
+/** The connection timeout includes the DNS lookup. The socket timeout limits inactivity, not a request's duration. */
+const timeouts = { connectionTimeout: 10_000, socketTimeout: 30_000 };
+
+type Handle = NodeHttpHandler["handle"];
+type Agents = Pick<NodeHttpHandlerOptions, "httpAgent" | "httpsAgent">;
+
+export class S3Transport {
+  readonly #environment: Environment;
+  readonly #ca: Buffer;
+  /** One for direct connections (undefined), and one for each proxy. */
+  readonly #handlers = new Map<string | undefined, Promise<NodeHttpHandler>>();
+
+  private constructor(environment: Environment, ca: Buffer) {
+    this.#environment = environment;
+    this.#ca = ca;
+  }
+
+  static async open(environment: Environment, caFile: string | undefined): Promise<S3Transport> {
+    try {
+      return new S3Transport(environment, caFile === undefined ? systemCas() : await readFile(caFile));
+    } catch (error) {
+      throw new BackupError(`cannot read AWS_CA_BUNDLE: ${(error as Error).message}`);
+    }
+  }
+
+  /** The proxy is selected per request, because NO_PROXY may exclude the bucket's host but not that of STS. */
+  readonly handle: Handle = async (request, options) => {
+    const { protocol, hostname, port } = request;
+    const proxy = proxyFor(new URL(`${protocol}//${hostname}${port ? `:${port}` : ""}`), this.#environment);
+    if (!this.#handlers.has(proxy)) this.#handlers.set(proxy, this.#newHandler(proxy));
+    return (await this.#handlers.get(proxy)!).handle(request, options);
+  };
+
+  async #newHandler(proxy: string | undefined): Promise<NodeHttpHandler> {
+    const { NodeHttpHandler } = await import("@smithy/node-http-handler");
+    const agents = proxy === undefined ? directAgents(this.#ca) : await proxyAgents(proxy, this.#ca);
+    return new NodeHttpHandler({ ...timeouts, ...agents });
+  }
+}
+
+function directAgents(ca: Buffer): Agents {
+  return { httpAgent: new HttpAgent({ keepAlive: true }), httpsAgent: new HttpsAgent({ keepAlive: true, ca }) };
+}
+
+async function proxyAgents(proxy: string, ca: Buffer): Promise<Agents> {
+  const { HttpProxyAgent } = await import("http-proxy-agent");
+  const { HttpsProxyAgent } = await import("https-proxy-agent");
+  const httpsAgent = new HttpsProxyAgent(proxy, { keepAlive: true, ca });
+  // The constructor's options apply only to the connection with the proxy. These apply to the tunnelled one.
+  httpsAgent.options.ca = ca;
+  return { httpAgent: new HttpProxyAgent(proxy, { keepAlive: true, ca }), httpsAgent };
+}

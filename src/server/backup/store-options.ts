@@ -1,0 +1,18 @@
+/** The options with which a member opens its backup destination. Thread: main, at startup. */
+import { readKeyFile, type StoreOptions } from "../../backup/index.js";
+import type { Config } from "../../config/index.js";
+
+export type DestinationOptions = Omit<StoreOptions, "environment" | "writer">;
+
+/**
+ * The key file is read only here. Every backup job starts by reading the location, which proves that its keys fit; keys
+ * that changed during a job would escape that check. Throws BackupKeyError.
+ */
+export async function destinationOptionsOf(config: Config): Promise<DestinationOptions> {
+  const keyFile = config.backupEncryptionKeyFile;
+  return {
+    keys: keyFile === "" ? [] : await readKeyFile(keyFile),
+    sse: config.backupS3Sse,
+    sseKmsKeyId: config.backupS3SseKmsKeyId,
+  };
+}
