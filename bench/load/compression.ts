@@ -40,7 +40,7 @@ interface Listed {
 
 /** The next list comes from the disk, as from a database that does not fit into memory. Nobody may have read the file yet. */
 async function leaveCache({ dataDir }: Server): Promise<void> {
-  const file = await open(join(dataDir, "member", "db", "data.mdb"));
+  const file = await open(join(dataDir, "member", "snap", "db"));
   await writeThrough(file.fd, (await file.stat()).size);
   await file.close();
 }

@@ -43,7 +43,7 @@ function openBackend(): LmdbBackend {
     throw error;
   };
   return LmdbBackend.open({
-    directory: join(folder, "lmdb"),
+    dbPath: join(folder, "lmdb"),
     ...lmdbBackendDefaults,
     onFatal,
     onCommit: (c) => commits.push(c),

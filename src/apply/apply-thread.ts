@@ -2,7 +2,6 @@
  * The apply thread from start to end: opens the backend and the store, tells main that it is ready, runs turns,
  * and closes when main says so. `apply.worker.ts` gives it its surroundings.
  */
-import { join } from "node:path";
 import { AlarmBoard, type Clock, type Logger, type Prng, SeededPrng } from "../base/index.js";
 import { AuthStore } from "../auth/index.js";
 import { MembershipStore } from "../membership/index.js";
@@ -345,8 +344,7 @@ function newCompactor(
   });
 }
 
-/** In the folder of the database. */
-const checkpointPathOf = ({ backendPath }: ApplyInit): string => join(backendPath, "key-index");
+const checkpointPathOf = ({ backendPath }: ApplyInit): string => `${backendPath}.key-index`;
 
 /** Null for a store that is not on a disk. */
 function newCheckpointer(
@@ -433,7 +431,7 @@ function openLmdb(init: ApplyInit, startRebuild: StartRebuild | undefined, event
   return LmdbBackend.open({
     ...lmdbBackendDefaults,
     overlayBytesMax: init.overlayBytesMax ?? lmdbBackendDefaults.overlayBytesMax,
-    directory: init.backendPath,
+    dbPath: init.backendPath,
     batchIntervalMs: init.backendBatchIntervalMs,
     batchChangesMax: init.backendBatchLimit,
     compresses: init.backendCompression ?? false,

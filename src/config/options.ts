@@ -143,6 +143,11 @@ export const options = {
     default: "",
     help: "Folder of the write-ahead log alone, e.g. on a disk of its own.",
   }),
+  "adopt-etcd-data-dir": boolean({
+    section: "member",
+    default: true,
+    help: "Convert a data directory in etcd's format at startup. If false, exit instead. (etcd-ts extension)",
+  }),
   "snapshot-count": integer({
     section: "member",
     default: 10000,

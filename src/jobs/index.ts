@@ -9,7 +9,7 @@
  * else waits for it. The store in use is whole until another takes its place by one rename.
  *
  *   const jobs = new JobPool({ logger, fatal });
- *   const snapshots = new SnapshotClient({ directory, flush, logger, jobs });
+ *   const snapshots = new SnapshotClient({ dbPath, flush, logger, jobs });
  *   if (!snapshots.start(callId)) refuse(callId);               // a job is under way for as long as there are snapshots
  *   await jobs.checkSnapshot(file, { index, term });
  *   await snapshots.stop();

@@ -21,7 +21,7 @@ const defaultIdleMs = 10_000;
 /** What a worker is given. */
 export type Job =
   /** The folder of the LMDB environment, which the apply thread has open. */
-  | { readonly kind: "snapshots"; readonly directory: string; readonly port: MessagePort }
+  | { readonly kind: "snapshots"; readonly dbPath: string; readonly port: MessagePort }
   | { readonly kind: "rebuild"; readonly init: RebuildInit; readonly port: MessagePort }
   | { readonly kind: "check"; readonly file: string; readonly position: SnapshotPosition };
 
@@ -71,8 +71,8 @@ export class JobPool {
   }
 
   /** Makes snapshots as `port` asks for them, until it says "stop". */
-  snapshots(directory: string, port: MessagePort): void {
-    void this.#withStore({ kind: "snapshots", directory, port });
+  snapshots(dbPath: string, port: MessagePort): void {
+    void this.#withStore({ kind: "snapshots", dbPath, port });
   }
 
   /** Rebuilds the store as `port` says. */

@@ -28,7 +28,7 @@ export async function work(job: Job): Promise<void> {
       return serve(
         job.port,
         new SnapshotsJob({
-          openReader: () => new PinnedReader(job.directory),
+          openReader: () => new PinnedReader(job.dbPath),
           reply: bulkReplyBatch,
           // A piece is a buffer of its own, which is handed over.
           post: (message) => job.port.postMessage(message, message.type === "piece" ? [message.bytes.buffer] : []),

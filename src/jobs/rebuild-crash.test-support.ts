@@ -27,10 +27,10 @@ export function applyEntry(backend: Backend, index: number, bytes: number): void
 }
 
 /** The process of a crash test: writes, defragments (or installs `file`), and ends by SIGKILL at a point. */
-async function crash(point: string, directory: string, file: string | undefined): Promise<void> {
+async function crash(point: string, dbPath: string, file: string | undefined): Promise<void> {
   const backend = LmdbBackend.open({
     ...lmdbBackendDefaults,
-    directory,
+    dbPath,
     onFatal: (error) => assert.fail(error),
     startRebuild: (init) => {
       let settle: { resolve: () => void; reject: (error: Error) => void };
@@ -63,5 +63,5 @@ async function crash(point: string, directory: string, file: string | undefined)
   assert.fail(`never came to ${point}`);
 }
 
-const [, program, point, directory, file] = process.argv;
-if (import.meta.url === pathToFileURL(program!).href) await crash(point!, directory!, file);
+const [, program, point, dbPath, file] = process.argv;
+if (import.meta.url === pathToFileURL(program!).href) await crash(point!, dbPath!, file);

@@ -6,13 +6,14 @@
  * not have to unmap it and its pages are not freed on that thread.
  */
 import { statSync } from "node:fs";
+import { dirname } from "node:path";
 import { BoltFile } from "../bolt/index.js";
 import {
   EnvironmentCopy,
   EnvironmentWriter,
   isEnvironmentFile,
   PinnedReader,
-  rebuildDirectory,
+  rebuildPath,
   RebuildError,
   rebuildRoom,
   removeRebuild,
@@ -137,9 +138,9 @@ export class RebuildJob {
 
   /** The file of another member's environment is one here, too. It was flushed when it came. */
   #take(path: string): void {
-    const { directory } = this.#makeRoom(0);
+    const { dbPath } = this.#makeRoom(0);
     this.#at("started");
-    takeEnvironmentFile(path, directory);
+    takeEnvironmentFile(path, dbPath);
     this.#at("flushed");
   }
 
@@ -147,7 +148,7 @@ export class RebuildJob {
     this.#openFormer();
     this.#checkCancelled();
     this.#replacing = true;
-    replaceEnvironment(this.#init.directory);
+    replaceEnvironment(this.#init.dbPath);
     this.#replacing = false;
     this.#at("replaced");
   }
@@ -156,29 +157,29 @@ export class RebuildJob {
     this.#writer?.close();
     this.#former?.emptyMaps();
     await this.#former?.close();
-    if (this.#hasRoom) removeRebuild(this.#init.directory);
+    if (this.#hasRoom) removeRebuild(this.#init.dbPath);
     this.#at("ended");
   }
 
   /** From now on this thread, too, has the former environment open. */
   #openFormer(): PinnedReader {
-    return (this.#former ??= new PinnedReader(this.#init.directory));
+    return (this.#former ??= new PinnedReader(this.#init.dbPath));
   }
 
   /** Where a new one of so many bytes is to be made. Throws when there is no room for them. */
   #makeRoom(bytes: number): NewEnvironment {
-    const { directory, quotaBytes } = this.#init;
-    const { freeBytes, volumeBytes } = (this.#surroundings.space ?? spaceOf)(directory);
+    const { dbPath, quotaBytes } = this.#init;
+    const { freeBytes, volumeBytes } = (this.#surroundings.space ?? spaceOf)(dirname(dbPath));
     const needed = rebuildRoom(bytes, volumeBytes);
     if (freeBytes < needed) {
       throw new RebuildError(
-        `not enough disk space: ${needed} bytes are needed in ${directory}, ${freeBytes} are free`,
+        `not enough disk space: ${needed} bytes are needed in ${dirname(dbPath)}, ${freeBytes} are free`,
         false,
       );
     }
-    removeRebuild(directory);
+    removeRebuild(dbPath);
     this.#hasRoom = true;
-    return { directory: rebuildDirectory(directory), quotaBytes };
+    return { dbPath: rebuildPath(dbPath), quotaBytes };
   }
 
   /** Lets messages in when a turn is over. */

@@ -3,7 +3,7 @@
 /** What there is to rebuild. */
 export interface RebuildInit {
   /** The folder of the LMDB environment in use, which the apply thread has open. */
-  readonly directory: string;
+  readonly dbPath: string;
   readonly quotaBytes: number;
   /** Bytes in use in it. */
   readonly bytesInUse: number;

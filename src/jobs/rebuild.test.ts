@@ -36,11 +36,11 @@ function folderOf(t: TestContext): string {
   return join(folder, "db");
 }
 
-function openIn(directory: string, compresses = false): LmdbBackend {
+function openIn(dbPath: string, compresses = false): LmdbBackend {
   return LmdbBackend.open({
     ...lmdbBackendDefaults,
     compresses,
-    directory,
+    dbPath,
     onFatal: (error) => assert.fail(error),
     startRebuild: jobs.startRebuild,
   });
@@ -75,8 +75,8 @@ function twinOf(entries: number, bytes: number): MemoryBackend {
 const writtenMeanwhileMax = 12_000;
 
 test("the file shrinks, and what is written meanwhile is in it", async (t) => {
-  const directory = folderOf(t);
-  const backend = openIn(directory);
+  const dbPath = folderOf(t);
+  const backend = openIn(dbPath);
   let index = 0;
   for (; index < 4000;) applyEntry(backend, ++index, 3000);
   await backend.flush();
@@ -107,24 +107,24 @@ test("the file shrinks, and what is written meanwhile is in it", async (t) => {
   await backend.flush();
   const after = freeBytesOf(backend);
   assert.ok(after < 2 << 20, `${before} → ${after} bytes free`);
-  const fileBytes = statSync(join(directory, "data.mdb")).size;
+  const fileBytes = statSync(dbPath).size;
   // Of the file's pages a few are LMDB's own.
   assert.ok(fileBytes <= backend.sizes().total + (8 << 12), `${fileBytes} bytes, told ${backend.sizes().total}`);
   await backend.close();
-  assert.deepEqual(readdirSync(directory).toSorted(), ["data.mdb", "lock.mdb"]);
-  const again = openIn(directory);
+  assert.deepEqual(readdirSync(dirname(dbPath)).toSorted(), ["db", "db-lock"]);
+  const again = openIn(dbPath);
   assert.equal(again.consistentIndex, index);
   assert.deepEqual(contentsOf(again), contentsOf(expected));
   await again.close();
 });
 
 test("one after another, with a reader that keeps the old file, records compressed", async (t) => {
-  const directory = folderOf(t);
-  await prepareCompressed(directory);
-  const backend = openIn(directory, true);
+  const dbPath = folderOf(t);
+  await prepareCompressed(dbPath);
+  const backend = openIn(dbPath, true);
   for (let index = 1; index <= 100; index++) applyEntry(backend, index, 100);
   await backend.flush();
-  const reader = new PinnedReader(directory);
+  const reader = new PinnedReader(dbPath);
   const read = reader.pin();
   for (let round = 0; round < 3; round++) {
     await backend.defragment();
@@ -142,32 +142,32 @@ test("one after another, with a reader that keeps the old file, records compress
   assert.deepEqual(contentsOf(backend), expected);
   await backend.close();
   // The dictionary has gone from file to file.
-  assert.equal(dictionaryOf(directory)?.number, 1);
-  const again = openIn(directory);
+  assert.equal(dictionaryOf(dbPath)?.number, 1);
+  const again = openIn(dbPath);
   assert.deepEqual(contentsOf(again), expected);
   await again.close();
 });
 
 test("a stop in the midst of it leaves the store as it was", async (t) => {
-  const directory = folderOf(t);
-  const backend = openIn(directory);
+  const dbPath = folderOf(t);
+  const backend = openIn(dbPath);
   for (let index = 1; index <= 3000; index++) applyEntry(backend, index, 3000);
   await backend.flush();
   const outcome = assert.rejects(backend.defragment(), /the member is stopping/);
   await backend.close();
   await outcome;
-  const again = openIn(directory);
+  const again = openIn(dbPath);
   assert.deepEqual(contentsOf(again), contentsOf(twinOf(3000, 3000)));
   await again.close();
 });
 
 test("without room for the copy nothing is touched", async (t) => {
-  const directory = folderOf(t);
-  const backend = openIn(directory);
+  const dbPath = folderOf(t);
+  const backend = openIn(dbPath);
   applyEntry(backend, 1, 10);
   await backend.flush();
   const answers: FromRebuild[] = [];
-  const init = { directory, quotaBytes: 0, bytesInUse: 1000, compresses: false };
+  const init = { dbPath, quotaBytes: 0, bytesInUse: 1000, compresses: false };
   const thread = new RebuildJob(init, {
     post: (answer) => answers.push(answer),
     sleep: () => Promise.resolve(),
@@ -177,19 +177,19 @@ test("without room for the copy nothing is touched", async (t) => {
   assert.equal(await thread.handle({ type: "end" }), true);
   assert.equal(answers[0]!.type, "failed");
   assert.match(JSON.stringify(answers[0]), /not enough disk space.*"isFatal":false/);
-  assert.equal(existsSync(`${directory}.rebuild`), false);
+  assert.equal(existsSync(`${dbPath}.rebuild`), false);
   await backend.close();
 });
 
 test("a copy for which a nearly full disk has room is made on one with more room, too", async (t) => {
-  const directory = folderOf(t);
-  const backend = openIn(directory);
+  const dbPath = folderOf(t);
+  const backend = openIn(dbPath);
   applyEntry(backend, 1, 10);
   await backend.flush();
   const isMade = async (bytesInUse: number, freeBytes: number): Promise<boolean> => {
     const answers: FromRebuild[] = [];
     const job = new RebuildJob(
-      { directory, quotaBytes: 0, bytesInUse, compresses: false },
+      { dbPath, quotaBytes: 0, bytesInUse, compresses: false },
       {
         post: (answer) => answers.push(answer),
         sleep: () => Promise.resolve(),
@@ -223,10 +223,10 @@ function runToCrash(...args: string[]): void {
 
 for (const point of points) {
   test(`killed when it has ${point}, one whole store is there`, (t) => {
-    const directory = folderOf(t);
-    runToCrash(point, directory);
-    const backend = openIn(directory);
-    assert.equal(existsSync(`${directory}.rebuild`), false);
+    const dbPath = folderOf(t);
+    runToCrash(point, dbPath);
+    const backend = openIn(dbPath);
+    assert.equal(existsSync(`${dbPath}.rebuild`), false);
     assert.equal(backend.consistentIndex, crashEntries);
     assert.deepEqual(contentsOf(backend), contentsOf(twinOf(crashEntries, crashEntryBytes)));
     return backend.close();
@@ -268,12 +268,12 @@ test("killed at each step of an installation, the old store is there whole, or t
   const expected = contentsOf(twinOf(crashEntries, crashEntryBytes));
   const points = ["started", "flushed", "replaced", "ended"];
   for (const [point, sent] of points.flatMap((each) => files.map((file) => [each, file] as const))) {
-    const directory = folderOf(t);
-    const file = `${directory}.snapshot`;
+    const dbPath = folderOf(t);
+    const file = `${dbPath}.snapshot`;
     copyFileSync(sent, file);
-    runToCrash(point, directory, file);
-    const backend = openIn(directory);
-    assert.equal(existsSync(`${directory}.rebuild`), false);
+    runToCrash(point, dbPath, file);
+    const backend = openIn(dbPath);
+    assert.equal(existsSync(`${dbPath}.rebuild`), false);
     const isNew = point === "replaced" || point === "ended";
     assert.equal(backend.consistentIndex, isNew ? crashEntries : oldEntries, point);
     if (!isNew) {
@@ -287,12 +287,12 @@ test("killed at each step of an installation, the old store is there whole, or t
 });
 
 test("a large former file stays whole for its reader, and then goes piece by piece", async (t) => {
-  const directory = folderOf(t);
-  const backend = openIn(directory);
+  const dbPath = folderOf(t);
+  const backend = openIn(dbPath);
   for (let index = 1; index <= 100; index++) applyEntry(backend, index, 300_000);
   await backend.flush();
-  const shrunk = shrinkingOf(join(directory, "data.mdb"));
-  const reader = new PinnedReader(directory);
+  const shrunk = shrinkingOf(dbPath);
+  const reader = new PinnedReader(dbPath);
   const read = reader.pin();
   await backend.defragment();
   // Each is verified.

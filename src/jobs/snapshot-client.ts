@@ -15,7 +15,7 @@ import { snapshotSeconds } from "./metrics.js";
 const transfersMax = 4;
 
 export interface SnapshotClientOptions {
-  readonly directory: string;
+  readonly dbPath: string;
   /** Commits what has been applied. */
   readonly flush: () => Promise<void>;
   readonly logger: Logger;
@@ -130,7 +130,7 @@ export class SnapshotClient {
     port1.on("message", (message: FromSnapshots) => this.#onMessage(message));
     // It closes once all that came before has been heard.
     this.#portClosed = once(port1, "close");
-    this.#options.jobs.snapshots(this.#options.directory, port2);
+    this.#options.jobs.snapshots(this.#options.dbPath, port2);
     return port1;
   }
 

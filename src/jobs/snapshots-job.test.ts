@@ -39,7 +39,7 @@ function putRecord(length: number): void {
 before(async () => {
   backend = LmdbBackend.open({
     ...lmdbBackendDefaults,
-    directory: join(directory, "db"),
+    dbPath: join(directory, "db"),
     onFatal: (error) => assert.fail(error),
     startRebuild: jobs.startRebuild,
   });

@@ -2,20 +2,19 @@
  * etcdutl check: reads all that a stopped member keeps, of this server or of etcd, and says what is wrong, where, and what
  * to do. It is no command of etcd's own.
  */
-import { join } from "node:path";
 import { checkBolt } from "../bolt/index.js";
 import { command, CommandError, ExitCode, print, text } from "../cli/index.js";
 import { environmentFault } from "../native/index.js";
-import { checkHalvesFit, holdMember, memberPaths, readMemberLog, type DataFolders } from "../server/index.js";
+import { checkHalvesFit, holdMember, readMemberLog, type DataFolders, type MemberPaths } from "../server/index.js";
 import { Bucket, decodeUint64, metaKey } from "../storage/backend/index.js";
 import { entriesBehind, readEtcdLog } from "../storage/etcd-log/index.js";
 import { historyFaults } from "../storage/mvcc/index.js";
-import { failureOf } from "./failure.js";
+import { failureOf, toldPlainly } from "./failure.js";
 import { historyOptions, openHistory } from "./history.js";
 import { holdDatabase } from "./hold-database.js";
 import { openDatabase, refuseMissing } from "./database.js";
 import { globalFlags } from "./show.js";
-import { databaseFile, openOwnDatabase, ownMemberDir, readBolt, type StoredDatabase } from "./stored-database.js";
+import { isOwnMember, openOwnDatabase, readBolt, storedMember, type StoredDatabase } from "./stored-database.js";
 
 /** Faults, and what is sound, part by part as they are found. */
 class Report {
@@ -62,17 +61,19 @@ export const checkCommand = command({
     "wal-dir": text("WAL directory of that member (use --data-dir if none given)"),
   },
   required: ["data-dir"],
-  run: async ({ flags, set }) => {
-    const folders = { dataDir: flags["data-dir"], walDir: flags["wal-dir"] };
-    const report = new Report();
-    if (ownMemberDir(folders.dataDir) === null) await checkEtcd(folders, report, set.values(globalFlags).timeout);
-    else await checkOwn(folders, report);
-    report.end();
-  },
+  run: ({ flags, set }) =>
+    toldPlainly(async () => {
+      const folders = { dataDir: flags["data-dir"], walDir: flags["wal-dir"] };
+      const report = new Report();
+      const member = storedMember(folders);
+      if (isOwnMember(member)) await checkOwn(folders, report);
+      else await checkEtcd(member, report, set.values(globalFlags).timeout);
+      report.end();
+    }),
 });
 
 async function checkOwn(folders: DataFolders, report: Report): Promise<void> {
-  const held = hold(folders);
+  const held = holdMember(folders);
   try {
     const { paths } = held;
     const log = await report.part("log", async () => {
@@ -81,12 +82,12 @@ async function checkOwn(folders: DataFolders, report: Report): Promise<void> {
       return { text: `${paths.walDir}: ${logText(found.mark.index, found.lastIndex, found.hardState)}${torn}`, found };
     });
     const database = await report.part("database", async () => {
-      const fault = environmentFault(join(paths.dbDir, "data.mdb"));
-      if (fault !== null) throw damaged([`${paths.dbDir}: ${fault}`]);
-      const found = openOwnDatabase(paths.dbDir);
+      const fault = environmentFault(paths.dbPath);
+      if (fault !== null) throw damaged([`${paths.dbPath}: ${fault}`]);
+      const found = openOwnDatabase(paths.dbPath);
       const position = positionOf(found);
       if (log !== null) checkHalvesFit(held, log, position);
-      return { text: `${paths.dbDir}: up to entry ${position.consistentIndex} of term ${position.term}`, found };
+      return { text: `${paths.dbPath}: up to entry ${position.consistentIndex} of term ${position.term}`, found };
     });
     await checkHistory(database, report);
   } finally {
@@ -94,21 +95,7 @@ async function checkOwn(folders: DataFolders, report: Report): Promise<void> {
   }
 }
 
-function hold(folders: DataFolders): ReturnType<typeof holdMember> {
-  try {
-    return holdMember(folders);
-  } catch (error) {
-    throw failureOf(error);
-  }
-}
-
-async function checkEtcd(
-  { dataDir, walDir: ownWalDir }: DataFolders,
-  report: Report,
-  timeoutMs: number,
-): Promise<void> {
-  const { walDir } = memberPaths(dataDir, ownWalDir);
-  const path = databaseFile(dataDir);
+async function checkEtcd({ dbPath: path, walDir }: MemberPaths, report: Report, timeoutMs: number): Promise<void> {
   refuseMissing(path);
   const lock = await holdDatabase(path, timeoutMs);
   try {

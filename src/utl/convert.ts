@@ -1,61 +1,94 @@
 /**
- * etcdutl convert: the data folder of a stopped etcd becomes one of this server's, or the other way round. It is no
- * command of etcd's own, whose `migrate` goes from one version of etcd's data to another.
+ * etcdutl convert: converts a stopped member's data between the formats of etcd and etcd-ts. It is an etcd-ts extension,
+ * and unrelated to etcd's `migrate`, which changes the storage version.
  */
 import { join } from "node:path";
 import { command, CommandError, ExitCode, log, text } from "../cli/index.js";
-import { convertFromEtcd, convertToEtcd } from "../server/index.js";
-import { globalFlags } from "./show.js";
+import {
+  convertInPlace,
+  convertInto,
+  memberPaths,
+  type Conversion,
+  type Converted,
+  type DataFolders,
+} from "../server/index.js";
 import { failureOf } from "./failure.js";
 import { holdDatabase } from "./hold-database.js";
 import { Progress } from "./progress.js";
+import { globalFlags } from "./show.js";
 
 export const convertCommand = command({
-  use: "convert --data-dir {data dir} --output-dir {new data dir} [options]",
-  short: "Makes a data directory for this server of a stopped etcd's, or the reverse",
+  use: "convert --data-dir {data dir} [--to etcd] [options]",
+  short: "Converts a stopped member's data directory between the formats of etcd and etcd-ts",
   isHidden: true,
   flags: {
-    "data-dir": text("Required. Data directory of a member that is stopped; it is only read."),
+    "data-dir": text("Required. Data directory of a stopped member"),
     "wal-dir": text("WAL directory of that member (use --data-dir if none given)"),
-    "output-dir": text("Required. Data directory to make"),
-    "output-wal-dir": text("WAL directory to make (use --output-dir if none given)"),
-    to: text("Whose data directory to make: etcd-ts or etcd", "etcd-ts", { choices: ["etcd-ts", "etcd"] }),
+    "output-dir": text("Write a new data directory here and leave the original unchanged (default: convert in place)"),
+    "output-wal-dir": text("WAL directory to create (use --output-dir if none given)"),
+    to: text("Format to convert to: etcd-ts or etcd", "etcd-ts", { choices: ["etcd-ts", "etcd"] }),
   },
-  required: ["data-dir", "output-dir"],
+  required: ["data-dir"],
   run: async ({ flags, set }) => {
+    const format = flags.to;
+    if (format !== "etcd-ts" && format !== "etcd")
+      throw new CommandError(ExitCode.BadArgs, `--to is etcd-ts or etcd, not ${JSON.stringify(format)}`);
+    // An unset shell variable must not turn a copy into a conversion in place.
+    if (flags["output-dir"] === "" && (set.isChanged("output-dir") || flags["output-wal-dir"] !== ""))
+      throw new CommandError(ExitCode.BadArgs, "--output-dir is empty: name a directory, or omit both output flags");
     const from = { dataDir: flags["data-dir"], walDir: flags["wal-dir"] };
     const to = { dataDir: flags["output-dir"], walDir: flags["output-wal-dir"] };
-    if (flags.to !== "etcd-ts" && flags.to !== "etcd")
-      throw new CommandError(ExitCode.BadArgs, `--to is etcd-ts or etcd, not ${JSON.stringify(flags.to)}`);
-    const isToEtcd = flags.to === "etcd";
-    const about = { "data-dir": from.dataDir, "output-dir": to.dataDir, to: flags.to };
+    const about = { "data-dir": from.dataDir, "output-dir": to.dataDir || from.dataDir, to: format };
     log("info", "converting a member's data", about);
     const progress = new Progress("converting the database");
+    const conversion: Conversion = { from, format, onProgress: progress.update };
     const began = performance.now();
-    const path = join(from.dataDir, "member", "snap", "db");
-    const held = isToEtcd ? null : await holdDatabase(path, set.values(globalFlags).timeout);
     try {
-      const done = await (isToEtcd ? convertToEtcd : convertFromEtcd)({ from, to, onProgress: progress.update });
+      const done = await (to.dataDir === ""
+        ? inPlace(conversion)
+        : into(to, conversion, set.values(globalFlags).timeout));
       progress.end();
-      if (done.torn !== null)
-        log("warn", "left out a torn write, which nobody had been told of, at the end of the log", { ...done.torn });
-      if (done.endsTenants)
-        log("warn", "settings for tenants, as quotas, are not in force there: an etcd does not follow them", about);
-      log("info", "converted a member's data", {
-        ...about,
-        "local-member-id": done.memberId.toString(16),
-        "cluster-id": done.clusterId.toString(16),
-        term: done.hardState.term,
-        "commit-index": done.hardState.commit,
-        "consistent-index": done.index,
-        "last-index": done.lastIndex,
-        took: `${((performance.now() - began) / 1000).toFixed(1)}s`,
-      });
+      if (done === null) log("info", "the data directory already has this format", about);
+      else report(done, { ...about, took: `${((performance.now() - began) / 1000).toFixed(1)}s` });
     } catch (error) {
       progress.end();
       throw failureOf(error);
-    } finally {
-      held?.release();
     }
   },
 });
+
+async function inPlace(conversion: Conversion): Promise<Converted | null> {
+  const done = await convertInPlace(conversion);
+  if (done === null) return null;
+  const { snapDir, walDir } = memberPaths(conversion.from.dataDir, conversion.from.walDir);
+  log("info", "kept the original files; remove them once the member is healthy", {
+    "original-files": `${join(snapDir, done.keptAs)} ${join(walDir, done.keptAs)}`,
+  });
+  return done;
+}
+
+async function into(to: DataFolders, conversion: Conversion, timeoutMs: number): Promise<Converted> {
+  const { dbPath } = memberPaths(conversion.from.dataDir, "");
+  const held = conversion.format === "etcd" ? null : await holdDatabase(dbPath, timeoutMs);
+  try {
+    return await convertInto(to, conversion);
+  } finally {
+    held?.release();
+  }
+}
+
+function report(done: Converted, about: Readonly<Record<string, string>>): void {
+  if (done.torn !== null) log("warn", "ignored an unacknowledged torn write at the end of the WAL", { ...done.torn });
+  if (done.endsTenants)
+    log("warn", "tenant settings, such as quotas, are no longer in force: etcd does not enforce them", about);
+  log("info", "converted a member's data", {
+    ...about,
+    "local-member-id": done.memberId.toString(16),
+    "cluster-id": done.clusterId.toString(16),
+    "cluster-version": done.clusterVersion ?? "",
+    term: done.hardState.term,
+    "commit-index": done.hardState.commit,
+    "consistent-index": done.index,
+    "last-index": done.lastIndex,
+  });
+}

@@ -2,7 +2,7 @@
 import { command, CommandError, ExitCode, log, text } from "../cli/index.js";
 import { failureOf } from "./failure.js";
 import { globalFlags } from "./show.js";
-import { databaseFile, openStored } from "./stored-database.js";
+import { openStored, storedMember } from "./stored-database.js";
 
 export const defragCommand = command({
   use: "defrag",
@@ -11,9 +11,10 @@ export const defragCommand = command({
   required: ["data-dir"],
   run: async ({ flags, set }) => {
     const dataDir = flags["data-dir"];
-    const path = databaseFile(dataDir);
     try {
-      const database = await openStored(path, set.values(globalFlags).timeout);
+      const member = storedMember({ dataDir, walDir: "" });
+      const path = member.dbPath;
+      const database = await openStored(member, set.values(globalFlags).timeout);
       try {
         log("info", "defragmenting", { path });
         await database.rewrite(new Map());

@@ -1,10 +1,12 @@
 /** etcdutl hashkv: the hash of a stopped member's history, which members with the same data share. */
+import { statSync } from "node:fs";
 import { command, CommandError, ExitCode, FlagError, integer } from "../cli/index.js";
 import { RevisionStatus } from "../storage/mvcc/index.js";
-import { failureOf } from "./failure.js";
+import { toldPlainly } from "./failure.js";
 import { openHistory } from "./history.js";
 import { globalFlags, show } from "./show.js";
-import { openStored } from "./stored-database.js";
+import { withSnapshotInput } from "./snapshot-input.js";
+import { dataDirOf, openBolt, openStored, storedMember, type StoredDatabase } from "./stored-database.js";
 
 const faults: Readonly<Partial<Record<RevisionStatus, string>>> = {
   [RevisionStatus.Future]: "mvcc: required revision is a future revision",
@@ -15,26 +17,40 @@ export const hashKvCommand = command({
   use: "hashkv <filename>",
   short: "Prints the KV history hash of a given file",
   flags: { rev: integer("maximum revision to hash (default: latest revision)") },
-  run: async (call) => {
-    const { args, flags, set } = call;
-    const [path] = args;
-    if (path === undefined || args.length !== 1) throw new FlagError(`accepts 1 arg(s), received ${args.length}`);
-    const database = await openStored(path, set.values(globalFlags).timeout);
-    try {
-      const history = await openHistory(database);
-      const { status, hash, revision, compactRevision } = await history.hashKv(flags.rev);
-      const fault = faults[status];
-      if (fault !== undefined) throw new CommandError(ExitCode.Error, fault);
-      show(call, {
-        titles: ["hash", "hash revision", "compact revision"],
-        rows: [[String(hash), String(revision), String(compactRevision)]],
-        fields: `"Hash" : ${hash}\n"Hash revision" : ${revision}\n"Compact revision" : ${compactRevision}\n`,
-        json: `{"hash":${hash},"hashRevision":${revision},"compactRevision":${compactRevision}}`,
+  run: (call) =>
+    toldPlainly(() => {
+      const { args, flags, set } = call;
+      const [path] = args;
+      if (path === undefined || args.length !== 1) throw new FlagError(`accepts 1 arg(s), received ${args.length}`);
+      return withDatabase(path, set.values(globalFlags).timeout, async (database) => {
+        const history = await openHistory(database);
+        const { status, hash, revision, compactRevision } = await history.hashKv(flags.rev);
+        const fault = faults[status];
+        if (fault !== undefined) throw new CommandError(ExitCode.Error, fault);
+        show(call, {
+          titles: ["hash", "hash revision", "compact revision"],
+          rows: [[String(hash), String(revision), String(compactRevision)]],
+          fields: `"Hash" : ${hash}\n"Hash revision" : ${revision}\n"Compact revision" : ${compactRevision}\n`,
+          json: `{"hash":${hash},"hashRevision":${revision},"compactRevision":${compactRevision}}`,
+        });
       });
-    } catch (error) {
-      throw failureOf(error);
+    }),
+});
+
+/** Opens a data directory, the database in one, or any file that `snapshot restore` accepts. */
+async function withDatabase(
+  path: string,
+  timeoutMs: number,
+  use: (database: StoredDatabase) => Promise<void>,
+): Promise<void> {
+  const useAndClose = async (database: StoredDatabase): Promise<void> => {
+    try {
+      await use(database);
     } finally {
       await database.close();
     }
-  },
-});
+  };
+  const dataDir = statSync(path, { throwIfNoEntry: false })?.isDirectory() === true ? path : dataDirOf(path);
+  if (dataDir !== null) return useAndClose(await openStored(storedMember({ dataDir, walDir: "" }), timeoutMs));
+  return withSnapshotInput(path, async (boltPath) => useAndClose(await openBolt(boltPath, timeoutMs)));
+}

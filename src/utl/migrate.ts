@@ -2,17 +2,16 @@
  * etcdutl migrate: marks a stopped member's data as that of another minor version of etcd, 3.5 to 3.7. All that differs is
  * the key `storageVersion`, which 3.5 has not (etcd's storage/schema).
  */
-import { join } from "node:path";
 import type { EntryBatch } from "../base/index.js";
 import { command, CommandError, ExitCode, log, text, truth } from "../cli/index.js";
 import { decodeInternalRaftRequest, RaftRequestFields, RequestField } from "../proto/index.js";
-import { ReplayedLog } from "../server/index.js";
+import { ReplayedLog, type MemberPaths } from "../server/index.js";
 import { Bucket, decodeUint64, metaKey } from "../storage/backend/index.js";
 import { entriesBehind, readEtcdLog } from "../storage/etcd-log/index.js";
 import { Wal } from "../storage/wal/index.js";
 import { failureOf } from "./failure.js";
 import { globalFlags } from "./show.js";
-import { databaseFile, openStored, ownMemberDir, type MetaChanges, type StoredDatabase } from "./stored-database.js";
+import { isOwnMember, openStored, storedMember, type MetaChanges, type StoredDatabase } from "./stored-database.js";
 
 interface Version {
   readonly major: number;
@@ -85,10 +84,9 @@ function minorNeeded(batches: Iterable<EntryBatch>): number {
 }
 
 /** The log's entries behind its newest snapshot. */
-async function logBatches(dataDir: string): Promise<Iterable<EntryBatch>> {
-  const memberDir = ownMemberDir(dataDir);
-  const folder = join(memberDir ?? join(dataDir, "member"), "wal");
-  if (memberDir === null) return entriesBehind(folder, readEtcdLog(folder).snapshots.at(-1)?.index ?? 0);
+async function logBatches(member: MemberPaths): Promise<Iterable<EntryBatch>> {
+  const folder = member.walDir;
+  if (!isOwnMember(member)) return entriesBehind(folder, readEtcdLog(folder).snapshots.at(-1)?.index ?? 0);
   const replayed = new ReplayedLog();
   const wal = await Wal.open({ dir: folder, onDurable: () => {}, onFatal: () => {} });
   try {
@@ -101,7 +99,7 @@ async function logBatches(dataDir: string): Promise<Iterable<EntryBatch>> {
 
 async function changesFor(
   database: StoredDatabase,
-  dataDir: string,
+  member: MemberPaths,
   target: Version,
   isForced: boolean,
 ): Promise<MetaChanges | null> {
@@ -112,7 +110,7 @@ async function changesFor(
     log("info", "storage version up-to-date", { "storage-version": versionText(current) });
     return null;
   }
-  const needed = minorNeeded(await logBatches(dataDir));
+  const needed = minorNeeded(await logBatches(member));
   const fault = planFault(current, target);
   const error =
     fault !== null
@@ -143,9 +141,10 @@ export const migrateCommand = command({
     const dataDir = flags["data-dir"];
     const target = parseTarget(flags["target-version"]);
     try {
-      const database = await openStored(databaseFile(dataDir), set.values(globalFlags).timeout);
+      const member = storedMember({ dataDir, walDir: "" });
+      const database = await openStored(member, set.values(globalFlags).timeout);
       try {
-        const changes = await changesFor(database, dataDir, target, flags.force);
+        const changes = await changesFor(database, member, target, flags.force);
         if (changes === null) return;
         await database.rewrite(changes);
         log("info", "updated storage version", { "new-storage-version": `${versionText(target)}.0` });

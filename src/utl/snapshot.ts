@@ -6,12 +6,14 @@ import { crc32c } from "../native/index.js";
 import { decodeKeyValue } from "../proto/index.js";
 import { restoreMember, type SnapshotSource } from "../server/index.js";
 import { Bucket, metaKey, RevisionKeyReader } from "../storage/backend/index.js";
-import { readSnapshotPosition } from "../storage/snap/index.js";
+import { hasDigest, readSnapshotPosition } from "../storage/snap/index.js";
 import { isBackup, listCommand, targetFlags, targetOf, withState } from "./backup.js";
 import { checkDigest, databaseBytes, openChecked, refuseMissing } from "./database.js";
 import { failureOf, toldPlainly } from "./failure.js";
 import { Progress } from "./progress.js";
 import { show } from "./show.js";
+import { readSnapshotInput, withSnapshotInput } from "./snapshot-input.js";
+import { databaseFileAt } from "./stored-database.js";
 
 interface Status {
   readonly hash: number;
@@ -52,15 +54,21 @@ export const statusCommand = command({
 The items in the lists are hash, revision, total keys, total size.
 `,
   run: (call) =>
-    toldPlainly(() => {
+    toldPlainly(async () => {
       const [path] = call.args;
       if (path === undefined || call.args.length !== 1)
         throw new CommandError(ExitCode.BadArgs, "snapshot status requires exactly one argument");
-      refuseMissing(path);
-      const file = openChecked(path);
-      const { hash, revision, totalKey, version } = statusOf(file);
-      const totalSize = file.meta.highWater * file.meta.pageBytes;
-      file.close();
+      const { hash, revision, totalKey, totalSize, version } = await withSnapshotInput(
+        databaseFileAt(path),
+        (boltPath) => {
+          const file = openChecked(boltPath);
+          try {
+            return { ...statusOf(file), totalSize: file.meta.highWater * file.meta.pageBytes };
+          } finally {
+            file.close();
+          }
+        },
+      );
       const row = [hash.toString(16), String(revision), String(totalKey), bytesText(totalSize), version];
       show(call, {
         titles: ["hash", "revision", "total keys", "total size", "version"],
@@ -76,6 +84,15 @@ The items in the lists are hash, revision, total keys, total size.
  * this token.
  */
 const tokenOf = (state: string, series: string): string => `${series} ${readSnapshotPosition(state).index}`;
+
+/** Returns the path of the snapshot as a plain bbolt file. */
+async function verifiedSnapshot(path: string, scratchDir: string, skipsHashCheck: boolean): Promise<string> {
+  const boltPath = await readSnapshotInput(path, scratchDir);
+  if (!skipsHashCheck) checkDigest(boltPath);
+  else if (!hasDigest(boltPath))
+    log("warn", "restoring a database file: writes that were only in its member's WAL are not included", { path });
+  return boltPath;
+}
 
 /** Of etcd's file; here it changes nothing. */
 const mapBytes = 10_737_418_240;
@@ -121,7 +138,7 @@ export const restoreCommand = command({
     const target = targetOf(call.set.values(targetFlags));
     const isOfServer = isBackup(path);
     if (!isOfServer) {
-      refuseMissing(path);
+      refuseMissing(databaseFileAt(path));
       if (Object.keys(target).length > 0)
         throw new CommandError(
           ExitCode.BadArgs,
@@ -144,8 +161,7 @@ export const restoreCommand = command({
         }
       };
       if (isOfServer) return withState({ place: path, environment: call.environment, target, folder }, open);
-      if (!flags["skip-hash-check"]) checkDigest(path);
-      await open(path);
+      await open(await verifiedSnapshot(databaseFileAt(path), folder, flags["skip-hash-check"]));
     };
     log("info", "restoring snapshot", about);
     try {

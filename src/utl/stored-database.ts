@@ -2,8 +2,8 @@
  * The database of a member that is stopped, of this server or of an etcd: read bucket by bucket, and made anew without
  * what is free in it. A new one takes the old one's place by a rename.
  */
-import { closeSync, fsyncSync, openSync, renameSync, rmSync, statSync, writeSync } from "node:fs";
-import { basename, dirname, join } from "node:path";
+import { closeSync, existsSync, fsyncSync, openSync, renameSync, rmSync, statSync, writeSync } from "node:fs";
+import { dirname, resolve } from "node:path";
 import { keepOwner, syncPath } from "../base/index.js";
 import {
   type BoltFile,
@@ -17,20 +17,29 @@ import {
 import { CommandError, ExitCode } from "../cli/index.js";
 import type { DirLock } from "../native/index.js";
 import {
+  locateDatabase,
+  memberPaths,
+  refuseOverwrittenLegacy,
+  refuseUnfinished,
+  type DataFolders,
+  type MemberPaths,
+} from "../server/index.js";
+import {
   Bucket,
   buckets,
   checkEnvironment,
-  environmentExists,
+  environmentLockPath,
   EnvironmentWriter,
   PinnedReader,
-  rebuildDirectory,
+  rebuildPath,
   removeRebuild,
   replaceEnvironment,
   spaceOf,
   type PinnedRead,
 } from "../storage/backend/index.js";
-import { soundEntriesOf } from "../storage/snap/index.js";
+import { fileFormatOf, soundEntriesOf } from "../storage/snap/index.js";
 import { databaseBytes, openDatabase, refuseMissing } from "./database.js";
+import { failureOf } from "./failure.js";
 import { holdDatabase } from "./hold-database.js";
 
 export interface Entry {
@@ -49,34 +58,55 @@ export interface StoredDatabase {
   close(): Promise<void>;
 }
 
-/** Of this server's and of etcd's data folders. */
-export const databaseFile = (dataDir: string): string => join(dataDir, "member", "snap", "db");
-
 /**
- * Opens the database that `path` names: a bbolt file, or a data folder. `member/snap/db` of a data folder, where etcd has
- * its own, also names this server's, so that scripts need not know whose folder it is.
+ * Returns the paths of the stopped member in `dataDir`, with the database where it is. Throws DataDirError if the file at
+ * `member/snap/db` is not the member's data.
  */
-export async function openStored(path: string, timeoutMs: number): Promise<StoredDatabase> {
-  const memberDir = ownMemberDir(path);
-  if (memberDir !== null) {
-    const lock = await holdDatabase(join(memberDir, "lock"), timeoutMs);
-    return LmdbDatabase.open(join(memberDir, "db"), lock);
-  }
-  const file = statSync(path, { throwIfNoEntry: false })?.isDirectory() === true ? databaseFile(path) : path;
-  refuseMissing(file);
-  const lock = await holdDatabase(file, timeoutMs);
-  return BoltDatabase.open(file, lock);
+export function storedMember({ dataDir, walDir }: DataFolders): MemberPaths {
+  const paths = memberPaths(dataDir, walDir);
+  refuseUnfinished(paths);
+  refuseOverwrittenLegacy(paths);
+  return locateDatabase(paths);
 }
 
-/** The `member` folder with a database of this server; null: there is none. */
-export function ownMemberDir(path: string): string | null {
-  const isPlaceOfEtcd = basename(path) === "db" && basename(dirname(path)) === "snap";
-  const candidates = [join(path, "member"), ...(isPlaceOfEtcd ? [dirname(dirname(path))] : [])];
-  return candidates.find((memberDir) => environmentExists(join(memberDir, "db"))) ?? null;
+/** Returns the data directory of which `path` is `member/snap/db`, or null. */
+export function dataDirOf(path: string): string | null {
+  const dataDir = dirname(dirname(dirname(path)));
+  return resolve(memberPaths(dataDir, "").dbPath) === resolve(path) ? dataDir : null;
+}
+
+/** Returns `path`, or the member's real database if `path` is `member/snap/db` of a directory in the old layout. */
+export function databaseFileAt(path: string): string {
+  const dataDir = dataDirOf(path);
+  if (dataDir === null) return path;
+  try {
+    return storedMember({ dataDir, walDir: "" }).dbPath;
+  } catch (error) {
+    throw failureOf(error);
+  }
+}
+
+/** Returns whether the member is one of etcd-ts. If the database's header is corrupt, the other files decide. */
+export function isOwnMember({ dbPath, pairFile }: MemberPaths): boolean {
+  const format = fileFormatOf(dbPath);
+  return format === "lmdb" || (format === "unknown" && existsSync(pairFile));
+}
+
+/** Locks and opens a member's database in place. */
+export async function openStored(paths: MemberPaths, timeoutMs: number): Promise<StoredDatabase> {
+  const { dbPath, lockFile } = paths;
+  refuseMissing(dbPath);
+  if (isOwnMember(paths)) return LmdbDatabase.open(dbPath, await holdDatabase(lockFile, timeoutMs));
+  return openBolt(dbPath, timeoutMs);
+}
+
+/** Locks and opens a bbolt file. */
+export async function openBolt(path: string, timeoutMs: number): Promise<StoredDatabase> {
+  return BoltDatabase.open(path, await holdDatabase(path, timeoutMs));
 }
 
 /** Opens an environment of this server that has been checked, and that nobody else can open. */
-export const openOwnDatabase = (directory: string): StoredDatabase => new LmdbDatabase(directory, null);
+export const openOwnDatabase = (dbPath: string): StoredDatabase => new LmdbDatabase(dbPath, null);
 
 /** The database in a bbolt file that is open. */
 export const readBolt = (path: string, file: BoltFile): StoredDatabase => new BoltDatabase(path, file, null);
@@ -209,22 +239,24 @@ class Cursor implements EntryCursor {
 const transactionBytes = 8 << 20;
 
 class LmdbDatabase implements StoredDatabase {
-  readonly #directory: string;
+  readonly #dbPath: string;
   readonly #lock: DirLock | null;
   readonly #reader: PinnedReader;
   readonly #read: PinnedRead;
 
-  constructor(directory: string, lock: DirLock | null) {
-    this.#directory = directory;
+  constructor(dbPath: string, lock: DirLock | null) {
+    this.#dbPath = dbPath;
     this.#lock = lock;
-    this.#reader = new PinnedReader(directory);
+    this.#reader = new PinnedReader(dbPath);
     this.#read = this.#reader.pin();
+    // LMDB may just have created it, as another user than the server's.
+    keepOwner(dbPath, environmentLockPath(dbPath));
   }
 
-  static open(directory: string, lock: DirLock | null): LmdbDatabase {
+  static open(dbPath: string, lock: DirLock | null): LmdbDatabase {
     try {
-      checkEnvironment(directory);
-      return new LmdbDatabase(directory, lock);
+      checkEnvironment(dbPath);
+      return new LmdbDatabase(dbPath, lock);
     } catch (error) {
       lock?.release();
       throw error;
@@ -241,21 +273,21 @@ class LmdbDatabase implements StoredDatabase {
   }
 
   async rewrite(changes: MetaChanges): Promise<void> {
-    const bytes = statSync(join(this.#directory, "data.mdb")).size;
-    refuseShortage(dirname(this.#directory), bytes);
-    removeRebuild(this.#directory);
+    const bytes = statSync(this.#dbPath).size;
+    refuseShortage(dirname(this.#dbPath), bytes);
+    removeRebuild(this.#dbPath);
     try {
       const { dictionary } = this.#reader;
       const into = new EnvironmentWriter({
-        directory: rebuildDirectory(this.#directory),
+        dbPath: rebuildPath(this.#dbPath),
         quotaBytes: bytes,
         compresses: dictionary !== null,
         dictionary,
       });
       await this.#copy(into, changes);
-      replaceEnvironment(this.#directory);
+      replaceEnvironment(this.#dbPath);
     } finally {
-      removeRebuild(this.#directory);
+      removeRebuild(this.#dbPath);
     }
   }
 

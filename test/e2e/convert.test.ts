@@ -164,7 +164,7 @@ test("damaged, cut or missing files are refused with their place, and nothing is
     [(folder) => flip(join(folder, wal), 300), /\.wal: the record at byte \d+ is damaged/],
     [(folder) => truncateSync(join(folder, database), 5000), /the file has 5000 bytes, but \d+ pages/],
     [(folder) => writeFileSync(join(folder, database), erased(readFileSync(join(folder, database)))), /page \d+/],
-    [(folder) => rmSync(join(folder, wal)), /it has no .*wal/],
+    [(folder) => rmSync(join(folder, wal)), /it has no WAL in/],
     [(folder) => rmSync(join(folder, database)), /it has no .*db/],
   ];
   for (const [damage, says] of damages) {
@@ -212,7 +212,7 @@ test("check walks all of a member, of etcd or ours, and names what is damaged", 
   const [, states, text] = await check(at("damaged"));
   assert.equal(states, "log damaged,database ok,index ok,hashkv ok", text);
   assert.match(text, /\.seg/);
-  const data = join(damagedFolder(), "db", "data.mdb");
+  const data = join(damagedFolder(), "snap", "db");
   // Also where it stands in pages that are free by now, but not within the hash of a password.
   const withoutValue = readFileSync(data, "latin1").replaceAll(/(?<![\w./$])v9/g, "w9");
   writeFileSync(data, withoutValue, "latin1");
@@ -221,15 +221,16 @@ test("check walks all of a member, of etcd or ours, and names what is damaged", 
   assert.match(advice, /bucket .*key[^]*replaced: member remove/);
 });
 
-test("a server that still runs is left alone, and ours names the command", async (t) => {
+test("a running etcd is left alone", async (t) => {
   const cache = await etcdBinaries();
   if (cache.kind === "skipped") return t.skip(cache.reason);
   const { etcd, etcdctl } = cache.binaries;
   const served = await Served.start([etcd], "running", etcdctl);
   const { code, stderr } = await convert(toOurs, "running", "none", "--timeout 100ms");
   assert.deepEqual([code, /in use by another process/.test(stderr)], [2, true], stderr);
-  await served.kill();
   const refused = Member.launch(await optionsAlike(ourCommand(), at("running")));
   await refused.exited;
-  assert.match(refused.log.join("\n"), /etcdutl convert --data-dir \S+running --output-dir/);
+  assert.match(refused.log.join("\n"), /in use by another process/);
+  assert.match(await served.ask("put k v"), /OK/);
+  await served.kill();
 });

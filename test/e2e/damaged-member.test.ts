@@ -53,7 +53,7 @@ async function enableUsers({ clientPort }: ClusterMember): Promise<() => Promise
   };
 }
 
-const databaseOf = (member: ClusterMember): string => join(member.member!.options.dataDir, "member", "db", "data.mdb");
+const databaseOf = (member: ClusterMember): string => join(member.member!.options.dataDir, "member", "snap", "db");
 
 describe("a damaged database", () => {
   testWithBoth("is replaced by another member's state, and the member goes on under its ID", async (_, { etcd }) => {

@@ -213,7 +213,7 @@ test(`${kills} times kill -9 in the midst of it`, async (t) => {
     alive = false;
     await writing;
     await start();
-    assert.equal(existsSync(join(folder.path, "data", "member", "db.rebuild")), false);
+    assert.equal(existsSync(join(folder.path, "data", "member", "snap", "db.rebuild")), false);
     assert.equal(await hashKv(revision), hash, `SEED=${seed}, round ${round}`);
     const prefix = { key: base64(`round ${round} `), range_end: base64(`round ${round}~`), count_only: true };
     const { count } = await call("KV/Range", prefix);

@@ -167,7 +167,7 @@ for (const { name, dataDir, walDir } of firstStarts) {
       const entries = checkDirectories(traced.calls(), cwd);
       assert.deepEqual(entries.pending, [], "not in their directories yet when clients are served");
       const member = join(cwd, dataDir, "member");
-      for (const path of [dirname(dirname(member)), dirname(member), member, log, join(member, "db", "pair")])
+      for (const path of [dirname(dirname(member)), dirname(member), member, log, join(member, "snap", "db.pair")])
         assert.ok(entries.wasMade(path), `the trace shows ${path}`);
     } finally {
       await traced.kill();

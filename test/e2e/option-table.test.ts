@@ -122,6 +122,7 @@ const rows: Readonly<Record<OptionName, Row>> = {
   "discovery-srv": ["finds members by DNS", "test/e2e/srv-cluster.ts", "--discovery-srv"],
   "discovery-srv-name": ["with that suffix", "src/server/disk/srv.test.ts", "--discovery-srv-name"],
   "strict-reconfig-check": ["refuses changes that endanger the quorum", core, "--strict-reconfig-check"],
+  "adopt-etcd-data-dir": ["has no such option", "test/e2e/process.test.ts", "--adopt-etcd-data-dir"],
   "rejoin-after-loss": ["has no such option", "test/e2e/damaged-member.test.ts", "--rejoin-after-loss"],
   "pre-vote": ["asks before it stands for election", "src/server/raft/raft-node.test.ts", "--pre-vote"],
   "auto-compaction-mode": ["compacts by time or by revision", core, "--auto-compaction-mode"],

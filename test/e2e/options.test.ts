@@ -19,6 +19,7 @@ const onlyOurs: readonly string[] = [
   "backend-compression",
   "prefix-rates",
   "user-rates",
+  "adopt-etcd-data-dir",
   "rejoin-after-loss",
   "client-cert-allowed-cn",
   "client-skip-client-san-verification",

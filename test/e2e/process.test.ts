@@ -274,18 +274,21 @@ test("a second process on the same data folder is refused, the first goes on", a
   await first.kill();
 });
 
-etcdTest("a real etcd's data folder is refused with what to do, and left as it is", async (_, binaries) => {
+etcdTest("with adoption turned off, etcd's data directory is rejected and left as it is", async (_, binaries) => {
   const options = await newOptions([binaries.etcd]);
   const etcd = await Member.start(options);
   await put(options.clientPort, "theirs");
   await etcd.stop();
   const before = await readdir(join(options.dataDir, "member"), { recursive: true });
-  const member = Member.launch({ ...options, command: ours });
+  const member = Member.launch({ ...options, command: ours, flags: ["--adopt-etcd-data-dir=false"] });
   const { code, log } = await refusal(member);
   assert.equal(code, 1, log.slice(-2000));
   assert.equal(isServing(member), false);
-  assert.match(log, /snapshot|convert|restore|migrat/i, "says what to do");
-  assert.deepEqual((await readdir(join(options.dataDir, "member"), { recursive: true })).toSorted(), before.toSorted());
+  assert.match(log, /etcdutl convert --data-dir/);
+  assert.deepEqual(
+    (await readdir(join(options.dataDir, "member"), { recursive: true })).toSorted(),
+    [...before, "lock"].toSorted(),
+  );
   const again = await Member.start(options);
   assert.equal(await count(options.clientPort, "theirs"), 1);
   await again.kill();

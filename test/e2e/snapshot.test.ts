@@ -187,7 +187,7 @@ describe("etcd's tools and ours", { skip }, () => {
 
     const backend = LmdbBackend.open({
       ...lmdbBackendDefaults,
-      directory: join(folder.path, "installed"),
+      dbPath: join(folder.path, "installed"),
       onFatal: (error) => assert.fail(error),
       startRebuild: jobs.startRebuild,
     });

@@ -110,6 +110,7 @@ export const importTable: Readonly<Record<string, FolderRule>> = {
       "backup",
       "server",
     ],
+    packages: ["yauzl"],
   },
   bin: {
     folders: [

@@ -23,8 +23,8 @@ const valueIn = ({ message }: Reply): Buffer => Buffer.from(decodeRangeResponse(
 /** With so many keys on the disk. */
 async function openRig(t: TestContext, keys: number, waits: () => number): Promise<[Rig, string]> {
   const folder = mkdtempSync(join(tmpdir(), "etcd-ts-fetches-"));
-  const directory = join(folder, "db");
-  const backend = LmdbBackend.open({ ...lmdbBackendDefaults, directory, onFatal: (error) => assert.fail(error) });
+  const dbPath = join(folder, "db");
+  const backend = LmdbBackend.open({ ...lmdbBackendDefaults, dbPath, onFatal: (error) => assert.fail(error) });
   const rig = await Rig.open({ backend, pageWaits: waits });
   t.after(async () => {
     rig.compactor.stop();
@@ -33,7 +33,7 @@ async function openRig(t: TestContext, keys: number, waits: () => number): Promi
   });
   for (let i = 0; i < keys; i++) rig.follow({ put: { key: keyOf(i), value: valueOf(i) } });
   await backend.flush();
-  return [rig, join(directory, "data.mdb")];
+  return [rig, dbPath];
 }
 
 /** What is answered in the turn in which they come; the call IDs count from 1. */

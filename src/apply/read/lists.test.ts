@@ -113,7 +113,7 @@ class Caller {
 }
 
 interface Pair {
-  readonly directory: string;
+  readonly dbPath: string;
   readonly lmdb: Rig;
   readonly memory: Rig;
   readonly caller: Caller;
@@ -123,10 +123,10 @@ interface Pair {
 
 async function openPair(t: TestContext, compresses = false, options: RigOptions = {}): Promise<Pair> {
   const folder = mkdtempSync(join(tmpdir(), "etcd-ts-lists-"));
-  const directory = join(folder, "db");
-  if (compresses) await prepareCompressed(directory);
+  const dbPath = join(folder, "db");
+  if (compresses) await prepareCompressed(dbPath);
   const onFatal = (error: Error): void => assert.fail(error);
-  const backend = LmdbBackend.open({ directory, ...lmdbBackendDefaults, batchIntervalMs: 5, compresses, onFatal });
+  const backend = LmdbBackend.open({ dbPath, ...lmdbBackendDefaults, batchIntervalMs: 5, compresses, onFatal });
   const answers = new Mailbox(1 << 20);
   setGatewayMailbox(answers.handle);
   const lmdb = await Rig.open({ ...options, backend });
@@ -139,7 +139,7 @@ async function openPair(t: TestContext, compresses = false, options: RigOptions 
     rmSync(folder, { recursive: true, force: true });
   });
   const [caller, memoryCaller] = [new Caller(lmdb, answers), new Caller(memory, answers)];
-  return { directory, lmdb, memory, caller, memoryCaller, both: [lmdb, memory] };
+  return { dbPath, lmdb, memory, caller, memoryCaller, both: [lmdb, memory] };
 }
 
 const putOp = (value: PutRequestInit): RequestOpInit => ({ request: { case: "requestPut", value } });
@@ -301,12 +301,11 @@ test("a list whose caller has gone is read no further", async (t) => {
 });
 
 test("a record that has rotted ends the member as ever", async (t) => {
-  const { directory, lmdb, caller } = await openPair(t);
+  const { dbPath, lmdb, caller } = await openPair(t);
   for (let i = 0; i < 500; i++) lmdb.follow({ put: { key: keyOf(i), value: Buffer.from(`value ${i} of a record`) } });
   await lmdb.backend.flush();
-  const path = join(directory, "data.mdb");
-  const bytes = readFileSync(path);
-  const fd = openSync(path, "r+");
+  const bytes = readFileSync(dbPath);
+  const fd = openSync(dbPath, "r+");
   for (let at = bytes.indexOf("value 77 "); at !== -1; at = bytes.indexOf("value 77 ", at + 1)) {
     writeSync(fd, Buffer.from("value 78 "), 0, 9, at);
   }

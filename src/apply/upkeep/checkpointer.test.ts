@@ -1,15 +1,6 @@
 /** Checkpoints of the key index, written while entries go on, beside databases of every other moment. */
 import assert from "node:assert/strict";
-import {
-  copyFileSync,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  rmSync,
-  statSync,
-  writeFileSync,
-} from "node:fs";
+import { copyFileSync, existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -24,19 +15,19 @@ const seed = Number(process.env["SEED"] ?? 618);
 const tick = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 const mvcc: Pick<MvccStoreOptions, "yield" | "crc32c"> = { yield: tick, crc32c };
 
-function openBackend(directory: string): LmdbBackend {
-  return LmdbBackend.open({ directory, ...lmdbBackendDefaults, onFatal: (error) => assert.fail(error) });
+function openBackend(dbPath: string): LmdbBackend {
+  return LmdbBackend.open({ dbPath, ...lmdbBackendDefaults, onFatal: (error) => assert.fail(error) });
 }
 
 /** Whatever the checkpoint says, it must be what the records say. */
-async function open(backend: LmdbBackend, directory: string): Promise<OpenedStore> {
-  const checkpoint = await loadCheckpoint(join(directory, "key-index"), mvcc, silentLogger);
+async function open(backend: LmdbBackend, dbPath: string): Promise<OpenedStore> {
+  const checkpoint = await loadCheckpoint(`${dbPath}.key-index`, mvcc, silentLogger);
   return openStore({ backend, mvcc, leaseTtlMin: 2, hashBasis: 1, checkpoint, verifies: true, logger: silentLogger });
 }
 
 /** A store in a folder, and entries that change it. */
 class Member {
-  readonly directory: string;
+  readonly dbPath: string;
   readonly prng: SeededPrng;
   readonly backend: LmdbBackend;
   readonly opened: OpenedStore;
@@ -47,19 +38,19 @@ class Member {
   #rest: (() => void) | null = null;
   #index: number;
 
-  static async start(directory: string, prng: SeededPrng): Promise<Member> {
-    const backend = openBackend(directory);
-    return new Member(directory, prng, backend, await open(backend, directory));
+  static async start(dbPath: string, prng: SeededPrng): Promise<Member> {
+    const backend = openBackend(dbPath);
+    return new Member(dbPath, prng, backend, await open(backend, dbPath));
   }
 
-  private constructor(directory: string, prng: SeededPrng, backend: LmdbBackend, opened: OpenedStore) {
-    this.directory = directory;
+  private constructor(dbPath: string, prng: SeededPrng, backend: LmdbBackend, opened: OpenedStore) {
+    this.dbPath = dbPath;
     this.prng = prng;
     this.backend = backend;
     this.opened = opened;
     this.#index = backend.consistentIndex;
     const options = {
-      path: join(directory, "key-index"),
+      path: `${dbPath}.key-index`,
       store: opened.store,
       backend,
       compactor: { withoutCompaction: <T>(work: () => Promise<T>) => work() },
@@ -140,15 +131,14 @@ class Member {
     store.endCompaction(compaction);
   }
 
-  /** What a crash now would leave, in another folder. */
-  async copyTo(directory: string): Promise<void> {
+  /** What a crash now would leave, at another path. */
+  async copyTo(dbPath: string): Promise<void> {
     do {
       this.#rest?.();
       await this.backend.flush();
     } while (this.backend.overlayBytes > 0);
-    mkdirSync(directory);
-    for (const file of ["data.mdb", "key-index"]) {
-      if (existsSync(join(this.directory, file))) copyFileSync(join(this.directory, file), join(directory, file));
+    for (const suffix of ["", ".key-index"]) {
+      if (existsSync(this.dbPath + suffix)) copyFileSync(this.dbPath + suffix, dbPath + suffix);
     }
   }
 }
@@ -173,25 +163,24 @@ test("a checkpoint of any moment beside the database of any other leads to what 
     await written;
     if (prng.below(4) > 0) continue;
     await member.backend.close();
-    member = await Member.start(member.directory, prng);
+    member = await Member.start(member.dbPath, prng);
   }
   await member.backend.close();
   let used = 0;
   for (let database = 0; database < moments; database++) {
     for (let checkpoint = 0; checkpoint < moments; checkpoint++) {
-      const file = join(folder, `${checkpoint}`, "key-index");
+      const file = join(folder, `${checkpoint}.key-index`);
       if (!existsSync(file)) continue;
-      const directory = join(folder, `${database}-${checkpoint}`);
-      mkdirSync(directory);
-      copyFileSync(join(folder, `${database}`, "data.mdb"), join(directory, "data.mdb"));
-      copyFileSync(file, join(directory, "key-index"));
-      const backend = openBackend(directory);
-      const { checkpointRevision } = await open(backend, directory);
+      const dbPath = join(folder, `${database}-${checkpoint}`);
+      copyFileSync(join(folder, `${database}`), dbPath);
+      copyFileSync(file, `${dbPath}.key-index`);
+      const backend = openBackend(dbPath);
+      const { checkpointRevision } = await open(backend, dbPath);
       if (checkpointRevision > 0) used++;
       // So that it cannot come to fit once the store has grown.
-      assert.equal(existsSync(join(directory, "key-index")), checkpointRevision > 0);
+      assert.equal(existsSync(`${dbPath}.key-index`), checkpointRevision > 0);
       await backend.close();
-      rmSync(directory, { recursive: true });
+      rmSync(dbPath, { recursive: true });
     }
   }
   assert.ok(used >= 2, `only ${used} checkpoints were of use`);
@@ -209,7 +198,7 @@ test("a lease's keys that an entry under way has deleted are not missing beside 
   await member.copyTo(join(folder, "before"));
   member.revoke(9);
   await member.checkpointer.end();
-  copyFileSync(join(member.directory, "key-index"), join(folder, "before", "key-index"));
+  copyFileSync(`${member.dbPath}.key-index`, join(folder, "before.key-index"));
   const backend = openBackend(join(folder, "before"));
   const opened = await open(backend, join(folder, "before"));
   assert.equal(opened.leases.keyCountOf(9, 0), 4);
@@ -217,31 +206,31 @@ test("a lease's keys that an entry under way has deleted are not missing beside 
 });
 
 test("a checkpoint that is damaged or cut is not used", async (t) => {
-  const directory = join(temporaryFolder(t), "db");
+  const dbPath = join(temporaryFolder(t), "db");
   const prng = new SeededPrng(seed);
-  const member = await Member.start(directory, prng);
+  const member = await Member.start(dbPath, prng);
   member.apply(300);
   await member.checkpointer.end();
   await member.backend.close();
-  const path = join(directory, "key-index");
+  const path = `${dbPath}.key-index`;
   const whole = readFileSync(path);
-  const backend = openBackend(directory);
-  assert.ok((await open(backend, directory)).checkpointRevision > 0);
+  const backend = openBackend(dbPath);
+  assert.ok((await open(backend, dbPath)).checkpointRevision > 0);
   for (let round = 0; round < 60; round++) {
     const bytes = Uint8Array.from(whole);
     // The head is small, and more depends on it.
     const at = prng.below(round % 2 === 0 ? 80 : whole.length);
     bytes[at]! ^= 1 << prng.below(8);
     writeFileSync(path, round % 5 === 0 ? whole.subarray(0, at) : bytes);
-    assert.equal((await open(backend, directory)).checkpointRevision, 0, `byte ${at}, round ${round}`);
+    assert.equal((await open(backend, dbPath)).checkpointRevision, 0, `byte ${at}, round ${round}`);
   }
   await backend.close();
 });
 
 test("a checkpoint is written when there is something new, and none that a snapshot has overtaken", async (t) => {
-  const directory = join(temporaryFolder(t), "db");
-  const member = await Member.start(directory, new SeededPrng(seed));
-  const path = join(directory, "key-index");
+  const dbPath = join(temporaryFolder(t), "db");
+  const member = await Member.start(dbPath, new SeededPrng(seed));
+  const path = `${dbPath}.key-index`;
   member.meanwhile = () => {};
   member.apply(50);
   await member.checkpointer.end();
@@ -249,7 +238,7 @@ test("a checkpoint is written when there is something new, and none that a snaps
   await member.checkpointer.end();
   assert.equal(statSync(path).ino, ino, "nothing has changed");
   member.apply(50);
-  const other = await Member.start(join(directory, "other"), new SeededPrng(seed + 1));
+  const other = await Member.start(`${dbPath}-other`, new SeededPrng(seed + 1));
   member.meanwhile = () => member.opened.store.adopt(other.opened.store);
   await member.checkpointer.end();
   assert.equal(statSync(path).ino, ino, "the store has become another");

@@ -149,7 +149,7 @@ test("etcd#17247: what a watcher was told before a snapshot is installed is not 
 test("etcd#17247: what is read up while the backend commits comes once", async (t) => {
   const folder = mkdtempSync(join(tmpdir(), "etcd-ts-watch-"));
   const onFatal = (error: Error): void => assert.fail(error);
-  const backend = LmdbBackend.open({ directory: join(folder, "member", "lmdb"), ...lmdbBackendDefaults, onFatal });
+  const backend = LmdbBackend.open({ dbPath: join(folder, "member", "lmdb"), ...lmdbBackendDefaults, onFatal });
   t.after(async () => {
     await backend.close();
     rmSync(folder, { recursive: true, force: true });

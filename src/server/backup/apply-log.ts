@@ -4,7 +4,7 @@
  *
  * Thread: main, of a tool; nobody else uses the folder.
  */
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { ApplyMessageWriter, ApplyThread, type FromApply } from "../../apply/index.js";
 import {
   BackupError,
@@ -42,15 +42,15 @@ export async function applyLog(
   fileBytes: number,
   { store, plan, target, folder, onProgress }: LogToApply,
 ): Promise<string> {
-  const directory = join(folder, "db");
+  const dbPath = join(folder, "db");
   const quotaBytes = quotaFor(fileBytes);
-  const { into } = await copyFile({ from: file, directory, quotaBytes });
+  const { into } = await copyFile({ from: file, dbPath, quotaBytes });
   try {
     await into.flush();
   } finally {
     into.close();
   }
-  const replay = await Replay.start(directory, quotaBytes);
+  const replay = await Replay.start(dbPath, quotaBytes);
   const first = plan.snapshot.index;
   const last = plan.logs.at(-1)!.index;
   for await (const { log, bytes } of storedLog(store, plan)) {
@@ -61,7 +61,7 @@ export async function applyLog(
   if (target.revision !== undefined && revision !== target.revision)
     throw new BackupError(`the log leads to revision ${revision}, not to ${target.revision}`);
   const path = join(folder, "state.db");
-  await writeBoltFile(directory, path, () => {});
+  await writeBoltFile(dbPath, path, () => {});
   return path;
 }
 
@@ -82,7 +82,7 @@ class Replay {
     this.#failed = failed;
   }
 
-  static async start(directory: string, quotaBackendBytes: number): Promise<Replay> {
+  static async start(dbPath: string, quotaBackendBytes: number): Promise<Replay> {
     const toApply = new Mailbox(mailboxBytes);
     let lastIndex = 0;
     let fail: (error: Error) => void = () => {};
@@ -94,7 +94,7 @@ class Replay {
     };
     const thread = await ApplyThread.start(
       {
-        backendPath: directory,
+        backendPath: dbPath,
         memberId: 0n,
         clusterId: 0n,
         methods: [],
@@ -103,7 +103,7 @@ class Replay {
         quotaBackendBytes,
         backendBatchLimit: 10_000,
         backendBatchIntervalMs: 100,
-        snapshotDir: directory,
+        snapshotDir: dirname(dbPath),
         maxLearners: Number.MAX_SAFE_INTEGER,
         warningApplyDurationMs: Infinity,
         logLevel: "error",

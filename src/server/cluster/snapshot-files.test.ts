@@ -34,10 +34,10 @@ after(() => jobs.close());
 const confState = { voters: [1n, 2n], learners: [], votersOutgoing: [], learnersNext: [], autoLeave: false };
 const entries = 3000;
 
-function open(directory: string): LmdbBackend {
+function open(dbPath: string): LmdbBackend {
   return LmdbBackend.open({
     ...lmdbBackendDefaults,
-    directory,
+    dbPath,
     onFatal: (error) => assert.fail(error),
     startRebuild: jobs.startRebuild,
   });
@@ -89,7 +89,7 @@ async function rig(t: TestContext, kind: (typeof kinds)[number] = "bbolt") {
   fill(target, 1, 10, 50);
   await target.flush();
   const client = new SnapshotClient({
-    directory: join(folder, "source"),
+    dbPath: join(folder, "source"),
     flush: () => source.flush(),
     logger: silentLogger,
     jobs,

@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, test } from "node:test";
 import { silentLogger } from "../../base/index.js";
+import { fileFormatOf } from "../../storage/snap/index.js";
 import { DataDirError, LogLossError } from "./data-access.js";
 import {
   beginBootstrap,
@@ -13,11 +14,15 @@ import {
   endMending,
   holdDataDir,
   markLost,
-  memberPaths,
+  needsBootstrap,
+  noteWalDir,
+  recoverDataDir,
   refuseLost,
   setAside,
   writePairId,
+  type HeldDataDir,
 } from "./data-dir.js";
+import { memberPaths } from "./member-paths.js";
 
 let root = "";
 beforeEach(() => {
@@ -26,7 +31,18 @@ beforeEach(() => {
 afterEach(() => rmSync(root, { recursive: true }));
 
 const dataDir = (): string => join(root, "default.etcd");
-const hold = (walDir = "") => holdDataDir(dataDir(), walDir, silentLogger);
+
+/** Does what a start does, except for adoption. */
+function hold(walDir = "", directory = dataDir()): HeldDataDir & { readonly fresh: boolean } {
+  const held = holdDataDir({ dataDir: directory, walDir }, silentLogger);
+  try {
+    recoverDataDir(held, silentLogger);
+    return { ...held, fresh: needsBootstrap(held.paths) };
+  } catch (error) {
+    held.release();
+    throw error;
+  }
+}
 
 /** What Wal.exists looks for. */
 function writeWal(dir = memberPaths(dataDir(), "").walDir): void {
@@ -34,8 +50,9 @@ function writeWal(dir = memberPaths(dataDir(), "").walDir): void {
   writeFileSync(join(dir, "0000000000000001-00000001.seg"), "log");
 }
 function writeDb(): void {
-  mkdirSync(memberPaths(dataDir(), "").dbDir, { recursive: true });
-  writeFileSync(join(memberPaths(dataDir(), "").dbDir, "data.mdb"), "db");
+  const { snapDir, dbPath } = memberPaths(dataDir(), "");
+  mkdirSync(snapDir, { recursive: true });
+  writeFileSync(dbPath, "db");
 }
 
 test("a new folder is made private and is fresh", () => {
@@ -55,16 +72,16 @@ test("with both halves it is not fresh; with one of them it is refused and left 
   assert.ok(!held.fresh);
   held.release();
   rmSync(memberPaths(dataDir(), "").walDir, { recursive: true });
-  assert.throws(hold, /incomplete.*wal is missing/s);
+  assert.throws(hold, /incomplete.*the WAL in .*wal is missing/s);
 });
 
 test("a second holder is refused, with or without a WAL folder of its own", () => {
   const walDir = join(root, "wal");
   const held = hold(walDir);
   assert.throws(() => hold(walDir), /in use by another process/);
-  assert.throws(() => holdDataDir(join(root, "other"), walDir, silentLogger), /in use by another process/);
+  assert.throws(() => hold(walDir, join(root, "other")), /in use by another process/);
   held.release();
-  holdDataDir(join(root, "other"), walDir, silentLogger).release();
+  hold(walDir, join(root, "other")).release();
 });
 
 test("a bootstrap that was cut short is made anew, a finished one never", () => {
@@ -74,7 +91,7 @@ test("a bootstrap that was cut short is made anew, a finished one never", () => 
   held.release();
   const again = hold();
   assert.ok(again.fresh);
-  assert.ok(!existsSync(again.paths.dbDir));
+  assert.ok(!existsSync(again.paths.dbPath));
   beginBootstrap(again.paths);
   writeDb();
   writeWal();
@@ -91,27 +108,53 @@ test("a bootstrap that was cut short leaves the log of another --wal-dir alone",
   held.release();
   const other = join(root, "other-wal");
   writeWal(other);
-  assert.throws(() => hold(other), /the first start .* was cut short/);
+  assert.throws(() => hold(other), /the first start .* was interrupted/);
   assert.ok(existsSync(join(other, "0000000000000001-00000001.seg")));
 });
 
-test("the data of a real etcd is refused, be it the database or the log alone", () => {
-  const snap = join(dataDir(), "member", "snap");
-  mkdirSync(snap, { recursive: true });
-  writeFileSync(join(snap, "db"), "bolt");
-  assert.throws(hold, /holds the data of an etcd member/);
-  rmSync(snap, { recursive: true });
-  const wal = memberPaths(dataDir(), "").walDir;
-  mkdirSync(wal, { recursive: true });
-  writeFileSync(join(wal, "0000000000000000-0000000000000000.wal"), "log");
-  assert.throws(hold, /holds the data of an etcd member/);
-  assert.deepEqual(existsSync(join(wal, "0000000000000000-0000000000000000.wal")), true);
+test("a WAL of etcd is never bootstrapped over, even after an interrupted bootstrap", () => {
+  const first = hold();
+  beginBootstrap(first.paths);
+  first.release();
+  const segment = join(first.paths.walDir, "0000000000000000-0000000000000000.wal");
+  mkdirSync(first.paths.walDir);
+  writeFileSync(segment, "log");
+  assert.throws(hold, /incomplete.*db is missing/s);
+  writeDb();
+  assert.throws(hold, /holds a WAL of etcd/);
+  assert.ok(existsSync(segment) && existsSync(first.paths.dbPath));
+});
+
+test("a wrong or missing --wal-dir is rejected with the WAL's location", () => {
+  const [inside, outside] = [memberPaths(dataDir(), "").walDir, join(root, "wal")];
+  writeDb();
+  writeWal();
+  assert.throws(() => hold(outside), { message: new RegExp(`is in ${inside}, not in ${outside}. Start without`) });
+  rmSync(inside, { recursive: true });
+  writeWal(outside);
+  noteWalDir(memberPaths(dataDir(), outside));
+  assert.throws(hold, { message: new RegExp(`Start with --wal-dir ${outside},`) });
+  rmSync(outside, { recursive: true });
+  assert.throws(hold, { message: new RegExp(`it was last in ${outside}`) });
+});
+
+test("--wal-dir may name member/wal", () => {
+  writeDb();
+  writeWal();
+  const held = hold(memberPaths(dataDir(), "").walDir);
+  assert.ok(!held.fresh);
+  held.release();
+});
+
+test("the remains of a restore that an earlier build did not finish are not a new member", () => {
+  mkdirSync(join(dataDir(), ".making", "member"), { recursive: true });
+  assert.throws(hold, /a restore or conversion into .* was interrupted/);
 });
 
 test("a file in place of any of the folders is named, a folder in place of any of the files, and nothing is made", () => {
-  const { memberDir, walDir, dbDir, snapDir, lockFile } = memberPaths(dataDir(), "");
+  const { memberDir, walDir, dbPath, snapDir, lockFile } = memberPaths(dataDir(), "");
   const elsewhere = join(root, "wal");
-  for (const folder of [dataDir(), memberDir, walDir, dbDir, snapDir, elsewhere]) {
+  for (const folder of [dataDir(), memberDir, walDir, snapDir, elsewhere]) {
     if (folder !== dataDir() && folder !== elsewhere) mkdirSync(memberDir, { recursive: true });
     rmSync(folder, { recursive: true, force: true });
     writeFileSync(folder, "");
@@ -122,12 +165,7 @@ test("a file in place of any of the folders is named, a folder in place of any o
   }
   writeWal();
   writeDb();
-  for (const file of [
-    lockFile,
-    join(dbDir, "lock.mdb"),
-    join(dbDir, "pair"),
-    join(walDir, "0000000000000009-00000000.seg"),
-  ]) {
+  for (const file of [lockFile, `${dbPath}-lock`, `${dbPath}.pair`, join(walDir, "0000000000000009-00000000.seg")]) {
     mkdirSync(file);
     assert.throws(() => hold(), /is not a file/, file);
     rmSync(file, { recursive: true });
@@ -139,14 +177,14 @@ test("a folder that others may enter draws etcd's warning, with its mode", () =>
   chmodSync(dataDir(), 0o751);
   const warnings: unknown[] = [];
   const logger = { ...silentLogger, warn: (_: string, fields?: object) => void warnings.push(fields) };
-  holdDataDir(dataDir(), "", logger).release();
+  holdDataDir({ dataDir: dataDir(), walDir: "" }, logger).release();
   assert.match(JSON.stringify(warnings), /exist, but the permission is ..drwxr-x--x../);
 });
 
 test("a log finds the database it belongs to, and refuses any other", () => {
   const held = hold();
   const { paths } = held;
-  mkdirSync(paths.dbDir, { recursive: true });
+  mkdirSync(paths.snapDir, { recursive: true });
   const id = Uint8Array.from({ length: 16 }, (_, i) => 200 + i);
   assert.throws(() => checkPairId(paths, id), /belong to different members/);
   writePairId(paths, id);
@@ -162,13 +200,14 @@ test("a log finds the database it belongs to, and refuses any other", () => {
   held.release();
 });
 
-test("a database that is being replaced may be missing, as long as the log is the one that it belongs to", () => {
+test("a repair replaces the corrupt database without leaving its path vacant, and continues only with the same WAL", () => {
   writeWal();
   writeDb();
   const id = new Uint8Array(16).fill(7);
   const first = hold();
   beginMending(first.paths, id);
   first.release();
+  assert.equal(fileFormatOf(first.paths.dbPath), "lmdb");
   const held = hold();
   assert.ok(!held.fresh);
   checkPairId(held.paths, id);
@@ -177,20 +216,21 @@ test("a database that is being replaced may be missing, as long as the log is th
   endMending(held.paths, id);
   held.release();
   checkPairId(held.paths, id);
-  rmSync(held.paths.dbDir, { recursive: true });
+  rmSync(held.paths.dbPath, { recursive: true });
   assert.throws(hold, /incomplete.*db is missing/s);
 });
 
-test("what a kill has left of a damaged database is out of the way of the new one", () => {
+test("a repair that an earlier build began by deleting the database is resumed", () => {
   writeWal();
   writeDb();
   const first = hold();
   beginMending(first.paths, new Uint8Array(16));
   first.release();
-  mkdirSync(first.paths.dbDir);
-  writeFileSync(join(first.paths.dbDir, "lock.mdb"), "");
+  rmSync(first.paths.dbPath);
+  mkdirSync(first.paths.legacyDbDir);
+  writeFileSync(join(first.paths.legacyDbDir, "lock.mdb"), "");
   const held = hold();
-  assert.ok(!held.fresh && !existsSync(held.paths.dbDir));
+  assert.ok(!held.fresh && !existsSync(held.paths.legacyDbDir));
   held.release();
 });
 
@@ -205,7 +245,7 @@ test("a log that has lost entries is refused from then on; set aside, it makes r
   setAside(held.paths);
   const renewed = hold();
   assert.ok(renewed.fresh && existsSync(renewed.paths.rejoinMark));
-  assert.ok(existsSync(join(`${renewed.paths.memberDir}.lost`, "db", "data.mdb")));
+  assert.ok(existsSync(join(`${renewed.paths.memberDir}.lost`, "snap", "db")));
   beginBootstrap(renewed.paths);
   endBootstrap(renewed.paths);
   assert.ok(!existsSync(renewed.paths.rejoinMark));

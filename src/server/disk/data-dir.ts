@@ -1,188 +1,192 @@
 /**
- * The data folder: what is in it, who may use it, and when it must be refused.
- *
- *   <data-dir>/member/            0700
- *   <data-dir>/member/lock        held (flock) while a process uses the folder
- *   <data-dir>/member/bootstrap   there from the first step of a bootstrap to its last: nothing has been
- *                                 acknowledged yet, so what it left may be made anew
- *   <data-dir>/member/mending     there while another member's state takes the place of a damaged database: `pair`'s
- *                                 content; the log and the snapshot at its mark are all that is needed
- *   <data-dir>/member/lost        there once the cluster has shown that the log lacks what it had acknowledged
- *   <data-dir>/member/shortage    there while NOSPACE is on because the disk is nearly full
- *   <data-dir>/member.lost/       the data of a member that came back as a new one, for people
- *   <data-dir>/rejoin             there from that moment until the new one has its data: the folder of the former log,
- *                                 which goes last
- *   <data-dir>/member/db/         LMDB; `pair`: the ID that the log it belongs to has in its metadata; and `key-index`,
- *                                 from which a start has the keys sooner, and which nobody misses
- *   <data-dir>/member/db.rebuild/ another database on its way to take that one's place
- *   <data-dir>/member/snap/       snapshots received from other members, until they are installed
- *   <wal-dir> or member/wal/      log segments
- *
- * Anything else that already holds data is refused with what to do about it; it is never bootstrapped over.
+ * Locks a data directory, recovers it from interrupted operations, and maintains its marker files. member-paths.ts has
+ * the layout. A directory that holds any data is never bootstrapped over.
  */
-import {
-  closeSync,
-  existsSync,
-  fsyncSync,
-  mkdirSync,
-  openSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  statSync,
-  writeSync,
-} from "node:fs";
+import { existsSync, readFileSync, renameSync, rmSync, statSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { syncPath, type Logger } from "../../base/index.js";
 import { DirLock } from "../../native/index.js";
-import { environmentExists, spaceOf, volumeShares, type VolumeShares } from "../../storage/backend/index.js";
-import { etcdSegments } from "../../storage/etcd-log/index.js";
+import {
+  emptyEnvironment,
+  environmentLockPath,
+  spaceOf,
+  volumeShares,
+  type VolumeShares,
+} from "../../storage/backend/index.js";
 import { Wal } from "../../storage/wal/index.js";
 import { DataDirError, filesIn, LogLossError, refuseUnusable, type DataPlaces } from "./data-access.js";
+import {
+  contentsOf,
+  hasUnusedEtcdDatabase,
+  refuseIncomplete,
+  refuseMisplacedWal,
+  refuseUnfinished,
+} from "./directory-contents.js";
+import { inheritOwner, makeDirDurably, writeDurably } from "./durable-files.js";
+import { finishSwitch } from "./file-switch.js";
+import { migrateLegacyLayout } from "./legacy-layout.js";
+import { locateDatabase, memberPaths, type DataFolders, type MemberPaths } from "./member-paths.js";
 
-/** In the database's folder. */
-const pairFile = "pair";
-
-/** Where a member keeps what. */
-export interface MemberPaths {
-  readonly memberDir: string;
-  readonly dbDir: string;
-  readonly snapDir: string;
-  readonly walDir: string;
-  readonly lockFile: string;
-  readonly bootstrapMark: string;
-  readonly mendingMark: string;
-  readonly lostMark: string;
-  readonly shortageMark: string;
-  readonly asideDir: string;
-  readonly rejoinMark: string;
-}
-
-/** Paths below `dataDir`; `walDir` is "" or a folder of its own. */
-export function memberPaths(dataDir: string, walDir: string): MemberPaths {
-  const memberDir = join(dataDir, "member");
-  return {
-    memberDir,
-    dbDir: join(memberDir, "db"),
-    snapDir: join(memberDir, "snap"),
-    walDir: walDir === "" ? join(memberDir, "wal") : walDir,
-    lockFile: join(memberDir, "lock"),
-    bootstrapMark: join(memberDir, "bootstrap"),
-    mendingMark: join(memberDir, "mending"),
-    lostMark: join(memberDir, "lost"),
-    shortageMark: join(memberDir, "shortage"),
-    asideDir: join(dataDir, "member.lost"),
-    rejoinMark: join(dataDir, "rejoin"),
-  };
-}
-
-/** The locks that keep other processes off; released at the end of the process at the latest. */
+/** A data directory that this process has locked. The locks end with the process at the latest. */
 export interface HeldDataDir {
   readonly paths: MemberPaths;
-  /** Whether the member has yet to be bootstrapped here. */
-  readonly fresh: boolean;
-  /** What the member takes of the database's volume, and of the log's. */
+  /** How much of the database's volume, and of the WAL's, the member may use. */
   readonly shares: VolumeShares;
   readonly logShares: VolumeShares;
   release(): void;
 }
 
-/** Makes or checks the folders and takes their locks. Throws DataDirError. */
-export function holdDataDir(dataDir: string, walDir: string, logger: Logger): HeldDataDir {
+/** Creates or checks the directories and locks them. Throws DataDirError. */
+export function holdDataDir({ dataDir, walDir }: DataFolders, logger: Logger): HeldDataDir {
   const paths = memberPaths(dataDir, walDir);
-  refuseUnusable(placesOf(dataDir, paths));
+  refuseUnusable(placesOf(paths));
   makePrivateDir(dataDir, logger);
-  refuseForeign(dataDir, paths);
   makePrivateDir(paths.memberDir, logger);
   const locks: DirLock[] = [];
   const release = (): void => locks.forEach((held) => held.release());
   try {
     locks.push(lock(paths.lockFile, dataDir));
-    if (walDir !== "") {
+    if (paths.isWalExternal) {
       makePrivateDir(walDir, logger);
       locks.push(lock(join(walDir, "lock"), walDir));
     }
     const shares = volumeShares(spaceOf(paths.memberDir).volumeBytes);
-    const logShares = walDir === "" ? shares : volumeShares(spaceOf(walDir).volumeBytes);
-    return { paths, fresh: inspect(dataDir, paths), shares, logShares, release };
+    const logShares = paths.isWalExternal ? volumeShares(spaceOf(walDir).volumeBytes) : shares;
+    return { paths, shares, logShares, release };
   } catch (error) {
     release();
     throw error;
   }
 }
 
-/** All that a member opens for writing, now or later. */
-function placesOf(
-  dataDir: string,
-  { memberDir, dbDir, snapDir, walDir, lockFile, bootstrapMark, mendingMark }: MemberPaths,
-): DataPlaces {
+/** Locks the database file as a running etcd does. Throws DataDirError if an etcd has it open. */
+export function lockEtcdDatabase({ dbPath, dataDir }: MemberPaths): DirLock {
+  return lock(dbPath, dataDir);
+}
+
+/** Everything that a member opens for writing, now or later. */
+function placesOf(paths: MemberPaths): DataPlaces {
+  const { dataDir, memberDir, snapDir, walDir, dbPath } = paths;
   return {
-    folders: [dataDir, memberDir, walDir, dbDir, snapDir],
+    folders: [dataDir, memberDir, walDir, snapDir],
     files: () => [
-      lockFile,
-      bootstrapMark,
-      mendingMark,
+      paths.lockFile,
+      paths.bootstrapMark,
+      paths.mendingMark,
       join(walDir, "lock"),
       ...filesIn(walDir, /\.(seg|tmp)$/),
-      ...["data.mdb", "lock.mdb", pairFile].map((name) => join(dbDir, name)),
+      locateDatabase(paths).dbPath,
+      environmentLockPath(dbPath),
+      paths.pairFile,
     ],
   };
 }
 
-/** Bytes of a pair ID. */
-export const pairIdBytes = 16;
-
-/** Notes in the database's folder which log it belongs to. */
-export function writePairId(paths: MemberPaths, id: Uint8Array): void {
-  writeDurably(join(paths.dbDir, pairFile), Buffer.from(id).toString("hex"));
+/** Cleans up after interrupted tools and failed starts of etcd, and migrates the old layout. Throws DataDirError. */
+export function recoverDataDir({ paths }: HeldDataDir, logger: Logger): void {
+  refuseUnfinished(paths);
+  finishSwitch(paths);
+  if (hasUnusedEtcdDatabase(paths)) {
+    lockEtcdDatabase(paths).release();
+    rmSync(paths.dbPath);
+    logger.info("removed the empty database that a failed start of etcd left", { path: paths.dbPath });
+  }
+  migrateLegacyLayout(paths, logger);
 }
 
 /**
- * Refuses a log and a database of two members, before anything is written to either: their indexes may fit, and their
- * member IDs be equal, as those of all members started with default flags are. Throws DataDirError.
+ * Returns true if a new member must be bootstrapped here, false if there is one to restart. Discards an interrupted
+ * bootstrap. Throws DataDirError for anything else.
+ */
+export function needsBootstrap(paths: MemberPaths): boolean {
+  const { database, hasOwnWal, hasEtcdWal } = contentsOf(paths);
+  const isOurs = !hasEtcdWal && database !== "bbolt";
+  if (isOurs && existsSync(paths.bootstrapMark)) {
+    refuseOtherWal(paths);
+    rmSync(paths.dbPath, { force: true });
+    removeWal(paths);
+    return true;
+  }
+  if (isOurs && database === null) {
+    // Earlier builds deleted a corrupt database before they repaired it.
+    if (hasOwnWal && existsSync(paths.mendingMark)) return false;
+    if (hasOwnWal && isSetAside(paths)) removeWal(paths);
+    if (!Wal.exists(paths.walDir)) {
+      refuseMisplacedWal(paths);
+      return true;
+    }
+  }
+  refuseIncomplete(paths);
+  return false;
+}
+
+/** Length of a pair ID. */
+export const pairIdBytes = 16;
+
+/** Records next to the database which WAL it belongs to. */
+export function writePairId(paths: MemberPaths, id: Uint8Array): void {
+  writeDurably(paths.pairFile, Buffer.from(id).toString("hex"));
+}
+
+/**
+ * Throws DataDirError if the WAL and the database are from different members. Nothing else would show that: their
+ * indexes may fit, and all members started with default flags have the same member ID.
  */
 export function checkPairId(paths: MemberPaths, id: Uint8Array): void {
-  const path = existsSync(paths.mendingMark) ? paths.mendingMark : join(paths.dbDir, pairFile);
+  const path = existsSync(paths.mendingMark) ? paths.mendingMark : paths.pairFile;
   const found = existsSync(path) ? readFileSync(path, "utf8") : "";
   if (found === Buffer.from(id).toString("hex")) return;
   throw new DataDirError(
-    `the log in ${paths.walDir} and the database in ${paths.dbDir} belong to different members: ` +
-      `${path} does not name this log. Check --data-dir and --wal-dir. Nothing was changed.`,
+    `the WAL in ${paths.walDir} and the database ${paths.dbPath} belong to different members: ` +
+      `${path} does not name this WAL. Check --data-dir and --wal-dir. Nothing was changed.`,
   );
 }
 
-/** Marks the start of a bootstrap, so that one cut short can be told from a damaged member. */
+/** Creates the WAL guard if it is missing. */
+export function guardWal({ walGuard }: MemberPaths): void {
+  if (!existsSync(walGuard)) writeDurably(walGuard, "");
+}
+
+/** Records where the WAL is, if that has changed. */
+export function noteWalDir({ walDir, walDirNote, isWalExternal }: MemberPaths): void {
+  if (!isWalExternal) return rmSync(walDirNote, { force: true });
+  if (existsSync(walDirNote) && readFileSync(walDirNote, "utf8") === resolve(walDir)) return;
+  writeDurably(walDirNote, resolve(walDir));
+  inheritOwner(walDirNote);
+}
+
+/** Marks the start of a bootstrap, so that an interrupted one can be distinguished from a member that lost files. */
 export function beginBootstrap(paths: MemberPaths): void {
   writeDurably(paths.bootstrapMark, resolve(paths.walDir));
 }
 
-/** The bootstrap is durable: from now on both halves must be there. */
+/** Commits the bootstrap: from now on both the database and the WAL must exist. */
 export function endBootstrap(paths: MemberPaths): void {
   syncPath(paths.memberDir);
-  // From now on it names no log: the new one must not be taken for the former one.
+  // Clear the WAL's path first, or a crash would let the next start delete the new WAL as the previous member's.
   if (existsSync(paths.rejoinMark)) writeDurably(paths.rejoinMark, "");
   rmSync(paths.bootstrapMark);
   syncPath(paths.memberDir);
   rmSync(paths.rejoinMark, { force: true });
 }
 
-/** Notes that the log has lost entries, for all starts to come. */
+/** Records permanently that the WAL has lost entries. */
 export function markLost(paths: MemberPaths): void {
   writeDurably(paths.lostMark, "");
 }
 
-/** Throws LogLossError when that was noted. */
+/** Throws LogLossError if `markLost` was ever called. */
 export function refuseLost(paths: MemberPaths): void {
   if (!existsSync(paths.lostMark)) return;
   throw new LogLossError(
-    `the log in ${paths.walDir} has lost entries that this member had acknowledged to others: it must not vote again. ` +
+    `the WAL in ${paths.walDir} has lost entries that this member had acknowledged, so it must not vote again. ` +
       "Replace this member (docs/operation.md), or start it with --rejoin-after-loss. Nothing was changed.",
   );
 }
 
 /**
- * Moves all data out of the way of a new member, which must not be the founder of a cluster. Cut short, it is done again
- * by the next start as long as the database is there; after that, only a log in a folder of its own is left to remove.
+ * Moves the member's data out of the way of a new member, which must join the cluster and not found one. If this is
+ * interrupted before the rename, the next start repeats it; after the rename, only an external WAL is left to remove.
  */
 export function setAside(paths: MemberPaths): void {
   const { memberDir, asideDir } = paths;
@@ -190,16 +194,17 @@ export function setAside(paths: MemberPaths): void {
   writeDurably(paths.rejoinMark, resolve(paths.walDir));
   renameSync(memberDir, asideDir);
   syncPath(dirname(memberDir));
-  Wal.removeAll(paths.walDir);
+  removeWal(paths);
 }
 
-/** Removes a database that a snapshot at the log's mark stands for. `id` is the log's. */
+/** Replaces a corrupt database with an empty one, into which a peer's snapshot is then installed. `id` is the WAL's. */
 export function beginMending(paths: MemberPaths, id: Uint8Array): void {
   writeDurably(paths.mendingMark, Buffer.from(id).toString("hex"));
-  rmSync(paths.dbDir, { recursive: true, force: true });
+  rmSync(paths.keyIndexFile, { force: true });
+  emptyEnvironment(paths.dbPath);
 }
 
-/** The database is whole. */
+/** Ends a repair, if one was in progress. */
 export function endMending(paths: MemberPaths, id: Uint8Array): void {
   if (!existsSync(paths.mendingMark)) return;
   writePairId(paths, id);
@@ -207,87 +212,38 @@ export function endMending(paths: MemberPaths, id: Uint8Array): void {
   syncPath(paths.memberDir);
 }
 
-function inspect(dataDir: string, paths: MemberPaths): boolean {
-  const hasWal = Wal.exists(paths.walDir);
-  const hasDb = environmentExists(paths.dbDir);
-  if (existsSync(paths.bootstrapMark)) {
-    refuseOtherWal(paths);
-    // Cut short before it served anyone: nothing in it can be missed.
-    rmSync(paths.dbDir, { recursive: true, force: true });
-    Wal.removeAll(paths.walDir);
-    return true;
-  }
-  if (hasWal === hasDb) return !hasWal;
-  if (hasWal && existsSync(paths.mendingMark)) {
-    // A new database comes by a rename, which a folder with what was left of the damaged one would refuse.
-    rmSync(paths.dbDir, { recursive: true, force: true });
-    return false;
-  }
-  if (hasWal && isSetAside(paths)) {
-    Wal.removeAll(paths.walDir);
-    return true;
-  }
-  const [there, missing] = hasWal ? [paths.walDir, paths.dbDir] : [paths.dbDir, paths.walDir];
-  throw new DataDirError(
-    `the data folder ${dataDir} is incomplete: ${there} is there but ${missing} is missing. ` +
-      `Put the missing half back (check --data-dir and --wal-dir), or, if this member can be rebuilt from its cluster ` +
-      `or from a snapshot, move ${dataDir} away and add the member again. Nothing was changed.`,
-  );
+function removeWal({ walDir, walGuard }: MemberPaths): void {
+  Wal.removeAll(walDir);
+  rmSync(walGuard, { force: true });
 }
 
-/** Whether the log is that of a member whose other data has been moved away. The mark alone is there before that. */
+/** Returns whether the WAL belongs to a member whose other data `setAside` has moved away. */
 function isSetAside({ rejoinMark, asideDir, walDir }: MemberPaths): boolean {
   return existsSync(asideDir) && existsSync(rejoinMark) && readFileSync(rejoinMark, "utf8") === resolve(walDir);
 }
 
-/** A real etcd keeps a bbolt file at member/snap/db and segments named <16 hex>-<16 hex>.wal. */
-function refuseForeign(dataDir: string, paths: MemberPaths): void {
-  const bolt = join(paths.memberDir, "snap", "db");
-  const [etcdSegment] = etcdSegments(paths.walDir);
-  if (!existsSync(bolt) && etcdSegment === undefined) return;
-  const walFlag = paths.walDir === join(paths.memberDir, "wal") ? "" : ` --wal-dir ${paths.walDir}`;
-  throw new DataDirError(
-    `${dataDir} holds the data of an etcd member (${existsSync(bolt) ? bolt : join(paths.walDir, etcdSegment!)}). ` +
-      `Once that etcd is stopped, this makes a folder for this server of it: ` +
-      `etcdutl convert --data-dir ${dataDir}${walFlag} --output-dir NEW (docs/migrate.md). Nothing was changed.`,
-  );
-}
-
 function lock(path: string, dir: string): DirLock {
+  const isNew = !existsSync(path);
   const held = DirLock.acquire(path);
+  if (isNew) inheritOwner(path);
   if (held.held) return held;
   throw new DataDirError(
     `${dir} is in use by another process (it holds the lock ${path}). Stop that process first, or choose another --data-dir.`,
   );
 }
 
-/** A bootstrap that was cut short may be undone where it was begun, but no log elsewhere is touched for it. */
+/** An interrupted bootstrap may be discarded only with its own WAL directory: another one may hold a member's WAL. */
 function refuseOtherWal(paths: MemberPaths): void {
   const begun = readFileSync(paths.bootstrapMark, "utf8");
   if (begun === "" || begun === resolve(paths.walDir)) return;
   throw new DataDirError(
-    `the first start in ${paths.memberDir} was cut short when its log was to be in ${begun}, not in ${paths.walDir}: ` +
-      `start it with that --wal-dir, or remove ${paths.memberDir}, which holds nothing yet. Nothing was changed.`,
+    `the first start in ${paths.memberDir} was interrupted, and its WAL directory was ${begun}, not ${paths.walDir}: ` +
+      `start with that --wal-dir, or remove ${paths.memberDir}, which holds no data yet. Nothing was changed.`,
   );
 }
 
-function writeDurably(path: string, text: string): void {
-  const fd = openSync(path, "w", 0o600);
-  try {
-    writeSync(fd, text);
-    fsyncSync(fd);
-  } finally {
-    closeSync(fd);
-  }
-  syncPath(dirname(path));
-}
-
 function makePrivateDir(path: string, logger: Logger): void {
-  if (!existsSync(path)) {
-    const first = mkdirSync(path, { recursive: true, mode: 0o700 }) ?? path;
-    for (let made = resolve(path); made.length >= resolve(first).length; made = dirname(made)) syncPath(dirname(made));
-    return;
-  }
+  if (!existsSync(path)) return makeDirDurably(path);
   const { mode } = statSync(path);
   if ((mode & 0o777) === 0o700) return;
   logger.warn("check file permission", {
@@ -295,7 +251,7 @@ function makePrivateDir(path: string, logger: Logger): void {
   });
 }
 
-/** A folder's mode as `ls` and etcd show it. */
+/** Formats a directory's mode as `ls` and etcd do. */
 function modeText(mode: number): string {
   return `d${Array.from("rwxrwxrwx", (letter, i) => ((mode & (0o400 >> i)) === 0 ? "-" : letter)).join("")}`;
 }

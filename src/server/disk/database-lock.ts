@@ -2,7 +2,6 @@
  * Keeps the database's file in memory (--memory-mlock), as it grows and when another takes its place.
  * Thread: main; what is to be read from the disk for it is read on a thread of libuv's pool.
  */
-import { join } from "node:path";
 import type { Logger } from "../../base/index.js";
 import { memoryLockOf, type MemoryLock } from "../../native/index.js";
 
@@ -16,8 +15,8 @@ export class DatabaseLock {
   #hasFailed = false;
 
   /** Resolves once all that is there is in memory. Rejects where the system does not allow it. */
-  static async hold(directory: string, logger: Logger): Promise<DatabaseLock> {
-    const lock = memoryLockOf(join(directory, "data.mdb"));
+  static async hold(dbPath: string, logger: Logger): Promise<DatabaseLock> {
+    const lock = memoryLockOf(dbPath);
     try {
       const bytes = await lock.extend();
       logger.info("the database is kept in memory", { "locked-bytes": bytes });

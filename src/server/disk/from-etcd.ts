@@ -1,97 +1,83 @@
 /**
- * Makes a member's data of that of a stopped etcd (3.5 and later), which is only read. The member stays who it is: its
- * ID, its cluster, its term and vote, and all that it has acknowledged. What the database has not, committed or not, is
- * in the log, whose entries are taken over; the member applies them at its start, as etcd does.
+ * Builds a member's files from those of a stopped etcd (3.5 or later), which are only read. The member keeps its ID,
+ * cluster, term and vote, and everything that it has acknowledged. Entries that the database lacks, committed or not, are
+ * copied to the new WAL, and the member applies them when it starts, as etcd would.
  */
-import { existsSync, statSync } from "node:fs";
-import { join } from "node:path";
+import { existsSync } from "node:fs";
 import { BoltFile } from "../../bolt/index.js";
-import { compareMajorMinor, formatConfState, parseMember, parseVersion } from "../../membership/index.js";
+import { compareMajorMinor, formatConfState, parseMember, parseVersion, type Member } from "../../membership/index.js";
 import { decodeTenantSettings, emptyConfState, type HardState, type SnapshotMark } from "../../proto/index.js";
 import {
   Bucket,
+  buckets,
   clusterVersionKey,
   decodeUint64,
   metaKey,
+  spaceOf,
   tenantsKey,
   type SmallBucket,
 } from "../../storage/backend/index.js";
-import {
-  entriesBehind,
-  etcdSegments,
-  readEtcdLog,
-  type EtcdLogHead,
-  type TornEnd,
-} from "../../storage/etcd-log/index.js";
-import { copyFile, entriesOf, snapshotPath } from "../../storage/snap/index.js";
+import { entriesBehind, readEtcdLog, type EtcdLogHead } from "../../storage/etcd-log/index.js";
+import { copyFile, databaseBytes, entriesOf, snapshotPath, valueOf } from "../../storage/snap/index.js";
 import type { Wal } from "../../storage/wal/index.js";
-import type { MemberIdentity } from "./bootstrap.js";
-import { memberPaths } from "./data-dir.js";
-import { makeFolders, makeLog, makeMember, quotaFor, RestoreError, valueOf, type DataFolders } from "./new-folder.js";
+import { refuseShortage, type Converted, type CopyProgress } from "./converted.js";
+import type { HeldDataDir } from "./data-dir.js";
+import { confChangesIn, membershipFault, restoredMembers } from "./etcd-membership.js";
+import type { DataFolders, MemberPaths } from "./member-paths.js";
+import { makeLog, makeMember, quotaFor, RestoreError } from "./new-folder.js";
+import { writeNewCluster } from "./restore.js";
 
-export interface Conversion {
-  readonly from: DataFolders;
-  /** Must not be there, or empty. */
-  readonly to: DataFolders;
-  /** Hears how much of the database is done. */
-  readonly onProgress: (bytes: number, total: number) => void;
+/** The files of the etcd member. */
+interface Source {
+  readonly file: BoltFile;
+  readonly fileBytes: number;
+  readonly walDir: string;
+  readonly head: EtcdLogHead;
 }
 
-/** What a conversion tells. */
-export interface Converted extends MemberIdentity {
-  readonly hardState: HardState;
-  /** Where the database stands. */
-  readonly index: number;
-  /** Where the log ends. */
-  readonly lastIndex: number;
-  /** A write that had been cut short, and was left out. */
-  readonly torn: TornEnd | null;
-  /** There were settings for tenants, which are not in force any more: an etcd does not follow them. */
-  readonly endsTenants: boolean;
-}
-
-/** Throws RestoreError, EtcdLogError, SnapshotFileError or BoltError, and then has changed nothing. */
-export async function convertFromEtcd({ from, to, onProgress }: Conversion): Promise<Converted> {
-  const { snapDir, walDir } = memberPaths(from.dataDir, from.walDir);
-  const stored = join(snapDir, "db");
-  for (const [path, isThere] of [
-    [stored, existsSync(stored)],
-    [walDir, etcdSegments(walDir).length > 0],
-  ] as const)
-    if (!isThere) throw new RestoreError(`${from.dataDir} is not an etcd's data folder: it has no ${path}`);
+/** Throws RestoreError, EtcdLogError, SnapshotFileError or BoltError. */
+export async function stageFromEtcd(
+  from: MemberPaths,
+  staging: DataFolders,
+  progress: CopyProgress,
+): Promise<Converted> {
+  const { walDir } = from;
   const head = readEtcdLog(walDir);
-  const path = databasePath(stored, snapDir, head);
+  const path = databasePath(from, head);
   const file = BoltFile.open(path);
   try {
-    const mark = stateOf(file, path);
-    checkLog(walDir, head, mark);
-    const hardState = { ...head.hardState, commit: Math.max(head.hardState.commit, mark.index) };
-    await makeFolders(to, (making) =>
-      makeMember(making, async (held) => {
-        await copyDatabase(file, held.paths.dbDir, mark, { bytes: statSync(path).size, onProgress });
-        await makeLog(held, head, logSteps(walDir, mark, hardState));
-      }),
+    const source = { file, fileBytes: databaseBytes(path), walDir, head };
+    const { index } = positionOf(file);
+    checkLog(source, index);
+    refuseShortage(staging, bytesNeeded(source, from.snapDir));
+    const hardState = { ...head.hardState, commit: Math.max(head.hardState.commit, index) };
+    const restored = index === head.lastIndex ? restoredMembers(walDir, head) : null;
+    await makeMember(staging, (held) =>
+      restored === null
+        ? copyMember(source, held, hardState, progress)
+        : copyRestored(source, held, restored, progress),
     );
     const { memberId, clusterId, lastIndex, torn } = head;
-    const tenants = valueOf(file, Bucket.Cluster, tenantsKey);
-    const endsTenants = tenants !== undefined && decodeTenantSettings(tenants).settings.length > 0;
-    return { memberId, clusterId, hardState, index: mark.index, lastIndex, torn, endsTenants };
+    const version = valueOf(file, Bucket.Cluster, clusterVersionKey);
+    const clusterVersion = version === undefined ? null : Buffer.from(version).toString();
+    const endsTenants = restored === null && hasTenantSettings(file);
+    return { memberId, clusterId, hardState, index, lastIndex, clusterVersion, torn, endsTenants };
   } finally {
     file.close();
   }
 }
 
-/** The database; or the snapshot of another member that was to take its place when etcd stopped. */
-function databasePath(stored: string, snapDir: string, { snapshots }: EtcdLogHead): string {
+/** Returns the database, or the peer's snapshot that was about to replace it when etcd stopped. */
+function databasePath({ dbPath, snapDir }: MemberPaths, { snapshots }: EtcdLogHead): string {
   const newest = snapshots.at(-1)?.index ?? 0;
-  const file = BoltFile.open(stored);
+  const file = BoltFile.open(dbPath);
   const { index } = positionOf(file);
   file.close();
-  if (newest <= index) return stored;
+  if (newest <= index) return dbPath;
   const received = snapshotPath(snapDir, newest);
   if (existsSync(received)) return received;
   throw new RestoreError(
-    `${stored} holds entries up to ${index} only, the log goes on behind ${newest}, and ${received} is not there`,
+    `${dbPath} holds entries only up to ${index}, the WAL continues after ${newest}, and ${received} does not exist`,
   );
 }
 
@@ -100,15 +86,73 @@ function positionOf(file: BoltFile): { readonly index: number; readonly term: nu
   return { index: number(metaKey.consistentIndex), term: number(metaKey.term) };
 }
 
+/** The WAL must have every committed entry, and every entry that the database has applied. */
+function checkLog({ walDir, head }: Source, index: number): void {
+  const needed = Math.max(index, head.hardState.commit);
+  if (head.lastIndex >= needed) return;
+  throw new RestoreError(
+    `the WAL in ${walDir} ends at entry ${head.lastIndex}, but entries up to ${needed} are committed: it has lost ` +
+      "entries, or belongs to another member. Replace this member, or restore a snapshot",
+  );
+}
+
+/** Upper estimate of how much LMDB's pages take for a byte of keys and values. */
+const pageOverhead = 2;
+
+/** Estimates the new database's size. The file may be mostly free pages, so its data is counted when space is short. */
+function bytesNeeded({ file, fileBytes }: Source, directory: string): number {
+  if (spaceOf(directory).freeBytes > 2 * fileBytes + 2 ** 30) return fileBytes;
+  let bytes = 0;
+  for (const bucket of buckets)
+    for (const { key, value } of entriesOf(file, bucket)) bytes += key.length + value.length;
+  return Math.min(fileBytes, pageOverhead * bytes);
+}
+
+function hasTenantSettings(file: BoltFile): boolean {
+  const tenants = valueOf(file, Bucket.Cluster, tenantsKey);
+  return tenants !== undefined && decodeTenantSettings(tenants).settings.length > 0;
+}
+
+/** A directory that etcd's `snapshot restore` wrote becomes what ours writes, with the same IDs. */
+function copyRestored(
+  source: Source,
+  held: HeldDataDir,
+  members: readonly Member[],
+  progress: CopyProgress,
+): Promise<void> {
+  const onProgress = (bytes: number): void => progress.onProgress(bytes, source.fileBytes);
+  return writeNewCluster(
+    held,
+    source,
+    { identity: source.head, members },
+    { ...progress, onProgress, bumpRevision: 0 },
+  );
+}
+
+async function copyMember(
+  source: Source,
+  held: HeldDataDir,
+  hardState: HardState,
+  progress: CopyProgress,
+): Promise<void> {
+  const mark = stateOf(source);
+  await copyDatabase(source, held.paths.dbPath, mark, progress);
+  await makeLog(held, source.head, logSteps(source.walDir, mark, hardState));
+}
+
 /**
- * The state that the database holds. Who votes is taken from its list of members, as etcd 3.7 does: `confState` may be
- * that of an earlier entry when etcd was killed soon after a start.
+ * Returns the position and configuration of the database. As in etcd 3.7, the configuration comes from its member list:
+ * `confState` can be that of an earlier entry if etcd was killed soon after a start.
  */
-function stateOf(file: BoltFile, path: string): SnapshotMark {
+function stateOf(source: Source): SnapshotMark {
+  const { file } = source;
   const { index, term } = positionOf(file);
   if (index > 0 && term === 0)
-    throw new RestoreError(`${path} was written by an etcd before 3.5: start it with etcd 3.5 first`);
+    throw new RestoreError(
+      `${file.path} was written by an etcd before 3.5: upgrade the member to etcd 3.5 first, or restore a snapshot`,
+    );
   const members = Array.from(entriesOf(file, Bucket.Members), ({ value }) => parseMember(value));
+  if (valueOf(file, Bucket.Meta, metaKey.storageVersion) === undefined) checkMembers(source, members, index);
   const idsOf = (isLearner: boolean): bigint[] =>
     members
       .filter((member) => member.isLearner === isLearner)
@@ -117,32 +161,36 @@ function stateOf(file: BoltFile, path: string): SnapshotMark {
   return { index, term, confState: { ...emptyConfState, voters: idsOf(false), learners: idsOf(true) } };
 }
 
-/** The log must have all that is committed, and all that the database has. */
-function checkLog(walDir: string, { hardState, lastIndex }: EtcdLogHead, { index }: SnapshotMark): void {
-  const needed = Math.max(index, hardState.commit);
-  if (lastIndex >= needed) return;
+/** For databases of etcd 3.5. A wrong member list would give this member another quorum than its peers. */
+function checkMembers({ file, walDir, head }: Source, members: readonly Member[], index: number): void {
+  const snapshot = head.snapshots.at(-1);
+  // Snapshot records of etcd 3.4 have no configuration.
+  if (snapshot === undefined || (snapshot.index > 0 && snapshot.confState.voters.length === 0)) return;
+  const fault = membershipFault(members, snapshot.confState, confChangesIn(walDir, snapshot.index, index));
+  if (fault === null) return;
   throw new RestoreError(
-    `the log in ${walDir} ends at entry ${lastIndex}, but entries up to ${needed} are committed: it has lost some, or ` +
-      "belongs to another member. Replace this member, or restore a snapshot",
+    `the member list in ${file.path} contradicts the WAL: ${fault}. Early releases of etcd 3.5 have this bug. ` +
+      "Run the latest 3.5 release on this member first, which repairs the list",
   );
 }
 
 async function copyDatabase(
-  from: BoltFile,
-  directory: string,
+  { file, fileBytes }: Source,
+  dbPath: string,
   { index, confState }: SnapshotMark,
-  { bytes, onProgress }: Pick<Conversion, "onProgress"> & { readonly bytes: number },
+  { onProgress, turn }: CopyProgress,
 ): Promise<void> {
   const { into } = await copyFile({
-    from,
-    directory,
-    quotaBytes: quotaFor(bytes),
+    from: file,
+    dbPath,
+    quotaBytes: quotaFor(fileBytes),
     takes: (bucket: SmallBucket, key: Uint8Array) => bucket !== Bucket.Cluster || Buffer.compare(key, tenantsKey) !== 0,
-    onProgress: (done) => onProgress(done, bytes),
+    onProgress: (done) => onProgress(done, fileBytes),
+    turn,
   });
   try {
     if (index > 0) into.put(Bucket.Meta, metaKey.confState, formatConfState(confState), false);
-    const version = missingStorageVersion(from);
+    const version = missingStorageVersion(file);
     if (version !== null) into.put(Bucket.Meta, metaKey.storageVersion, version, false);
     await into.flush();
   } finally {
@@ -150,7 +198,7 @@ async function copyDatabase(
   }
 }
 
-/** etcd writes it some time after the cluster's version, from which it follows; null: it is there, or not due. */
+/** etcd derives the storage version from the cluster version, with a delay. Returns it if it is due but not written. */
 function missingStorageVersion(file: BoltFile): Uint8Array | null {
   const clusterVersion = valueOf(file, Bucket.Cluster, clusterVersionKey);
   if (clusterVersion === undefined || valueOf(file, Bucket.Meta, metaKey.storageVersion) !== undefined) return null;
@@ -162,7 +210,7 @@ const storageVersionMin = { major: 3, minor: 6, patch: 0 };
 
 type LogStep = (wal: Wal, token: number) => void;
 
-/** Nothing may be committed before the log has it. */
+/** The commit index is written last, because it must never be ahead of the entries. */
 function* logSteps(walDir: string, mark: SnapshotMark, hardState: HardState): Generator<LogStep> {
   const first = { ...hardState, commit: mark.index };
   if (mark.index > 0) yield (wal, token) => wal.appendInstall(mark, first, token);

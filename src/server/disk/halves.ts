@@ -12,21 +12,21 @@ export function checkHalvesFit(
 ): void {
   if (ready.consistentIndex > log.lastIndex) {
     throw new LogLossError(
-      `the log in ${paths.walDir} ends at entry ${log.lastIndex}, but ${paths.dbDir} holds entries up to ${ready.consistentIndex}: ` +
-        `they do not belong together, or the log was damaged. Nothing was changed.`,
+      `the WAL in ${paths.walDir} ends at entry ${log.lastIndex}, but ${paths.dbPath} holds entries up to ${ready.consistentIndex}: ` +
+        `they do not belong together, or the WAL is corrupt (docs/recovery.md). Nothing was changed.`,
     );
   }
   if (ready.consistentIndex > log.mark.index && ready.term !== log.termOf(ready.consistentIndex)) {
     throw new DataDirError(
-      `entry ${ready.consistentIndex} is of term ${log.termOf(ready.consistentIndex)} in the log in ${paths.walDir}, but of term ` +
-        `${ready.term} in ${paths.dbDir}: they do not belong together. Nothing was changed.`,
+      `entry ${ready.consistentIndex} is of term ${log.termOf(ready.consistentIndex)} in the WAL in ${paths.walDir}, but of term ` +
+        `${ready.term} in ${paths.dbPath}: they do not belong together (docs/recovery.md). Nothing was changed.`,
     );
   }
   if (ready.consistentIndex < log.mark.index) {
     throw new DataDirError(
-      `the log in ${paths.walDir} begins after entry ${log.mark.index}, but ${paths.dbDir} holds entries only up to ` +
+      `the WAL in ${paths.walDir} begins after entry ${log.mark.index}, but ${paths.dbPath} holds entries only up to ` +
         `${ready.consistentIndex}, and the snapshot ${snapshotPath(paths.snapDir, log.mark.index)} is not there: ` +
-        `they do not belong together. Nothing was changed.`,
+        `they do not belong together (docs/recovery.md). Nothing was changed.`,
     );
   }
 }

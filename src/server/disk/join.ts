@@ -59,8 +59,12 @@ export async function planMember({ config, network, logger, isRejoining = false 
   return foundCluster(cluster.members, cluster.self);
 }
 
-/** It would vote anew in terms in which it has voted already. */
-const alreadyBootstrapped = ({ id }: Member): string => `member ${memberIdText(id)} has already been bootstrapped`;
+/** Without its WAL the member could vote twice in one term. The message starts with etcd's. */
+const alreadyBootstrapped = ({ id }: Member): string =>
+  `member ${memberIdText(id)} has already been bootstrapped, but its data directory is empty. If --data-dir is wrong or ` +
+  "its volume is not mounted, correct that. If the data is lost, start with --rejoin-after-loss, or run " +
+  `"etcdctl member remove ${memberIdText(id)}" and "etcdctl member add", and start with ` +
+  "--initial-cluster-state=existing (docs/recovery.md)";
 
 /** With a discovery service, this member alone is known at first. */
 async function namedCluster(config: Config, logger: Logger): Promise<NamedCluster> {

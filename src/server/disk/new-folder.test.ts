@@ -5,13 +5,14 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { makeFolders, RestoreError } from "./new-folder.js";
 
-test("a log may be asked for where it is anyway, or elsewhere", async (t) => {
+test("--wal-dir may be member/wal or another directory", async (t) => {
   const folder = mkdtempSync(join(tmpdir(), "etcd-ts-new-"));
   t.after(() => rmSync(folder, { recursive: true }));
   const make = async (dataDir: string, walDir: string): Promise<void> =>
     makeFolders({ dataDir, walDir }, (making) => {
-      const log = making.walDir || join(making.dataDir, "member", "wal");
-      for (const path of [join(making.dataDir, "member"), log]) mkdirSync(path, { recursive: true });
+      const log = making.walDir;
+      for (const path of [join(making.dataDir, "member", "snap"), log]) mkdirSync(path, { recursive: true });
+      writeFileSync(join(making.dataDir, "member", "snap", "db"), "");
       writeFileSync(join(log, "0.seg"), "");
       return Promise.resolve();
     });

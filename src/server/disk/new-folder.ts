@@ -1,91 +1,106 @@
 /**
- * A data folder that is made of another one's data, or of a snapshot. It is made within its place and takes it by a
- * rename: what is cut short is never taken for a member's data, and is cleared away by the next attempt.
+ * Creates a data directory from a snapshot or from another member's data. Until it is complete, `member/snap/db` is a
+ * placeholder on which no server starts, and the same command can be run again.
  *
- * Thread: main, of a tool; no server uses the folders.
+ * Thread: main, before any server uses the directories.
  */
 import { randomBytes } from "node:crypto";
 import { existsSync, readdirSync, renameSync, rmdirSync, rmSync, statSync } from "node:fs";
-import { dirname, join, resolve } from "node:path";
+import { join } from "node:path";
 import { silentLogger, syncPath } from "../../base/index.js";
-import type { BoltFile } from "../../bolt/index.js";
-import type { Bucket } from "../../storage/backend/index.js";
-import { entriesOf } from "../../storage/snap/index.js";
+import { placeholderContent } from "../../storage/snap/index.js";
 import { Wal } from "../../storage/wal/index.js";
 import { encodeLogMetadata, type MemberIdentity } from "./bootstrap.js";
-import { beginBootstrap, endBootstrap, holdDataDir, pairIdBytes, writePairId, type HeldDataDir } from "./data-dir.js";
+import { guardWal, holdDataDir, noteWalDir, pairIdBytes, writePairId, type HeldDataDir } from "./data-dir.js";
+import { contentsOf, isUnfinished } from "./directory-contents.js";
+import { makeDirDurably, writeDurably } from "./durable-files.js";
+import { finishSwitch, switchFiles } from "./file-switch.js";
+import { memberPaths, type DataFolders, type MemberPaths } from "./member-paths.js";
 
-/** A member's folders; `walDir` is "" for a log within the data folder. */
-export interface DataFolders {
-  readonly dataDir: string;
-  readonly walDir: string;
-}
-
-/** It cannot be done as it was asked for; nothing was changed. */
+/** A restore or conversion cannot be done as requested. Nothing was changed. */
 export class RestoreError extends Error {
   override readonly name = "RestoreError";
 }
 
-const makingSuffix = ".making";
 const quotaBytesMin = 2 * 1024 ** 3;
 
-/** For which a database is made that is to hold a file's entries. */
+/** Returns the quota that sizes LMDB's map for a database built from a file of this size. */
 export const quotaFor = (fileBytes: number): number => Math.max(quotaBytesMin, fileBytes * 2);
 
-/** Lets `make` fill folders that become those named. Throws RestoreError when there is something already. */
-export async function makeFolders(
-  { dataDir, walDir: asked }: DataFolders,
-  make: (making: DataFolders) => Promise<void>,
-): Promise<void> {
-  refuseUsed({ dataDir, walDir: asked });
-  const isUsual = asked !== "" && resolve(asked) === resolve(dataDir, "member", "wal");
-  const walDir = isUsual ? "" : asked;
-  const isNew = !existsSync(dataDir);
-  // Within the folder, which may be a volume of its own.
-  const making = { dataDir: join(dataDir, makingSuffix), walDir: walDir === "" ? "" : resolve(walDir) + makingSuffix };
-  const removeMade = (): void => {
-    rmSync(making.dataDir, { recursive: true, force: true });
-    if (making.walDir !== "") rmSync(making.walDir, { recursive: true, force: true });
-  };
-  removeMade();
+/**
+ * Has `build` write a member's files into staging directories, and moves them to `folders`. Throws RestoreError if
+ * these are in use. After any error, what this call created is removed.
+ */
+export async function makeFolders<T>(folders: DataFolders, build: (staging: DataFolders) => Promise<T>): Promise<T> {
+  const paths = memberPaths(folders.dataDir, folders.walDir);
+  refuseUsed(paths);
+  const created = [paths.walDir, paths.dataDir].filter((path) => !existsSync(path));
+  if (!existsSync(paths.memberDir)) writePlaceholder(paths);
+  const held = holdDataDir(folders, silentLogger);
   try {
-    await make(making);
-    if (making.walDir !== "") {
-      renameSync(making.walDir, walDir);
-      syncPath(dirname(resolve(walDir)));
-    }
-    renameSync(join(making.dataDir, "member"), join(dataDir, "member"));
-    syncPath(dataDir);
-    removeMade();
+    rmSync(paths.makingDir, { recursive: true, force: true });
+    finishSwitch(paths);
+    refuseUsedWal(paths);
+    noteWalDir(paths);
+    return await switchFiles(paths, null, build);
   } catch (error) {
-    removeMade();
-    if (isNew && existsSync(dataDir)) rmdirSync(dataDir);
+    if (isUnfinished(paths)) removeUnfinished(paths, created);
     throw error;
-  }
-}
-
-/** What an attempt has left that was killed is made anew. */
-const isForeign = (name: string): boolean => name !== makingSuffix;
-
-function refuseUsed({ dataDir, walDir }: DataFolders): void {
-  if (existsSync(dataDir) && (!statSync(dataDir).isDirectory() || readdirSync(dataDir).some(isForeign)))
-    throw new RestoreError(`data-dir "${dataDir}" not empty or could not be read`);
-  if (walDir !== "" && existsSync(walDir)) throw new RestoreError(`wal-dir "${walDir}" exists`);
-}
-
-/** Both halves of a member's data of this server. */
-export async function makeMember(folders: DataFolders, make: (held: HeldDataDir) => Promise<void>): Promise<void> {
-  const held = holdDataDir(folders.dataDir, folders.walDir, silentLogger);
-  try {
-    beginBootstrap(held.paths);
-    await make(held);
-    endBootstrap(held.paths);
   } finally {
     held.release();
   }
 }
 
-/** Makes a member's log. Each of `steps` appends with the token that it is given, and is on the disk before the next. */
+/** Like etcd's tools, except that the remains of an interrupted run do not count. */
+function refuseUsed(paths: MemberPaths): void {
+  const { dataDir, walDir, isWalExternal } = paths;
+  if (existsSync(dataDir)) {
+    if (statSync(dataDir).isDirectory() && isUnfinished(paths) && hasOnlyUnfinishedFiles(paths)) return;
+    if (!statSync(dataDir).isDirectory() || readdirSync(dataDir).length > 0)
+      throw new RestoreError(`data-dir "${dataDir}" not empty or could not be read`);
+  }
+  if (isWalExternal && existsSync(walDir)) throw new RestoreError(`wal-dir "${walDir}" exists`);
+}
+
+function hasOnlyUnfinishedFiles(paths: MemberPaths): boolean {
+  return contentsOf(paths).database === "placeholder" || readdirSync(paths.dataDir).length === 1;
+}
+
+/** A repeated run may find the WAL directory that it created, but never another member's WAL. */
+function refuseUsedWal(paths: MemberPaths): void {
+  const { hasOwnWal, hasEtcdWal } = contentsOf(paths);
+  if (hasOwnWal || hasEtcdWal) throw new RestoreError(`wal-dir "${paths.walDir}" exists`);
+}
+
+/** `member` appears by a rename, so it never exists without the placeholder. */
+function writePlaceholder({ dataDir, makingDir, memberDir }: MemberPaths): void {
+  const making = memberPaths(makingDir, "");
+  // Earlier builds staged the whole member here.
+  rmSync(making.memberDir, { recursive: true, force: true });
+  makeDirDurably(making.snapDir);
+  writeDurably(making.dbPath, placeholderContent);
+  renameSync(making.memberDir, memberDir);
+  syncPath(dataDir);
+}
+
+/** `created` lists the directories that did not exist before. */
+function removeUnfinished({ memberDir, walDir }: MemberPaths, created: readonly string[]): void {
+  rmSync(memberDir, { recursive: true, force: true });
+  if (created.includes(walDir)) rmSync(join(walDir, "lock"), { force: true });
+  for (const path of created) if (existsSync(path) && readdirSync(path).length === 0) rmdirSync(path);
+}
+
+/** Has `write` create the database and the WAL of an etcd-ts member in staging directories. */
+export async function makeMember(staging: DataFolders, write: (held: HeldDataDir) => Promise<void>): Promise<void> {
+  const held = holdDataDir(staging, silentLogger);
+  try {
+    await write(held);
+  } finally {
+    held.release();
+  }
+}
+
+/** Creates a member's WAL. Each of `steps` appends with the token that it is given, and is durable before the next. */
 export async function makeLog(
   { paths, logShares }: HeldDataDir,
   identity: MemberIdentity,
@@ -103,18 +118,13 @@ export async function makeLog(
   try {
     let token = 0;
     for (const append of steps) {
-      const durable = new Promise<void>((resolved, reject) => (settle = { resolve: resolved, reject }));
+      const durable = new Promise<void>((resolve, reject) => (settle = { resolve, reject }));
       append(wal, token++);
       await durable;
     }
   } finally {
     await wal.close();
   }
+  guardWal(paths);
   writePairId(paths, pairId);
-}
-
-/** A value of a bucket with few entries. */
-export function valueOf(file: BoltFile, bucket: Bucket, name: Uint8Array): Uint8Array | undefined {
-  for (const { key, value } of entriesOf(file, bucket)) if (Buffer.compare(key, name) === 0) return value;
-  return undefined;
 }

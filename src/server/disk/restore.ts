@@ -15,10 +15,11 @@ import {
   tenantsKey,
   type SmallBucket,
 } from "../../storage/backend/index.js";
-import { copyFile, type CopiedFile } from "../../storage/snap/index.js";
-import { checkAdvertised, firstEntries, foundCluster, initialMembers } from "./bootstrap.js";
+import { copyFile, valueOf, type CopiedFile } from "../../storage/snap/index.js";
+import { checkAdvertised, firstEntries, foundCluster, initialMembers, type MemberIdentity } from "./bootstrap.js";
 import type { HeldDataDir } from "./data-dir.js";
-import { makeFolders, makeLog, makeMember, quotaFor, RestoreError, valueOf, type DataFolders } from "./new-folder.js";
+import type { DataFolders } from "./member-paths.js";
+import { makeFolders, makeLog, makeMember, quotaFor, RestoreError } from "./new-folder.js";
 
 /** The file of a snapshot, open, and the token of the cluster that is made of it. */
 export interface OpenSnapshotFile {
@@ -30,15 +31,26 @@ export interface OpenSnapshotFile {
 /** Gives `use` a snapshot for as long as that takes. What it makes for it may be in `folder`, which is removed. */
 export type SnapshotSource = (folder: string, use: (snapshot: OpenSnapshotFile) => Promise<void>) => Promise<void>;
 
-export interface RestoreOptions extends DataFolders {
+export interface RestoreOptions extends DataFolders, CopyOptions {
   readonly name: string;
   readonly initialCluster: string;
   /** Peer URLs of this member: those that the cluster knows it by. */
   readonly advertisedUrls: string;
-  /** By how much the revision grows, so that clients never see it go back; all before it counts as compacted. */
+}
+
+interface CopyOptions {
+  /** Added to the revision, so that clients never see it decrease. Everything before counts as compacted. */
   readonly bumpRevision: number;
-  /** Hears of the bytes of entries that have been written. */
+  /** Receives the number of bytes copied so far. */
   readonly onProgress?: (bytes: number) => void;
+  /** Called between chunks; a promise that it returns is awaited. */
+  readonly turn?: (() => Promise<void> | undefined) | undefined;
+}
+
+/** The members of the new cluster, and which of them this one is. */
+interface NewCluster {
+  readonly identity: MemberIdentity;
+  readonly members: readonly Member[];
 }
 
 /** Of the log that a new cluster begins with. */
@@ -52,12 +64,21 @@ export async function restoreMember(snapshot: SnapshotSource, options: RestoreOp
   await makeFolders(options, (making) =>
     snapshot(join(making.dataDir, "snapshot"), async ({ file, fileBytes, token }) => {
       const { members, self } = clusterOf(token);
-      await makeMember(making, async (held) => {
-        await writeDatabase(file, fileBytes, held, members, options);
-        await writeLog(held, members, self);
-      });
+      const cluster = { identity: foundCluster(members, self), members };
+      await makeMember(making, (held) => writeNewCluster(held, { file, fileBytes }, cluster, options));
     }),
   );
+}
+
+/** Writes the database and WAL of a member of a new cluster that starts with the snapshot's data. */
+export async function writeNewCluster(
+  held: HeldDataDir,
+  { file, fileBytes }: Pick<OpenSnapshotFile, "file" | "fileBytes">,
+  cluster: NewCluster,
+  options: CopyOptions,
+): Promise<void> {
+  await writeDatabase(file, fileBytes, held, cluster.members, options);
+  await writeLog(held, cluster);
 }
 
 function advertisedOf({ advertisedUrls }: RestoreOptions): readonly EtcdUrl[] {
@@ -89,18 +110,19 @@ async function writeDatabase(
   fileBytes: number,
   { paths }: HeldDataDir,
   members: readonly Member[],
-  { bumpRevision, onProgress }: RestoreOptions,
+  { bumpRevision, onProgress, turn }: CopyOptions,
 ): Promise<void> {
   const meta = newMeta(members);
   const copied = await copyFile({
     from: file,
-    directory: paths.dbDir,
+    dbPath: paths.dbPath,
     quotaBytes: quotaFor(fileBytes),
     takes: (bucket: SmallBucket, key: Uint8Array) =>
       bucket !== Bucket.Members &&
       bucket !== Bucket.MembersRemoved &&
       !(bucket === Bucket.Meta && meta.has(textOf(key))),
     onProgress,
+    turn,
   });
   const { into } = copied;
   try {
@@ -130,11 +152,11 @@ function bump({ into, lastMain }: CopiedFile, by: number): void {
 }
 
 /** The log begins with the members, and a mark behind them: nobody may take it for all that led to this state. */
-function writeLog(held: HeldDataDir, members: readonly Member[], self: Member): Promise<void> {
+function writeLog(held: HeldDataDir, { identity, members }: NewCluster): Promise<void> {
   const index = members.length;
   const hardState = { term: firstTerm, vote: 0n, commit: index };
   const mark = { index, term: firstTerm, confState: confStateOf(members) };
-  return makeLog(held, foundCluster(members, self), [
+  return makeLog(held, identity, [
     (wal, token) => wal.append({ batches: [firstEntries(members)], hardState, token }),
     (wal, token) => wal.appendSnapshotMark(mark, token),
   ]);

@@ -1,32 +1,55 @@
-/** The data of a member of this server that is stopped, for tools. Thread: main. */
+/** Opens the data of a stopped etcd-ts member for a tool. A directory in the old layout stays in it. Thread: main. */
 import { existsSync } from "node:fs";
 import { silentLogger } from "../../base/index.js";
-import { environmentExists } from "../../storage/backend/index.js";
 import { Wal, type WalCut } from "../../storage/wal/index.js";
 import { decodeLogMetadata, ReplayedLog, type MemberIdentity } from "./bootstrap.js";
-import { checkPairId, holdDataDir, memberPaths, type HeldDataDir } from "./data-dir.js";
-import { RestoreError, type DataFolders } from "./new-folder.js";
+import { checkPairId, holdDataDir, type HeldDataDir } from "./data-dir.js";
+import { contentsOf, refuseIncomplete, refuseUnfinished } from "./directory-contents.js";
+import { finishSwitch } from "./file-switch.js";
+import { refuseOverwrittenLegacy } from "./legacy-layout.js";
+import { locateDatabase, memberPaths, type DataFolders, type MemberPaths } from "./member-paths.js";
+import { RestoreError } from "./new-folder.js";
 
-/** Keeps others off the member's folders. Throws RestoreError, or DataDirError, where there is no whole member. */
-export function holdMember({ dataDir, walDir }: DataFolders): HeldDataDir {
-  const paths = memberPaths(dataDir, walDir);
-  if (!environmentExists(paths.dbDir) || !Wal.exists(paths.walDir) || existsSync(paths.bootstrapMark))
-    throw new RestoreError(`${dataDir} holds no member's data of this server, or only a part of it`);
-  if (existsSync(paths.mendingMark))
+/** Locks the member's directories. Throws RestoreError or DataDirError unless they hold a complete member. */
+export function holdMember(folders: DataFolders): HeldDataDir {
+  const usual = memberPaths(folders.dataDir, folders.walDir);
+  refuseUnfinished(usual);
+  refuseOverwrittenLegacy(usual);
+  const paths = locateDatabase(usual);
+  const { database, hasOwnWal } = contentsOf(paths);
+  if (database === null || database === "bbolt")
+    throw new RestoreError(`${paths.dataDir} is not a data directory of etcd-ts: it has no LMDB file ${paths.dbPath}`);
+  if (!hasOwnWal) refuseIncomplete(paths);
+  refuseUnsettled(paths);
+  const held = holdDataDir(folders, silentLogger);
+  try {
+    finishSwitch(usual);
+    refuseIncomplete(paths);
+    return { ...held, paths };
+  } catch (error) {
+    held.release();
+    throw error;
+  }
+}
+
+/** Throws RestoreError if the member was stopped during its bootstrap or during a repair. */
+export function refuseUnsettled({ dataDir, bootstrapMark, mendingMark }: MemberPaths): void {
+  if (existsSync(bootstrapMark))
+    throw new RestoreError(`the first start of the member in ${dataDir} was interrupted: it holds no data yet`);
+  if (existsSync(mendingMark))
     throw new RestoreError(
-      `the member in ${dataDir} is taking another one's state: start it, and stop it once it serves`,
+      `the member in ${dataDir} is being repaired from a peer: start it, and stop it once it serves`,
     );
-  return holdDataDir(dataDir, walDir, silentLogger);
 }
 
 export interface MemberLog {
   readonly identity: MemberIdentity;
   readonly log: ReplayedLog;
-  /** What was torn at its end, and is no more. */
+  /** The torn write that was truncated from the end of the WAL. */
   readonly cut: WalCut | null;
 }
 
-/** Reads the whole log, as a start does. Throws WalError, or DataDirError when the database is another member's. */
+/** Reads the whole WAL, as a start does. Throws WalError, or DataDirError if the database is another member's. */
 export async function readMemberLog({ paths, logShares }: HeldDataDir): Promise<MemberLog> {
   const log = new ReplayedLog();
   const wal = await Wal.open({

@@ -13,6 +13,7 @@ import { beginCheck, StoreDamagedError } from "../../storage/backend/index.js";
 import { snapshotPath } from "../../storage/snap/index.js";
 import { Wal, WalCorruptError, type WalOptions } from "../../storage/wal/index.js";
 import { ApplyClient, type ApplyEvent, type ApplyReady } from "../requests/apply-client.js";
+import { adoptDataDir } from "./adoption.js";
 import { decodeLogMetadata, encodeLogMetadata, firstEntries, ReplayedLog, type MemberIdentity } from "./bootstrap.js";
 import { LogLossError } from "./data-access.js";
 import { forceNewCluster } from "./force-new-cluster.js";
@@ -25,8 +26,12 @@ import {
   checkPairId,
   endBootstrap,
   endMending,
+  guardWal,
   holdDataDir,
+  needsBootstrap,
+  noteWalDir,
   pairIdBytes,
+  recoverDataDir,
   refuseLost,
   setAside,
   writePairId,
@@ -50,6 +55,8 @@ type Surroundings = ServerSurroundings & { readonly jobs: JobPool };
 /** What `openStorage` gives. */
 export interface OpenedStorage {
   readonly dataDir: HeldDataDir;
+  /** Whether this start has bootstrapped the member. */
+  readonly isNew: boolean;
   readonly identity: MemberIdentity;
   readonly wal: Wal;
   readonly log: ReplayedLog;
@@ -61,12 +68,17 @@ export interface OpenedStorage {
   readonly logBytesMax: number;
 }
 
+type OpenedFiles = Omit<OpenedStorage, "isNew">;
+
 /** Opens or makes everything. Throws DataDirError, WalCorruptError, BootstrapError, or what the backend says. */
 export async function openStorage(surroundings: Surroundings, hooks: StorageHooks): Promise<OpenedStorage> {
   const { config, logger } = surroundings;
-  const dataDir = holdDataDir(config.dataDir, config.walDir, logger);
+  const dataDir = holdDataDir(config, logger);
   try {
-    return dataDir.fresh ? await create(surroundings, hooks, dataDir) : await reopen(surroundings, hooks, dataDir);
+    recoverDataDir(dataDir, logger);
+    await adoptDataDir(dataDir, config, logger);
+    const isNew = needsBootstrap(dataDir.paths);
+    return { ...(await (isNew ? create : reopen)(surroundings, hooks, dataDir)), isNew };
   } catch (error) {
     dataDir.release();
     const isLoss = error instanceof LogLossError || error instanceof WalCorruptError;
@@ -78,7 +90,7 @@ export async function openStorage(surroundings: Surroundings, hooks: StorageHook
 }
 
 /** A new member: its first entries are durable and its backend exists before anything else happens. Both are made at a time. */
-async function create(surroundings: Surroundings, hooks: StorageHooks, dataDir: HeldDataDir): Promise<OpenedStorage> {
+async function create(surroundings: Surroundings, hooks: StorageHooks, dataDir: HeldDataDir): Promise<OpenedFiles> {
   const isRejoining = existsSync(dataDir.paths.rejoinMark);
   const { founders, joined, memberId, clusterId } = await planMember({ ...surroundings, isRejoining });
   const identity = { memberId, clusterId };
@@ -95,6 +107,8 @@ async function create(surroundings: Surroundings, hooks: StorageHooks, dataDir: 
   surroundings.dataDirHeld();
   const [{ client: apply, ready }, wal] = await Promise.all(parts);
   writePairId(dataDir.paths, pairId);
+  guardWal(dataDir.paths);
+  noteWalDir(dataDir.paths);
   endBootstrap(dataDir.paths);
   surroundings.logger.info("bootstrapped a new member", identityFields(identity));
   return { dataDir, identity, wal, log, apply, ready, joined, logBytesMax: dataDir.logShares.logBytesMax };
@@ -121,13 +135,13 @@ async function createWal(
   return wal;
 }
 
-async function reopen(surroundings: Surroundings, hooks: StorageHooks, dataDir: HeldDataDir): Promise<OpenedStorage> {
+async function reopen(surroundings: Surroundings, hooks: StorageHooks, dataDir: HeldDataDir): Promise<OpenedFiles> {
   const { logger, config } = surroundings;
   logger.info("restarting local member from its data; --initial-cluster is ignored", { "data-dir": config.dataDir });
   refuseLost(dataDir.paths);
   surroundings.dataDirHeld();
   // Apply's thread asks for its result once the log has been read.
-  beginCheck(dataDir.paths.dbDir);
+  if (existsSync(dataDir.paths.dbPath)) beginCheck(dataDir.paths.dbPath);
   let written: () => void = () => {};
   const onDurable = (token: number): void => {
     written();
@@ -144,6 +158,8 @@ async function reopen(surroundings: Surroundings, hooks: StorageHooks, dataDir: 
     logger.warn("cut a torn write, which nobody had been told of, from the end of the log", { ...wal.cut });
   const { identity, pairId } = decodeLogMetadata(wal.metadata);
   checkPairId(dataDir.paths, pairId);
+  guardWal(dataDir.paths);
+  noteWalDir(dataDir.paths);
   const log = new ReplayedLog();
   await wal.replay(log).catch(async (error: unknown) => {
     await wal.close();
@@ -201,7 +217,7 @@ function startApply(
 ): Promise<{ client: ApplyClient; ready: ApplyReady }> {
   return ApplyClient.start(
     {
-      backendPath: paths.dbDir,
+      backendPath: paths.dbPath,
       overlayBytesMax: shares.overlayBytesMax,
       memberId,
       clusterId,

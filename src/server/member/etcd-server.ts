@@ -140,9 +140,9 @@ export class EtcdServer {
       },
     );
     const { dataDir, apply } = storage;
-    const databaseLock = config.memoryMlock ? await DatabaseLock.hold(dataDir.paths.dbDir, logger) : null;
+    const databaseLock = config.memoryMlock ? await DatabaseLock.hold(dataDir.paths.dbPath, logger) : null;
     const snapshots = new SnapshotClient({
-      directory: dataDir.paths.dbDir,
+      dbPath: dataDir.paths.dbPath,
       flush: () => apply.flush(),
       logger,
       jobs,
@@ -168,8 +168,7 @@ export class EtcdServer {
     core = makeCore(surroundings, storage, { network, snapshots: files, replies, disk: space, backups });
     void files.dropUpTo(storage.ready.consistentIndex);
     // A new member has nothing that could be wrong yet.
-    if (!storage.dataDir.fresh && hasFeature(surroundings.config, "InitialCorruptCheck"))
-      await core.corruption?.initial();
+    if (!storage.isNew && hasFeature(surroundings.config, "InitialCorruptCheck")) await core.corruption?.initial();
     const { apply: hashes, identity } = storage;
     network.attach(new PeerService({ core, identity, snapshots: files, hashes, removed }));
     core.begin();

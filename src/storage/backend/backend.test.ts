@@ -29,7 +29,7 @@ function temporaryFolder(t: { after: (fn: () => void) => void }): string {
 
 function openIn(folder: string, options: Partial<LmdbBackendOptions> = {}): LmdbBackend {
   const onFatal = (error: Error): void => assert.fail(error);
-  return LmdbBackend.open({ directory: join(folder, "member", "lmdb"), ...lmdbBackendDefaults, onFatal, ...options });
+  return LmdbBackend.open({ dbPath: join(folder, "member", "lmdb"), ...lmdbBackendDefaults, onFatal, ...options });
 }
 
 function writeRecord(backend: Backend, main: number, sub: number, tombstone: boolean, value: Uint8Array): void {
@@ -177,7 +177,7 @@ test("values larger than lmdb's buffer are read from memory, from the file and b
 
 test("a file that is foreign, of another version or cut short is refused by name", async (t) => {
   const folder = temporaryFolder(t);
-  const path = join(folder, "member", "lmdb", "data.mdb");
+  const path = join(folder, "member", "lmdb");
   const backend = openIn(folder);
   for (let n = 1; n < 100; n++) {
     writeRecord(backend, n + 1, 0, false, new Uint8Array(2000));
@@ -188,13 +188,13 @@ test("a file that is foreign, of another version or cut short is refused by name
   const version = Buffer.from(sound).fill(3, 28, 29);
   for (const damaged of [Buffer.alloc(16384, 7), Buffer.alloc(0), version, sound.subarray(0, 12_000)]) {
     writeFileSync(path, damaged);
-    assert.throws(() => openIn(folder), /data.mdb cannot be opened: it is/);
+    assert.throws(() => openIn(folder), /lmdb cannot be opened: it is/);
     assert.deepEqual(readFileSync(path), damaged, "what was refused must stay as it was");
   }
   for (let length = 16_384; length < sound.length; length += 40_960) {
     writeFileSync(path, sound.subarray(0, length));
     assert.throws(() => scanAll(openIn(folder), { main: 0, sub: 0 }, 10, 10_000), /MDB_|cut short/, `${length} bytes`);
-    for (const file of ["data.mdb", "lock.mdb"]) rmSync(join(folder, "member", "lmdb", file), { force: true });
+    for (const file of ["lmdb", "lmdb-lock"]) rmSync(join(folder, "member", file), { force: true });
   }
   writeFileSync(path, sound);
   const again = openIn(folder);
@@ -204,8 +204,8 @@ test("a file that is foreign, of another version or cut short is refused by name
 
 test("an environment that was being made when the process ended is made anew", async (t) => {
   const folder = temporaryFolder(t);
-  mkdirSync(join(folder, "member", "lmdb.making"), { recursive: true });
-  writeFileSync(join(folder, "member", "lmdb.making", "data.mdb"), "half");
+  mkdirSync(join(folder, "member"));
+  writeFileSync(join(folder, "member", "lmdb.making"), "half");
   const backend = openIn(folder);
   assert.equal(backend.consistentIndex, 0);
   await backend.close();
@@ -249,7 +249,7 @@ test("a record below the last one is refused, also by LMDB itself", async (t) =>
   // Somebody else writes a later record behind the backend's back.
   const other = open({
     path: join(folder, "member", "lmdb"),
-    noSubdir: false,
+    noSubdir: true,
     keyEncoding: "binary",
     encoding: "binary",
   });

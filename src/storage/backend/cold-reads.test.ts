@@ -23,14 +23,14 @@ test("a get reads its own pages, and a scan waits for few", async (t) => {
   const folder = mkdtempSync(join(tmpdir(), "etcd-ts-cold-"));
   t.after(() => rmSync(folder, { recursive: true }));
   if (statfsSync(folder).type !== ext4) return t.skip("other file systems have no disk, or a cache of their own");
-  const directory = join(folder, "db");
-  const backend = LmdbBackend.open({ ...lmdbBackendDefaults, directory, onFatal: (error) => assert.fail(error) });
+  const dbPath = join(folder, "db");
+  const backend = LmdbBackend.open({ ...lmdbBackendDefaults, dbPath, onFatal: (error) => assert.fail(error) });
   for (let main = 1; main <= records; main++) {
     backend.endRecord(backend.beginRecord(main, 0, false, recordBytes) + recordBytes);
     backend.endEntry(main, 1);
   }
   await backend.flush();
-  const file = await open(join(directory, "data.mdb"));
+  const file = await open(dbPath);
   await writeThrough(file.fd, (await file.stat()).size);
   await file.close();
   const view = emptyRecordView();

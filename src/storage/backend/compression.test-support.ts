@@ -17,7 +17,7 @@ export function wordsOf(prng: SeededPrng, length: number): Buffer {
 }
 
 /** Writes until the environment has a dictionary, and returns the index of the last entry. */
-export async function writeUntilCompressed(backend: LmdbBackend, directory: string): Promise<number> {
+export async function writeUntilCompressed(backend: LmdbBackend, dbPath: string): Promise<number> {
   const prng = new SeededPrng(5);
   for (let index = 1; ; index++) {
     const value = wordsOf(prng, 2000);
@@ -27,23 +27,23 @@ export async function writeUntilCompressed(backend: LmdbBackend, directory: stri
     backend.endEntry(index, 1);
     if (index % 500 > 0) continue;
     await backend.flush();
-    if (dictionaryOf(directory) !== null) return index;
+    if (dictionaryOf(dbPath) !== null) return index;
   }
 }
 
-export function dictionaryOf(directory: string): Dictionary | null {
-  const reader = new PinnedReader(directory);
+export function dictionaryOf(dbPath: string): Dictionary | null {
+  const reader = new PinnedReader(dbPath);
   void reader.close();
   return reader.dictionary;
 }
 
 async function makeDictionary(): Promise<Dictionary> {
   const folder = mkdtempSync(join(tmpdir(), "etcd-ts-dictionary-"));
-  const directory = join(folder, "db");
+  const dbPath = join(folder, "db");
   const onFatal = (error: Error): void => assert.fail(error);
-  const backend = LmdbBackend.open({ directory, ...lmdbBackendDefaults, compresses: true, onFatal });
-  await writeUntilCompressed(backend, directory);
-  const dictionary = dictionaryOf(directory)!;
+  const backend = LmdbBackend.open({ dbPath, ...lmdbBackendDefaults, compresses: true, onFatal });
+  await writeUntilCompressed(backend, dbPath);
+  const dictionary = dictionaryOf(dbPath)!;
   await backend.close();
   rmSync(folder, { recursive: true });
   return dictionary;
@@ -52,9 +52,9 @@ async function makeDictionary(): Promise<Dictionary> {
 let made: Promise<Dictionary> | undefined;
 
 /** Makes the environment; it holds nothing but the dictionary. */
-export async function prepareCompressed(directory: string): Promise<void> {
+export async function prepareCompressed(dbPath: string): Promise<void> {
   const dictionary = await (made ??= makeDictionary());
-  const writer = new EnvironmentWriter({ directory, quotaBytes: 0, compresses: true, dictionary });
+  const writer = new EnvironmentWriter({ dbPath, quotaBytes: 0, compresses: true, dictionary });
   writer.put(Bucket.Meta, metaKey.storageVersion, Buffer.from("3.7.0"), true);
   await writer.flush();
   writer.close();

@@ -18,15 +18,15 @@ import {
   StoreDamagedError,
 } from "./index.js";
 
-function directoryOf(t: TestContext): string {
+function dbPathOf(t: TestContext): string {
   const folder = mkdtempSync(join(tmpdir(), "etcd-ts-compression-"));
   t.after(() => rmSync(folder, { recursive: true, force: true }));
   return join(folder, "db");
 }
 
-function openIn(directory: string, compresses: boolean): LmdbBackend {
+function openIn(dbPath: string, compresses: boolean): LmdbBackend {
   return LmdbBackend.open({
-    directory,
+    dbPath,
     ...lmdbBackendDefaults,
     compresses,
     onFatal: (error) => assert.fail(error),
@@ -35,10 +35,10 @@ function openIn(directory: string, compresses: boolean): LmdbBackend {
 
 /** Changes what `checks` holds, as no member does. */
 async function changeChecks(
-  directory: string,
+  dbPath: string,
   change: (checks: Database<Uint8Array, Uint8Array>) => unknown,
 ): Promise<void> {
-  const root = open({ path: directory, noSubdir: false, maxDbs: 30, encoding: "binary", keyEncoding: "binary" });
+  const root = open({ path: dbPath, noSubdir: true, maxDbs: 30, encoding: "binary", keyEncoding: "binary" });
   change(root.openDB<Uint8Array, Uint8Array>({ name: "checks", encoding: "binary", keyEncoding: "binary" }));
   await root.close();
 }
@@ -46,16 +46,16 @@ async function changeChecks(
 const dictionaryKey = Buffer.from("dictionary 0001");
 
 test("a dictionary is made of what is written, and the option can change at any start", async (t) => {
-  const directory = directoryOf(t);
-  let backend = openIn(directory, true);
-  let index = await writeUntilCompressed(backend, directory);
+  const dbPath = dbPathOf(t);
+  let backend = openIn(dbPath, true);
+  let index = await writeUntilCompressed(backend, dbPath);
   const [first, plainBytes] = [index, backend.sizes().inUse];
   const prng = new SeededPrng(11);
   const written = new Map<number, Buffer>();
   for (const compresses of [true, false, true]) {
     await backend.close();
-    assert.equal(environmentFault(join(directory, "data.mdb")), null);
-    backend = openIn(directory, compresses);
+    assert.equal(environmentFault(dbPath), null);
+    backend = openIn(dbPath, compresses);
     const before = backend.sizes().inUse;
     for (let i = 0; i < first; i++) {
       // Now and then one that takes pages of its own, one that is empty, and one without any order in it.
@@ -78,7 +78,7 @@ test("a dictionary is made of what is written, and the option can change at any 
     assert.ok(backend.readRecord(main, 0, false, view));
     assert.ok(value.equals(view.bytes.subarray(view.start, view.end)), `revision ${main}`);
   }
-  const reader = new PinnedReader(directory);
+  const reader = new PinnedReader(dbPath);
   const read = reader.pin();
   const cursor = read.open(Bucket.Key);
   for (let main = 1; cursor.next(); main++) {
@@ -93,12 +93,12 @@ test("a dictionary is made of what is written, and the option can change at any 
 });
 
 test("no dictionary is stored while the environment is copied, whose copy numbers its own", async (t) => {
-  const directory = directoryOf(t);
+  const dbPath = dbPathOf(t);
   let endCopy: (error: Error) => void = () => {};
   const copying = new Promise<void>((_, reject) => (endCopy = reject));
   const none = (): Promise<void> => assert.fail();
   const backend = LmdbBackend.open({
-    directory,
+    dbPath,
     ...lmdbBackendDefaults,
     compresses: true,
     onFatal: (error) => assert.fail(error),
@@ -111,7 +111,7 @@ test("no dictionary is stored while the environment is copied, whose copy number
       end: async () => {},
     }),
   });
-  let index = await writeUntilCompressed(backend, directory);
+  let index = await writeUntilCompressed(backend, dbPath);
   const prng = new SeededPrng(7);
   const write = async (count: number): Promise<void> => {
     for (const last = index + count; index < last;) {
@@ -126,19 +126,19 @@ test("no dictionary is stored while the environment is copied, whose copy number
   };
   const defragmented = assert.rejects(backend.defragment(), /the disk is full/);
   await write(6000);
-  assert.equal(dictionaryOf(directory)?.number, 1);
+  assert.equal(dictionaryOf(dbPath)?.number, 1);
   endCopy(new RebuildError("the disk is full", false));
   await defragmented;
   // It is made on a thread of its own, which may take longer than what was written meanwhile.
-  while (dictionaryOf(directory)?.number === 1) await write(500);
-  assert.equal(dictionaryOf(directory)?.number, 2);
+  while (dictionaryOf(dbPath)?.number === 1) await write(500);
+  assert.equal(dictionaryOf(dbPath)?.number, 2);
   await backend.close();
 });
 
 test("a dictionary that is damaged or gone is missed at the next start", async (t) => {
-  const directory = directoryOf(t);
-  await prepareCompressed(directory);
-  const backend = openIn(directory, true);
+  const dbPath = dbPathOf(t);
+  await prepareCompressed(dbPath);
+  const backend = openIn(dbPath, true);
   const value = wordsOf(new SeededPrng(3), 2000);
   const at = backend.beginRecord(1, 0, false, value.length);
   backend.recordBlock.set(value, at);
@@ -146,19 +146,19 @@ test("a dictionary that is damaged or gone is missed at the next start", async (
   backend.endEntry(1, 1);
   await backend.close();
   let stored = Buffer.alloc(0);
-  await changeChecks(directory, (checks) => {
+  await changeChecks(dbPath, (checks) => {
     stored = Buffer.from(checks.get(dictionaryKey)!);
     const other = Buffer.from(stored);
     other[1000]! ^= 1;
     checks.putSync(dictionaryKey, other);
   });
-  assert.throws(() => openIn(directory, false), /"dictionary 0001" of bucket "checks" fails its checksum/);
-  await changeChecks(directory, (checks) => checks.removeSync(dictionaryKey));
-  assert.throws(() => openIn(directory, false), StoreDamagedError);
-  assert.throws(() => openIn(directory, false), /needs a dictionary that is not there/);
-  await changeChecks(directory, (checks) => checks.putSync(dictionaryKey, stored));
-  const again = openIn(directory, false);
+  assert.throws(() => openIn(dbPath, false), /"dictionary 0001" of bucket "checks" fails its checksum/);
+  await changeChecks(dbPath, (checks) => checks.removeSync(dictionaryKey));
+  assert.throws(() => openIn(dbPath, false), StoreDamagedError);
+  assert.throws(() => openIn(dbPath, false), /needs a dictionary that is not there/);
+  await changeChecks(dbPath, (checks) => checks.putSync(dictionaryKey, stored));
+  const again = openIn(dbPath, false);
   assert.ok(again.readRecord(1, 0, false, emptyRecordView()));
   await again.close();
-  assert.equal(dictionaryOf(directory)?.number, 1);
+  assert.equal(dictionaryOf(dbPath)?.number, 1);
 });

@@ -3,7 +3,6 @@ import assert from "node:assert/strict";
 import {
   closeSync,
   copyFileSync,
-  mkdirSync,
   mkdtempSync,
   openSync,
   readFileSync,
@@ -39,8 +38,8 @@ function temporaryFolder(t: { after: (fn: () => void) => void }): string {
   return folder;
 }
 
-function openIn(directory: string, compresses = false): LmdbBackend {
-  return LmdbBackend.open({ directory, ...lmdbBackendDefaults, compresses, onFatal: (error) => assert.fail(error) });
+function openIn(dbPath: string, compresses = false): LmdbBackend {
+  return LmdbBackend.open({ dbPath, ...lmdbBackendDefaults, compresses, onFatal: (error) => assert.fail(error) });
 }
 
 function writeRecord(backend: Backend, main: number, sub: number, value: Uint8Array): void {
@@ -96,8 +95,8 @@ function damage(path: string, prng: SeededPrng): string {
   return `page ${page}, offset ${offset}, ${bytes.length} bytes`;
 }
 
-async function contentsOf(directory: string): Promise<string[]> {
-  const backend = openIn(directory);
+async function contentsOf(dbPath: string): Promise<string[]> {
+  const backend = openIn(dbPath);
   const found = contents(backend);
   await backend.close();
   return found;
@@ -119,42 +118,39 @@ async function flipBits(t: TestContext, prng: SeededPrng, compresses: boolean): 
   await fill(backend, prng);
   const written = contents(backend);
   await backend.close();
-  assert.equal(environmentFault(join(sound, "data.mdb")), null);
+  assert.equal(environmentFault(sound), null);
   assert.deepEqual(await contentsOf(sound), written);
   let refused = 0;
   for (let round = 0; round < rounds; round++) {
-    const directory = join(folder, `${round}`);
-    mkdirSync(directory);
-    const path = join(directory, "data.mdb");
-    copyFileSync(join(sound, "data.mdb"), path);
-    const where = damage(path, prng);
-    const before = readFileSync(path);
+    const dbPath = join(folder, `${round}`);
+    copyFileSync(sound, dbPath);
+    const where = damage(dbPath, prng);
+    const before = readFileSync(dbPath);
     try {
-      const found = await contentsOf(directory);
+      const found = await contentsOf(dbPath);
       assert.deepEqual(found, written, where);
     } catch (error) {
       if (error instanceof assert.AssertionError) throw error;
       assert.match((error as Error).message, /cannot be opened: .*Nothing was changed/s, where);
-      assert.ok(readFileSync(path).equals(before), "the refused file was changed");
+      assert.ok(readFileSync(dbPath).equals(before), "the refused file was changed");
       refused++;
     }
-    rmSync(directory, { recursive: true });
+    rmSync(dbPath, { recursive: true });
   }
   t.diagnostic(`${refused} of ${rounds} refused`);
   assert.ok(refused > rounds / 5, `only ${refused} were refused`);
 }
 
 test("a record that rots while it is in use ends what reads it, and is not sent on", async (t) => {
-  const directory = join(temporaryFolder(t), "db");
-  const backend = openIn(directory);
+  const dbPath = join(temporaryFolder(t), "db");
+  const backend = openIn(dbPath);
   for (let index = 1; index <= 50; index++) {
     writeRecord(backend, index, 0, Buffer.from(`value ${index} of a record`));
     backend.endEntry(index, 1);
   }
   await backend.flush();
-  const path = join(directory, "data.mdb");
-  const bytes = readFileSync(path);
-  const fd = openSync(path, "r+");
+  const bytes = readFileSync(dbPath);
+  const fd = openSync(dbPath, "r+");
   for (let at = bytes.indexOf("value 20 "); at !== -1; at = bytes.indexOf("value 20 ", at + 1)) {
     writeSync(fd, Buffer.from("value 21 "), 0, 9, at);
   }
@@ -163,7 +159,7 @@ test("a record that rots while it is in use ends what reads it, and is not sent 
   assert.ok(backend.readRecord(19, 0, false, view));
   assert.throws(() => backend.readRecord(20, 0, false, view), StoreDamagedError);
   assert.throws(() => contents(backend), /revision 20\.0 of the bucket "key" fails its checksum/);
-  const reader = new PinnedReader(directory);
+  const reader = new PinnedReader(dbPath);
   const read = reader.pin();
   const cursor = read.open(Bucket.Key);
   assert.throws(() => {
@@ -175,27 +171,27 @@ test("a record that rots while it is in use ends what reads it, and is not sent 
 });
 
 test("an environment of another layout is refused by name", async (t) => {
-  const directory = join(temporaryFolder(t), "db");
-  await openIn(directory).close();
-  const root = open({ path: directory, noSubdir: false, maxDbs: 30, encoding: "binary", keyEncoding: "binary" });
+  const dbPath = join(temporaryFolder(t), "db");
+  await openIn(dbPath).close();
+  const root = open({ path: dbPath, noSubdir: true, maxDbs: 30, encoding: "binary", keyEncoding: "binary" });
   const checks = root.openDB<Uint8Array, Uint8Array>({ name: "checks", encoding: "binary", keyEncoding: "binary" });
   checks.removeSync(Buffer.from("layout"));
   await root.close();
-  assert.throws(() => openIn(directory), /its layout is not known to this version/);
+  assert.throws(() => openIn(dbPath), /its layout is not known to this version/);
 });
 
 test("entries that are gone as a whole are missed", async (t) => {
-  const directory = join(temporaryFolder(t), "db");
-  const backend = openIn(directory);
+  const dbPath = join(temporaryFolder(t), "db");
+  const backend = openIn(dbPath);
   backend.put(Bucket.Alarm, Buffer.from("one"), Buffer.from("1"));
   backend.put(Bucket.Alarm, Buffer.from("two"), Buffer.from("2"));
   backend.endEntry(1, 1);
   await backend.close();
-  const root = open({ path: directory, noSubdir: false, maxDbs: 30, encoding: "binary", keyEncoding: "binary" });
+  const root = open({ path: dbPath, noSubdir: true, maxDbs: 30, encoding: "binary", keyEncoding: "binary" });
   const alarm = root.openDB<Uint8Array, Uint8Array>({ name: "alarm", encoding: "binary", keyEncoding: "binary" });
   alarm.removeSync(Buffer.from("one"));
   await root.close();
-  assert.throws(() => openIn(directory), /bucket "alarm" has 1 entries .* written were 2/);
+  assert.throws(() => openIn(dbPath), /bucket "alarm" has 1 entries .* written were 2/);
 });
 
 test("the twin in memory notices what has rotted, and what is written anew is sound", async () => {

@@ -11,7 +11,6 @@ import { Bucket, metaKey, smallBuckets, type SmallBucket } from "./bucket.js";
 import { checksKey, checksumOf, Digests } from "./checks.js";
 import type { Dictionary } from "./dictionaries.js";
 import { LmdbCommitter } from "./lmdb-committer.js";
-import { dataFileOf } from "./lmdb-file.js";
 import { LmdbStores } from "./lmdb-stores.js";
 import { RecordCompression } from "./record-compression.js";
 import { SegmentQueue } from "./segment-queue.js";
@@ -25,7 +24,7 @@ const poolBytesMax = 64 << 20;
 
 /** Where an environment is made; the map's size is that of the backend with this quota. */
 export interface NewEnvironment {
-  readonly directory: string;
+  readonly dbPath: string;
   readonly quotaBytes: number;
   /** Records are stored compressed, from the first one on if there is a dictionary of others like them. */
   readonly compresses?: boolean;
@@ -35,7 +34,12 @@ export interface NewEnvironment {
 /** Makes the environment and leaves it closed, so that records can be loaded into its file, whose path is returned. */
 export function makeEnvironment(environment: NewEnvironment): string {
   LmdbStores.make(environment);
-  return dataFileOf(environment.directory);
+  return environment.dbPath;
+}
+
+/** Atomically replaces a database that is not open with an empty one, so that its path is never vacant. */
+export function emptyEnvironment(dbPath: string): void {
+  LmdbStores.reset({ dbPath, quotaBytes: 0 });
 }
 
 export class EnvironmentWriter {

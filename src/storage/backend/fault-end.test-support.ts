@@ -1,7 +1,6 @@
 /** A store whose file goes bad while it is open: run as a program by `fault-end.test.ts`. */
 import assert from "node:assert/strict";
 import { closeSync, ftruncateSync, openSync, readSync, statSync, writeSync } from "node:fs";
-import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { endByNameOnFaults } from "../../native/index.js";
 import { LmdbBackend, lmdbBackendDefaults } from "./index.js";
@@ -79,11 +78,11 @@ async function elsewhere(way: string): Promise<void> {
   else process.kill(process.pid, way);
 }
 
-async function run(directory: string, way: string): Promise<void> {
+async function run(dbPath: string, way: string): Promise<void> {
   endByNameOnFaults();
   const backend = LmdbBackend.open({
     ...lmdbBackendDefaults,
-    directory,
+    dbPath,
     onFatal: (error) => {
       process.stderr.write(`${error.message}\n`);
       process.exit(1);
@@ -92,15 +91,14 @@ async function run(directory: string, way: string): Promise<void> {
   for (let index = 1; index <= recordCount; index++) append(backend, index);
   await backend.flush();
   assert.equal(readAll(backend), recordCount + 200);
-  const path = join(directory, "data.mdb");
-  const fd = openSync(path, "r+");
+  const fd = openSync(dbPath, "r+");
   if (way.startsWith("SIG")) return elsewhere(way);
   if (way === "cut") cut(fd);
-  else rot(fd, statSync(path).size / pageBytes);
+  else rot(fd, statSync(dbPath).size / pageBytes);
   closeSync(fd);
   process.stdout.write("damaged\n");
   process.stdout.write(`read ${readAll(backend)}\n`);
 }
 
-const [, program, directory, way] = process.argv;
-if (import.meta.url === pathToFileURL(program!).href) await run(directory!, way!);
+const [, program, dbPath, way] = process.argv;
+if (import.meta.url === pathToFileURL(program!).href) await run(dbPath!, way!);

@@ -34,7 +34,7 @@ test("a page that the disk cannot give is named, and the process ends with 1", {
   assert.equal(code, 1);
   const { msg, error, ts, caller } = fatalLine(stderr);
   assert.equal(msg, "failed to read the database");
-  assert.match(error, /^page \d+ of \/\S+\/db\/data\.mdb cannot be read \(SIGBUS\): .*Start again/);
+  assert.match(error, /^page \d+ of \/\S+\/db cannot be read \(SIGBUS\): .*Start again/);
   assert.ok(Math.abs(Date.parse(ts) - Date.now()) < 600_000, ts);
   assert.match(caller, /^\S+\/\S+:\d+$/);
 });

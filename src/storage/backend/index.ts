@@ -8,7 +8,7 @@
  *
  * Usage by apply:
  *
- *   const backend = LmdbBackend.open({ directory, ...lmdbBackendDefaults, onFatal, onCommit });
+ *   const backend = LmdbBackend.open({ dbPath, ...lmdbBackendDefaults, onFatal, onCommit });
  *   const store = await MvccStore.open({ backend, yield });
  *   for each committed entry: apply it (store.begin … store.end, backend.put …), then
  *     backend.endEntry(index, term);              // exactly once an entry, in order
@@ -29,14 +29,15 @@ export {
 } from "./backend.js";
 export { checksumsModulus, StoreDamagedError } from "./checks.js";
 export { EnvironmentCopy } from "./environment-copy.js";
-export { EnvironmentWriter, makeEnvironment, type NewEnvironment } from "./environment-writer.js";
+export { emptyEnvironment, EnvironmentWriter, makeEnvironment, type NewEnvironment } from "./environment-writer.js";
 export { LmdbBackend } from "./lmdb-backend.js";
 export {
   beginCheck,
   checkEnvironment,
-  environmentExists,
+  environmentFileFault,
+  environmentLockPath,
   isEnvironmentFile,
-  rebuildDirectory,
+  rebuildPath,
   removeRebuild,
   replaceEnvironment,
   takeEnvironmentFile,

@@ -2,8 +2,7 @@
  * The backend on LMDB. Changes go into write segments in memory; a segment's write transaction starts
  * with the entry that fills it or when the batch interval is over, and runs on another thread.
  *
- * The environment lies in a folder of its own (`<data-dir>/member/db`, files data.mdb and lock.mdb), so
- * that a real etcd's file `member/snap/db` is never mistaken for it. Thread: apply, the only writer.
+ * Thread: apply, the only writer.
  *
  * After `onFatal` the process must end without running exit handlers (SIGKILL itself): lmdb's own exit
  * handler flushes once more, and after a failed flush that would confirm pages which are lost.
@@ -382,8 +381,8 @@ export class LmdbBackend implements Backend {
   }
 
   async beginInstall(file: string): Promise<Backend> {
-    const directory = await this.#rebuilding.build(file);
-    const options = { ...this.#options, directory };
+    const dbPath = await this.#rebuilding.build(file);
+    const options = { ...this.#options, dbPath };
     // It was written a moment ago, of what had been checked: it is not read once more.
     return new LmdbBackend(options, LmdbStores.reopen(options));
   }
@@ -397,7 +396,7 @@ export class LmdbBackend implements Backend {
     });
   }
 
-  /** Goes over to the environment that is now in the directory; no transaction is under way. */
+  /** Goes over to the environment that is now at `dbPath`; no transaction is under way. */
   #swap(): void {
     const former = this.#stores;
     const stores = LmdbStores.reopen(this.#options);

@@ -1,10 +1,14 @@
 /**
- * The environment's folder before lmdb opens it. A file that LMDB refuses ends the process within lmdb
- * 3.5.6 (it frees the refused environment and goes on with it), so it is found here, by name. A page that
- * is missing at the end would end the process when it is touched (SIGBUS): a file whose roots are missing
- * is refused, else the end is filled with zeros, which LMDB refuses when it meets them. (LMDB's last page
- * may rightly lie behind the file's end: pages taken and given back in one transaction are not written.)
- * A new environment is made under another name and renamed: a file that is there has whole meta pages.
+ * The LMDB file (`member/snap/db`) while LMDB does not have it open: validation, creation and replacement.
+ *
+ * The environment uses LMDB's no-subdirectory mode, so its side files are named after it: `db-lock` is LMDB's reader
+ * table, `db.making` a new environment that is not complete yet, and `db.rebuild` one that will replace it. A file only
+ * gets the database's name by a rename, so the name never refers to a partly written file.
+ *
+ * The file is validated before it is opened because lmdb 3.5.6 crashes on a file that LMDB rejects (it frees the
+ * environment and keeps using it), and touching a page past the end of the file raises SIGBUS. A file whose root pages
+ * are missing is rejected; otherwise its end is padded with zeros, which LMDB rejects if it reads them. (The last page
+ * may legitimately lie past the end: pages allocated and freed in one transaction are never written.)
  */
 import {
   closeSync,
@@ -19,15 +23,13 @@ import {
   rmSync,
   statSync,
 } from "node:fs";
-import { dirname, join } from "node:path";
+import { dirname } from "node:path";
 import { keepOwner, syncPath } from "../../base/index.js";
 import { beginEnvironmentCheck, environmentFault, leavingFile } from "../../native/index.js";
 import { StoreDamagedError } from "./checks.js";
 
-const dataFile = "data.mdb";
-const lockFile = "lock.mdb";
+const lockSuffix = "-lock";
 const makingSuffix = ".making";
-/** Of the folder in which a new environment is built, to take the place of the present one. */
 const rebuildSuffix = ".rebuild";
 
 // Where the fields of a meta page are (struct MDB_page_header, then struct MDB_meta).
@@ -89,30 +91,31 @@ function pageOf(meta: DataView, at: number): bigint {
   return page === noPage ? 0n : page;
 }
 
-/** To an operator whose member does not start. */
 const advice =
-  "Nothing was changed. Replace this member (member remove, member add with an empty data folder), or restore a snapshot";
+  "Nothing was changed. Replace this member (member remove, member add with an empty data directory), or restore a snapshot";
 
-/** Begins on another thread what `checkEnvironment` waits for. Nobody may write the file before. */
-export function beginCheck(directory: string): void {
-  beginEnvironmentCheck(join(directory, dataFile));
+/** Starts, on another thread, the check that `checkEnvironment` waits for. The file must not be written in between. */
+export function beginCheck(dbPath: string): void {
+  beginEnvironmentCheck(dbPath);
 }
 
-/** Throws when the folder's file is not one that LMDB can open. Reads all of it; nobody may have it open. */
-export function checkEnvironment(directory: string): void {
-  const path = join(directory, dataFile);
-  const fd = openSync(path, "r+");
-  const fault = faultOf(path, fd);
-  closeSync(fd);
-  if (fault !== undefined) throw new StoreDamagedError(`backend: ${path} cannot be opened: ${fault}. ${advice}`);
+/** Returns why LMDB cannot open the file, or undefined. Reads all of it; it must not be open for writing. */
+export function environmentFileFault(dbPath: string): string | undefined {
+  const fd = openSync(dbPath, "r+");
+  try {
+    return faultOf(dbPath, fd);
+  } finally {
+    closeSync(fd);
+  }
 }
 
-/** The file that LMDB has open. */
-export function dataFileOf(directory: string): string {
-  return join(directory, dataFile);
+/** Like `environmentFileFault`, but throws StoreDamagedError. */
+export function checkEnvironment(dbPath: string): void {
+  const fault = environmentFileFault(dbPath);
+  if (fault !== undefined) throw new StoreDamagedError(`backend: ${dbPath} cannot be opened: ${fault}. ${advice}`);
 }
 
-/** Whether the file is LMDB's, sound or not. */
+/** Returns whether the file starts like an LMDB file, whether or not it is intact. */
 export function isEnvironmentFile(path: string): boolean {
   const fd = openSync(path, "r");
   try {
@@ -122,68 +125,72 @@ export function isEnvironmentFile(path: string): boolean {
   }
 }
 
-/**
- * Makes an environment in `directory` of a file of LMDB's, which keeps its other name but is the environment's from now
- * on. Throws when it is damaged.
- */
-export function takeEnvironmentFile(path: string, directory: string): void {
-  makeFolder(directory);
-  linkSync(path, join(directory, dataFile));
-  checkEnvironment(directory);
+/** Hard-links the LMDB file at `path` to `dbPath`, to be used as an environment. Throws if it is corrupt. */
+export function takeEnvironmentFile(path: string, dbPath: string): void {
+  linkSync(path, dbPath);
+  checkEnvironment(dbPath);
 }
 
-/** Whether `directory` holds an environment, sound or not. */
-export function environmentExists(directory: string): boolean {
-  return existsSync(join(directory, dataFile));
+/** Returns the inode number, which changes when the environment is replaced. */
+export function environmentInode(dbPath: string): bigint {
+  return statSync(dbPath, { bigint: true }).ino;
 }
 
-/** Tells one environment file from another at the same place. */
-export function environmentInode(directory: string): bigint {
-  return statSync(join(directory, dataFile), { bigint: true }).ino;
+/** Returns the path of LMDB's reader table for the environment. */
+export function environmentLockPath(dbPath: string): string {
+  return dbPath + lockSuffix;
 }
 
-/** Where the environment that is to replace the one in `directory` is built. */
-export function rebuildDirectory(directory: string): string {
-  return directory + rebuildSuffix;
+/** Returns where the environment that will replace `dbPath` is built. */
+export function rebuildPath(dbPath: string): string {
+  return dbPath + rebuildSuffix;
 }
 
-/** Removes what a rebuild has left, or one that was cut short. */
-export function removeRebuild(directory: string): void {
-  rmSync(rebuildDirectory(directory), { recursive: true, force: true });
-  rmSync(rebuildDirectory(directory) + makingSuffix, { recursive: true, force: true });
+function removeEnvironment(dbPath: string): void {
+  for (const path of [dbPath, environmentLockPath(dbPath)]) rmSync(path, { force: true });
 }
 
-/**
- * Lets the environment that was rebuilt take the place of the one in `directory`. It must be flushed, and the old one
- * not be written any more; both may be open, and stay what they are to whoever has them open. Only the file's own
- * rename counts: LMDB makes the lock file anew when nobody has the environment open.
- */
-export function replaceEnvironment(directory: string): void {
-  const rebuilt = rebuildDirectory(directory);
-  for (const name of [dataFile, lockFile]) keepOwner(join(directory, dataFile), join(rebuilt, name));
-  const former = leavingFile(join(directory, dataFile));
-  renameSync(join(rebuilt, dataFile), join(directory, dataFile));
-  renameSync(join(rebuilt, lockFile), join(directory, lockFile));
-  syncPath(directory);
-  // Not before: a power cut could give it its name back.
-  former.free();
+/** Removes the files of a finished or interrupted rebuild. */
+export function removeRebuild(dbPath: string): void {
+  removeEnvironment(rebuildPath(dbPath));
+  removeEnvironment(rebuildPath(dbPath) + makingSuffix);
 }
 
 /**
- * Sees to it that `directory` holds a sound environment; `make` opens and closes a new one in the folder it
- * is given. Called before any thread has the environment open.
+ * Renames the rebuilt environment over `dbPath`. It must be flushed, and the old one no longer written; threads that
+ * have either open keep their view. Only the first rename matters after a crash, because LMDB reinitializes the lock
+ * file when no process has the environment open.
  */
-export function prepareEnvironment(directory: string, make: (directory: string) => void): void {
-  const making = directory + makingSuffix;
-  rmSync(making, { recursive: true, force: true });
-  removeRebuild(directory);
-  if (!environmentExists(directory)) {
-    makeFolder(making);
-    make(making);
-    syncPath(join(making, dataFile));
-    syncPath(making);
-    renameSync(making, directory);
-    syncPath(dirname(directory));
-  }
-  checkEnvironment(directory);
+export function replaceEnvironment(dbPath: string): void {
+  const rebuilt = rebuildPath(dbPath);
+  for (const path of [rebuilt, environmentLockPath(rebuilt)]) keepOwner(dbPath, path);
+  const previous = leavingFile(dbPath);
+  renameSync(rebuilt, dbPath);
+  renameSync(environmentLockPath(rebuilt), environmentLockPath(dbPath));
+  syncPath(dirname(dbPath));
+  // Only after the fsync: until then a power failure could bring the old file back.
+  previous.free();
+}
+
+/** Opens and closes a new, empty environment at the given path. */
+type CreateEnvironment = (dbPath: string) => void;
+
+/** Puts an empty environment at `dbPath`, atomically replacing any file there. No thread may have it open. */
+export function resetEnvironment(dbPath: string, create: CreateEnvironment): void {
+  const making = dbPath + makingSuffix;
+  makeFolder(dirname(dbPath));
+  removeEnvironment(making);
+  create(making);
+  syncPath(making);
+  renameSync(making, dbPath);
+  rmSync(environmentLockPath(making));
+  syncPath(dirname(dbPath));
+}
+
+/** Creates the environment if it is absent, and validates it. Called before any thread has it open. */
+export function prepareEnvironment(dbPath: string, create: CreateEnvironment): void {
+  removeRebuild(dbPath);
+  if (existsSync(dbPath)) removeEnvironment(dbPath + makingSuffix);
+  else resetEnvironment(dbPath, create);
+  checkEnvironment(dbPath);
 }

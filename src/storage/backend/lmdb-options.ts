@@ -13,8 +13,8 @@ export interface CommitReport {
 }
 
 export interface LmdbBackendOptions {
-  /** The folder of the environment (`<data-dir>/member/db`); made, with its parents, when absent. */
-  readonly directory: string;
+  /** The LMDB file (`<data-dir>/member/snap/db`). Created, with its parent directories, if absent. */
+  readonly dbPath: string;
   /** --backend-batch-interval: a change waits at most so long for its write transaction to start. */
   readonly batchIntervalMs: number;
   /** --backend-batch-limit: so many changes start a write transaction at once. */

@@ -27,7 +27,7 @@ import {
   withChecksum,
 } from "./checks.js";
 import { loadDictionaries, type Dictionary } from "./dictionaries.js";
-import { dataFileOf, prepareEnvironment } from "./lmdb-file.js";
+import { prepareEnvironment, resetEnvironment } from "./lmdb-file.js";
 import type { LmdbEnv, TreeStat } from "./lmdb-native.js";
 import { RecordOpener } from "./record-opener.js";
 import { revisionKeyBytes, RevisionKeyReader, tombstoneKeyBytes, writeRevisionKey } from "./revision-key.js";
@@ -145,11 +145,11 @@ function mapBytesFor(quotaBytes: number): number {
   return Math.max(mapBytesMin, mapPerQuota * quotaBytes);
 }
 
-/** How every thread opens the environment in `directory`; the first one's map size is everybody's. */
-export function environmentOptions(directory: string, quotaBytes: number): object {
+/** How every thread opens the environment in `dbPath`; the first one's map size is everybody's. */
+export function environmentOptions(dbPath: string, quotaBytes: number): object {
   return {
-    path: directory,
-    noSubdir: false,
+    path: dbPath,
+    noSubdir: true,
     maxDbs: 2 * buckets.length,
     maxReaders: 1024,
     mapSize: mapBytesFor(quotaBytes),
@@ -162,11 +162,11 @@ export function environmentOptions(directory: string, quotaBytes: number): objec
   };
 }
 
-function openEnvironment(directory: string, options: object): RootDatabase & DatabaseInternals {
+function openEnvironment(dbPath: string, options: object): RootDatabase & DatabaseInternals {
   try {
     return open(options as Parameters<typeof open>[0]) as RootDatabase & DatabaseInternals;
   } catch (error) {
-    throw new Error(`backend: cannot open ${directory}: ${(error as Error).message}`, { cause: error });
+    throw new Error(`backend: cannot open ${dbPath}: ${(error as Error).message}`, { cause: error });
   }
 }
 
@@ -183,29 +183,35 @@ export class LmdbStores {
   readonly #small = new Map<Bucket, SmallDatabase>();
 
   /** Opens the environment, making it when it is absent. */
-  static open(options: { directory: string; quotaBytes: number }): LmdbStores {
+  static open(options: { dbPath: string; quotaBytes: number }): LmdbStores {
     LmdbStores.make(options);
     return LmdbStores.reopen(options);
   }
 
   /** Makes the environment when it is absent, and leaves it closed. Reads all of one that is there. */
-  static make({ directory, quotaBytes }: { directory: string; quotaBytes: number }): void {
+  static make({ dbPath, quotaBytes }: { dbPath: string; quotaBytes: number }): void {
     checkAddressSpace(mapBytesFor(quotaBytes));
-    prepareEnvironment(resolve(directory), (making) => new LmdbStores(making, quotaBytes).#markAndClose());
+    prepareEnvironment(resolve(dbPath), (making) => new LmdbStores(making, quotaBytes).#markAndClose());
+  }
+
+  /** Atomically replaces the file at `dbPath`, if any, with an empty environment, and leaves it closed. */
+  static reset({ dbPath, quotaBytes }: { dbPath: string; quotaBytes: number }): void {
+    checkAddressSpace(mapBytesFor(quotaBytes));
+    resetEnvironment(resolve(dbPath), (making) => new LmdbStores(making, quotaBytes).#markAndClose());
   }
 
   /** Opens an environment that another thread has open, or that was open a moment ago. */
-  static reopen(options: { directory: string; quotaBytes: number }): LmdbStores {
-    return new LmdbStores(resolve(options.directory), options.quotaBytes);
+  static reopen(options: { dbPath: string; quotaBytes: number }): LmdbStores {
+    return new LmdbStores(resolve(options.dbPath), options.quotaBytes);
   }
 
-  private constructor(directory: string, quotaBytes: number) {
-    this.root = openEnvironment(directory, environmentOptions(directory, quotaBytes));
+  private constructor(dbPath: string, quotaBytes: number) {
+    this.root = openEnvironment(dbPath, environmentOptions(dbPath, quotaBytes));
     this.key = this.#openKey();
     for (const bucket of buckets) if (bucket !== "key") this.#small.set(bucket, this.#openSmall(bucket));
     this.#checks = this.#openSmall(checksDatabase);
     this.dictionary = loadDictionaries(this.#checks);
-    this.records = openRecordFile(dataFileOf(directory));
+    this.records = openRecordFile(dbPath);
   }
 
   /** Says in a new environment what it is. */

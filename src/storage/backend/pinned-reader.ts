@@ -9,7 +9,7 @@ import { emptyMaps, openRecordFile, type RecordFile, type RecordState } from "..
 import { Bucket, buckets, type SmallBucket } from "./bucket.js";
 import { checksDatabase, checksKey, checkStored, damagedEntry, keyText } from "./checks.js";
 import { loadDictionaries, type Dictionary } from "./dictionaries.js";
-import { dataFileOf, environmentInode } from "./lmdb-file.js";
+import { environmentInode } from "./lmdb-file.js";
 import { environmentOptions } from "./lmdb-stores.js";
 import { PinnedFile } from "./pinned-file.js";
 import { plainBytesOf, RecordOpener } from "./record-opener.js";
@@ -93,7 +93,7 @@ const pinTriesMax = 16;
 
 /** The environment on this thread. */
 export class PinnedReader {
-  readonly #directory: string;
+  readonly #dbPath: string;
   readonly #inode: bigint;
   readonly #root: RootDatabase;
   readonly #view = new EntryView();
@@ -104,11 +104,11 @@ export class PinnedReader {
   /** The newest one that compressed records have here; null: they are all plain. */
   readonly dictionary: Dictionary | null;
 
-  /** The apply thread has the environment in `directory` open. */
-  constructor(directory: string) {
-    this.#directory = directory;
-    this.#inode = environmentInode(directory);
-    this.#root = open(environmentOptions(directory, 0) as Parameters<typeof open>[0]);
+  /** The apply thread has the environment in `dbPath` open. */
+  constructor(dbPath: string) {
+    this.#dbPath = dbPath;
+    this.#inode = environmentInode(dbPath);
+    this.#root = open(environmentOptions(dbPath, 0) as Parameters<typeof open>[0]);
     const { decode, readKey, writeKey } = this.#view;
     for (const name of buckets) {
       const options = {
@@ -124,7 +124,7 @@ export class PinnedReader {
 
   /** Another file has taken the place of the one that is open here: its own must be opened to see what is new. */
   get isReplaced(): boolean {
-    return environmentInode(this.#directory) !== this.#inode;
+    return environmentInode(this.#dbPath) !== this.#inode;
   }
 
   /**
@@ -144,7 +144,7 @@ export class PinnedReader {
 
   /** The same with the file that holds it, which is to be closed first; null: another has just taken its place. */
   pinFile(): { readonly file: PinnedFile; readonly read: PinnedRead } | null {
-    const pinned = PinnedFile.open(dataFileOf(this.#directory), () => this.pin());
+    const pinned = PinnedFile.open(this.#dbPath, () => this.pin());
     if (!this.isReplaced) return pinned;
     pinned.file.close();
     pinned.read.release();
@@ -152,7 +152,7 @@ export class PinnedReader {
   }
 
   #recordsOf(transaction: ReadTransaction): RecordState | null {
-    this.#file ??= openRecordFile(dataFileOf(this.#directory));
+    this.#file ??= openRecordFile(this.#dbPath);
     if (this.isReplaced) return null;
     const newest = this.#file.newest();
     const digests = newest?.digests() ?? null;
@@ -167,7 +167,7 @@ export class PinnedReader {
    * opened in the midst of that, and not hold the map that is emptied.
    */
   emptyMaps(): void {
-    emptyMaps(dataFileOf(this.#directory), this.#inode);
+    emptyMaps(this.#dbPath, this.#inode);
   }
 
   /** All pins must have been released. */

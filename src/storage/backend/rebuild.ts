@@ -20,9 +20,9 @@ export interface Rebuild {
   end(): Promise<void>;
 }
 
-/** Starts a rebuild of the environment in `directory`, which has so many bytes in use. */
+/** Starts a rebuild of the environment in `dbPath`, which has so many bytes in use. */
 export type StartRebuild = (options: {
-  readonly directory: string;
+  readonly dbPath: string;
   readonly quotaBytes: number;
   readonly bytesInUse: number;
   /** See `LmdbBackendOptions`. */

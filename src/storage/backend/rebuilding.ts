@@ -4,7 +4,7 @@
  */
 import { assert } from "../../base/index.js";
 import type { LmdbCommitter } from "./lmdb-committer.js";
-import { rebuildDirectory } from "./lmdb-file.js";
+import { rebuildPath } from "./lmdb-file.js";
 import type { LmdbBackendOptions } from "./lmdb-options.js";
 import { RebuildError, type Rebuild } from "./rebuild.js";
 
@@ -49,7 +49,7 @@ export class Rebuilding {
     return this.#run(async () => {
       try {
         await rebuild.build(file);
-        return rebuildDirectory(this.#options.directory);
+        return rebuildPath(this.#options.dbPath);
       } catch (error) {
         await this.#end();
         throw error;
@@ -78,10 +78,10 @@ export class Rebuilding {
   }
 
   #start(bytesInUse: number): Rebuild {
-    const { directory, quotaBytes, compresses, startRebuild } = this.#options;
+    const { dbPath, quotaBytes, compresses, startRebuild } = this.#options;
     assert(startRebuild !== undefined, "backend: opened without a way to rebuild it");
     assert(this.#rebuild === null, "backend: a second rebuild at a time");
-    this.#rebuild = startRebuild({ directory, quotaBytes, bytesInUse, compresses });
+    this.#rebuild = startRebuild({ dbPath, quotaBytes, bytesInUse, compresses });
     return this.#rebuild;
   }
 

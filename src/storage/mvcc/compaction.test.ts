@@ -149,8 +149,8 @@ async function run(compaction: Compaction, chunkMax: number, between: () => void
   while (compaction.stepRecords(chunkMax) !== CompactionStep.Done) between();
 }
 
-const openLmdb = (directory: string): Backend =>
-  LmdbBackend.open({ directory, ...lmdbBackendDefaults, onFatal: (error) => assert.fail(error.message) });
+const openLmdb = (dbPath: string): Backend =>
+  LmdbBackend.open({ dbPath, ...lmdbBackendDefaults, onFatal: (error) => assert.fail(error.message) });
 
 for (const kind of ["memory", "LMDB"]) {
   test(`compaction at any revision, with writes between its steps: ${kind} (seed ${seed})`, async () => {

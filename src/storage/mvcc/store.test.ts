@@ -225,7 +225,7 @@ test(`a random history on LMDB, with commits at any moment, restarts, and record
   await prepareCompressed(join(directory, "lmdb"));
   const onFatal = (error: Error): void => assert.fail(error);
   const options = {
-    directory: join(directory, "lmdb"),
+    dbPath: join(directory, "lmdb"),
     ...lmdbBackendDefaults,
     transactionChangesMax: 20,
     batchIntervalMs: 2,

@@ -14,8 +14,8 @@ const records = 6000;
 /** LMDB puts longer nodes on pages of their own. */
 const nodeBytesMax = 2034;
 
-const open = (directory: string): LmdbBackend =>
-  LmdbBackend.open({ ...lmdbBackendDefaults, directory, onFatal: (error) => assert.fail(error) });
+const open = (dbPath: string): LmdbBackend =>
+  LmdbBackend.open({ ...lmdbBackendDefaults, dbPath, onFatal: (error) => assert.fail(error) });
 
 /** Of each record its revision, its length, and a byte of it. */
 function contentsOf(backend: Backend): string[] {
@@ -59,15 +59,15 @@ test("a copied file is an environment that LMDB goes on with, whatever the recor
   read.release();
   await reader.close();
 
-  const directory = join(folder, "copy");
+  const dbPath = join(folder, "copy");
   const from = BoltFile.open(path);
-  const { into, lastMain } = await copyFile({ from, directory, quotaBytes: 0 });
+  const { into, lastMain } = await copyFile({ from, dbPath, quotaBytes: 0 });
   from.close();
   await into.flush();
   into.close();
   assert.equal(lastMain, records - 1);
-  checkEnvironment(directory);
-  const copy = open(directory);
+  checkEnvironment(dbPath);
+  const copy = open(dbPath);
   assert.deepEqual(contentsOf(copy), contentsOf(source));
 
   // Pages are emptied, merged and split.
@@ -79,5 +79,5 @@ test("a copied file is an environment that LMDB goes on with, whatever the recor
   }
   assert.deepEqual(contentsOf(copy), contentsOf(source));
   await Promise.all([copy.close(), source.close()]);
-  checkEnvironment(directory);
+  checkEnvironment(dbPath);
 });

@@ -20,7 +20,7 @@ export interface FileCopy extends NewEnvironment {
   /** Hears often how many bytes have been read. */
   readonly onProgress?: ((bytes: number) => void) | undefined;
   /** Called as often; what it returns is awaited, and what it throws ends the copy. */
-  readonly turn?: () => Promise<void> | undefined;
+  readonly turn?: (() => Promise<void> | undefined) | undefined;
 }
 
 /** An environment that others may be added to before the caller's `flush`, and the main revision of its last record. */
@@ -45,8 +45,8 @@ export async function copyFile(copy: FileCopy): Promise<CopiedFile> {
   }
 }
 
-async function copyRecords({ from, onProgress, turn, directory, quotaBytes }: FileCopy): Promise<LoadedRecords> {
-  const load = loadFrom(from, makeEnvironment({ directory, quotaBytes }));
+async function copyRecords({ from, onProgress, turn, dbPath, quotaBytes }: FileCopy): Promise<LoadedRecords> {
+  const load = loadFrom(from, makeEnvironment({ dbPath, quotaBytes }));
   let done = 0;
   try {
     for (let bytes = readOn(load); bytes > 0; bytes = readOn(load)) {

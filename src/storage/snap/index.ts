@@ -6,6 +6,16 @@
  */
 export { copyFile, type CopiedFile } from "./environment-from-file.js";
 export {
+  checkDigest,
+  databaseBytes,
+  fileFormatOf,
+  formatHeadBytes,
+  formatOfHead,
+  hasDigest,
+  placeholderContent,
+  type FileFormat,
+} from "./file-format.js";
+export {
   checkSnapshotFile,
   entriesOf,
   readSnapshotPosition,
@@ -13,6 +23,7 @@ export {
   snapshotIndexOf,
   snapshotPath,
   soundEntriesOf,
+  valueOf,
   type SnapshotPosition,
 } from "./snapshot-file.js";
 export { pieceBytes, SnapshotFileWriter, type SnapshotState } from "./snapshot-file-writer.js";

@@ -26,8 +26,8 @@ function fileOf(sources: readonly BucketSource[]): Buffer {
 }
 
 /** Of a store that has just been written. */
-async function assertSameFile(directory: string): Promise<void> {
-  const reader = new PinnedReader(directory);
+async function assertSameFile(dbPath: string): Promise<void> {
+  const reader = new PinnedReader(dbPath);
   const read = reader.pin();
   const sources = bucketSources(read);
   assert.ok(sources.some(({ tree }) => tree !== undefined));
@@ -52,9 +52,9 @@ function recordOf(prng: SeededPrng): Buffer {
 
 test(`records of any number and length (seed ${seed})`, async (t) => {
   for (const count of [0, 3, 30, 9000]) {
-    const directory = folderOf(t);
+    const dbPath = join(folderOf(t), "db");
     const prng = new SeededPrng(seed);
-    const writer = new EnvironmentWriter({ directory, quotaBytes: 0 });
+    const writer = new EnvironmentWriter({ dbPath, quotaBytes: 0 });
     for (let main = 2; main < count + 2; main++) {
       const key = [revisionKey(main, 0), Buffer.from(prng.below(9) === 0 ? "t" : "")];
       writer.put(Bucket.Key, Buffer.concat(key), recordOf(prng), true);
@@ -62,34 +62,34 @@ test(`records of any number and length (seed ${seed})`, async (t) => {
     writer.put(Bucket.Alarm, Buffer.from("an"), Buffer.from("alarm"), false);
     await writer.flush();
     writer.close();
-    await assertSameFile(directory);
+    await assertSameFile(dbPath);
   }
 });
 
 test("compressed records", async (t) => {
-  const directory = folderOf(t);
+  const dbPath = join(folderOf(t), "db");
   const onFatal = (error: Error): void => assert.fail(error);
-  const backend = LmdbBackend.open({ directory, ...lmdbBackendDefaults, compresses: true, onFatal });
-  const index = await writeUntilCompressed(backend, directory);
+  const backend = LmdbBackend.open({ dbPath, ...lmdbBackendDefaults, compresses: true, onFatal });
+  const index = await writeUntilCompressed(backend, dbPath);
   const at = backend.beginRecord(index + 1, 0, false, 5000);
   backend.recordBlock.set(wordsOf(new SeededPrng(seed), 5000), at);
   backend.endRecord(at + 5000);
   backend.endEntry(index + 1, 1);
   await backend.flush();
-  await assertSameFile(directory);
+  await assertSameFile(dbPath);
   await backend.close();
 });
 
 test("a commit after the pin leaves the records to native code", async (t) => {
-  const directory = folderOf(t);
-  const backend = LmdbBackend.open({ directory, ...lmdbBackendDefaults, onFatal: (error) => assert.fail(error) });
+  const dbPath = join(folderOf(t), "db");
+  const backend = LmdbBackend.open({ dbPath, ...lmdbBackendDefaults, onFatal: (error) => assert.fail(error) });
   const commit = (main: number): Promise<void> => {
     backend.endRecord(backend.beginRecord(main, 0, false, 10) + 10);
     backend.endEntry(main, 1);
     return backend.flush();
   };
   await commit(1);
-  const reader = new PinnedReader(directory);
+  const reader = new PinnedReader(dbPath);
   // Its first look fails, as that does which meets a commit.
   t.mock.getter(reader, "isReplaced", () => true, { times: 1 });
   const read = reader.pin();

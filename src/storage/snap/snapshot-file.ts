@@ -74,8 +74,15 @@ function metaNumber(file: BoltFile, key: Uint8Array): number {
 }
 
 function metaValue(file: BoltFile, key: Uint8Array): Uint8Array {
-  for (const entry of entriesOf(file, Bucket.Meta)) if (Buffer.compare(entry.key, key) === 0) return entry.value;
-  throw new SnapshotFileError(`it has no ${Buffer.from(key).toString()}`);
+  const value = valueOf(file, Bucket.Meta, key);
+  if (value === undefined) throw new SnapshotFileError(`it has no ${Buffer.from(key).toString()}`);
+  return value;
+}
+
+/** Returns the value of a key in a small bucket, which it scans. */
+export function valueOf(file: BoltFile, bucket: Bucket, key: Uint8Array): Uint8Array | undefined {
+  for (const entry of entriesOf(file, bucket)) if (Buffer.compare(entry.key, key) === 0) return entry.value;
+  return undefined;
 }
 
 /** The records of a file, which go into the LMDB file at `into`; null: they are only checked. */

@@ -30,7 +30,7 @@ pub struct Load {
 }
 
 impl Load {
-    /// The path is that of `data.mdb`, which has the bucket `key` without records.
+    /// The path is that of the LMDB file, which has the bucket `key` without records.
     ///
     /// # Errors
     /// When the file cannot be read or written, or is not such a one.

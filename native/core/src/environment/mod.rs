@@ -117,7 +117,7 @@ pub fn begin_check(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Checks the file, or waits for the check that has begun; the path is that of `data.mdb`.
+/// Checks the file, or waits for the check that has begun.
 ///
 /// # Errors
 /// The first fault found, with bucket, page and key where it has them.

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 /// Linux's longest path, and the numbers before it.
 const LINE_BYTES: usize = 4096 + 128;
-const DATABASE: &[u8] = b"/data.mdb";
+const DATABASE: &[u8] = b"/db";
 /// In the path of lmdb's library (`@lmdb/lmdb-<platform>/…`, or `lmdb/build/…`).
 const LIBRARY: &[u8] = b"lmdb";
 
@@ -134,10 +134,10 @@ mod tests {
 
     const MAPS: &str = "\
 00400000-00452000 r-xp 00000000 08:02 173521      /usr/bin/node
-7f0000000000-7f0000400000 r--s 00200000 fe:01 1234                       /var/lib/my etcd/member/db/data.mdb
+7f0000000000-7f0000400000 r--s 00200000 fe:01 1234                       /var/lib/my etcd/member/snap/db
 7f1000000000-7f1000001000 rw-p 00000000 00:00 0
 7f2000000000-7f2000080000 r-xp 00010000 fe:01 77 /n/@lmdb/lmdb-linux-x64/node.napi.glibc.node
-7f3000000000-7f3000400000 r--s 00000000 fe:01 99  /d/data.mdb (deleted)
+7f3000000000-7f3000400000 r--s 00000000 fe:01 99  /d/db (deleted)
 ";
 
     fn search(address: u64, stack: u64, chunk: usize) -> Search {
@@ -153,11 +153,11 @@ mod tests {
         for chunk in [1, 7, 4096] {
             let found = search(0x7f00_0000_3010, 0, chunk);
             let region = found.database.expect("a region");
-            assert_eq!(region.path(), b"/var/lib/my etcd/member/db/data.mdb");
+            assert_eq!(region.path(), b"/var/lib/my etcd/member/snap/db");
             assert_eq!(region.file_offset(0x7f00_0000_3010), 0x20_3010);
         }
         let replaced = search(0x7f30_0000_0000, 0, 100);
-        assert_eq!(replaced.database.expect("a region").path(), b"/d/data.mdb");
+        assert_eq!(replaced.database.expect("a region").path(), b"/d/db");
         assert!(search(0x7f10_0000_0800, 0, 64).database.is_none());
     }
 

@@ -5,7 +5,7 @@
 //! that an operator could act on. Here such an end gets a fatal line in the log's form on stderr, and exit code 1;
 //! faults elsewhere get a line, too, and go to who handled them before.
 //!
-//! The handler finds out where it is by `/proc/self/maps`: whether the address lies in a mapped `data.mdb`, or the
+//! The handler finds out where it is by `/proc/self/maps`: whether the address lies in a mapped file named `db`, or the
 //! instruction, or one of those to which the last few calls return, in LMDB's library. Everything that it calls is
 //! async-signal-safe, and it allocates nothing.
 

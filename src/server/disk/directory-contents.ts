@@ -1,0 +1,110 @@
+/** Classifies what a data directory holds, and explains the combinations that no member can start from. Changes nothing. */
+import { existsSync, readFileSync, statSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { BoltError, BoltFile } from "../../bolt/index.js";
+import { Bucket, decodeUint64, metaKey } from "../../storage/backend/index.js";
+import { etcdSegments } from "../../storage/etcd-log/index.js";
+import { entriesOf, fileFormatOf, valueOf, type FileFormat } from "../../storage/snap/index.js";
+import { Wal } from "../../storage/wal/index.js";
+import { DataDirError } from "./data-access.js";
+import type { MemberPaths } from "./member-paths.js";
+
+export interface DirectoryContents {
+  /** Format of the database file; null if there is none. */
+  readonly database: FileFormat | null;
+  /** Whether the WAL directory has segments of etcd-ts. */
+  readonly hasOwnWal: boolean;
+  /** Whether it has segments of etcd. */
+  readonly hasEtcdWal: boolean;
+}
+
+export function contentsOf({ dbPath, walDir }: MemberPaths): DirectoryContents {
+  return { database: fileFormatOf(dbPath), hasOwnWal: Wal.exists(walDir), hasEtcdWal: etcdSegments(walDir).length > 0 };
+}
+
+/**
+ * Returns whether the database is the empty bbolt file that etcd creates before it looks at the WAL or contacts its
+ * peers. A start of etcd that failed leaves one behind.
+ */
+export function hasUnusedEtcdDatabase(paths: MemberPaths): boolean {
+  const { database, hasEtcdWal } = contentsOf(paths);
+  if (database !== "bbolt" || hasEtcdWal) return false;
+  let file: BoltFile | undefined;
+  try {
+    file = BoltFile.open(paths.dbPath);
+    const index = valueOf(file, Bucket.Meta, metaKey.consistentIndex);
+    return (index === undefined || decodeUint64(index) === 0) && entriesOf(file, Bucket.Key).next().done === true;
+  } catch (error) {
+    if (error instanceof BoltError) return false;
+    throw error;
+  } finally {
+    file?.close();
+  }
+}
+
+/** Returns whether etcdutl began to fill this data directory and did not finish. */
+export function isUnfinished(paths: MemberPaths): boolean {
+  const database = fileFormatOf(paths.dbPath);
+  return database === "placeholder" || (database === null && existsSync(paths.makingDir));
+}
+
+/** Throws DataDirError if so. */
+export function refuseUnfinished(paths: MemberPaths): void {
+  if (!isUnfinished(paths)) return;
+  throw new DataDirError(
+    `a restore or conversion into ${paths.dataDir} was interrupted or is still running. Run the same etcdutl command ` +
+      `again, or remove ${paths.dataDir} to start a new, empty member. Nothing was changed.`,
+  );
+}
+
+/** Throws DataDirError if the WAL directory has no WAL but the member has, or had, one elsewhere. */
+export function refuseMisplacedWal(paths: MemberPaths): void {
+  const { memberDir, walDir, walDirNote, dataDir } = paths;
+  const inside = join(memberDir, "wal");
+  const noted = existsSync(walDirNote) ? readFileSync(walDirNote, "utf8") : "";
+  const other = [inside, noted].find((path) => path !== "" && resolve(path) !== resolve(walDir) && hasWal(path));
+  if (other === undefined) return;
+  const flag = other === inside ? "Start without --wal-dir" : `Start with --wal-dir ${other}`;
+  throw new DataDirError(
+    `the WAL of ${dataDir} is in ${other}, not in ${walDir}. ${flag}, or move the files in ${other} to ${walDir}. ` +
+      "Nothing was changed.",
+  );
+}
+
+function hasWal(directory: string): boolean {
+  if (statSync(directory, { throwIfNoEntry: false })?.isDirectory() !== true) return false;
+  return Wal.exists(directory) || etcdSegments(directory).length > 0;
+}
+
+/** Throws DataDirError unless the directory has both a database and a WAL that etcd-ts can try to open. */
+export function refuseIncomplete(paths: MemberPaths): void {
+  const contents = contentsOf(paths);
+  if (!contents.hasOwnWal && !contents.hasEtcdWal) refuseMisplacedWal(paths);
+  const problem = problemOf(paths, contents);
+  if (problem !== null) throw new DataDirError(`${problem} Nothing was changed.`);
+}
+
+function problemOf(paths: MemberPaths, { database, hasOwnWal, hasEtcdWal }: DirectoryContents): string | null {
+  const { dataDir, dbPath, walDir, walDirNote } = paths;
+  const incomplete = (present: string, missing: string): string =>
+    `the data directory ${dataDir} is incomplete: ${present} exists but ${missing} is missing. ` +
+    "Check --data-dir and --wal-dir, and that their volumes are mounted. If the files are lost, replace this member";
+  if (database === null) return `${incomplete(walDir, dbPath)} or restore a snapshot (docs/recovery.md).`;
+  if (hasEtcdWal) {
+    const other = hasOwnWal ? "also has WAL segments of etcd-ts" : `${dbPath} is not a database of etcd`;
+    return `${walDir} holds a WAL of etcd, but ${other}: these files belong to different members, or are corrupt (docs/recovery.md).`;
+  }
+  if (database === "bbolt" && hasOwnWal) {
+    return (
+      `${dbPath} is a snapshot or database in etcd's format, but ${walDir} holds a WAL of etcd-ts. To start a new ` +
+      "one-member cluster from that file, pass --force-new-cluster (docs/recovery.md)."
+    );
+  }
+  if (hasOwnWal) return null;
+  const lastWalDir = existsSync(walDirNote) ? ` (it was last in ${readFileSync(walDirNote, "utf8")})` : "";
+  const fromDatabase =
+    database === "bbolt" || database === "lmdb"
+      ? "start a new one-member cluster from the database with --force-new-cluster"
+      : "restore a snapshot with etcdutl snapshot restore";
+  return `${incomplete(dbPath, `the WAL in ${walDir}${lastWalDir}`)}, or ${fromDatabase} (docs/recovery.md).`;
+}

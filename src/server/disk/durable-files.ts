@@ -1,0 +1,22 @@
+/** File operations that are on disk when they return. */
+import { existsSync, mkdirSync, writeFileSync } from "node:fs";
+import { dirname, resolve } from "node:path";
+import { keepOwner, syncPath } from "../../base/index.js";
+
+/** Writes a small file. Not atomic: a crash can leave it empty. */
+export function writeDurably(path: string, text: string): void {
+  writeFileSync(path, text, { mode: 0o600, flush: true });
+  syncPath(dirname(path));
+}
+
+/** Creates a directory and its missing parents with mode 0700. */
+export function makeDirDurably(path: string): void {
+  if (existsSync(path)) return;
+  const first = mkdirSync(path, { recursive: true, mode: 0o700 }) ?? path;
+  for (let made = resolve(path); made.length >= resolve(first).length; made = dirname(made)) syncPath(dirname(made));
+}
+
+/** Gives a new file the owner of its directory, so that a tool run by root leaves files that the server can open. */
+export function inheritOwner(path: string): void {
+  keepOwner(dirname(path), path);
+}

@@ -1,0 +1,187 @@
+/**
+ * Replaces a member's database and WAL atomically. Restore, adoption and conversion all use it.
+ *
+ * `member/snap/db` decides who owns a data directory: etcd starts only on a bbolt file, etcd-ts only on an LMDB file,
+ * and their WAL segments have different names, so both sets can be present at once. The steps are:
+ *
+ *   1. Build the new files in a staging subdirectory of the snap and WAL directories.
+ *   2. Write `member/switch`, which lists the files to add and to retire.
+ *   3. Move the new files into place, except the database, and hard-link the old database into the keep directory.
+ *   4. Rename the new database over the old one. This commits the switch.
+ *   5. Move the retired files to the keep directory; remove `member/switch`, then the staging directories.
+ *
+ * After a crash the owner can start at once, even if it is etcd, which knows nothing of the marker. `finishSwitch`
+ * undoes step 3 or completes step 5. Files move only within their own directory tree, because the snap and WAL
+ * directories may be mount points or symbolic links. The caller holds the data directory's lock.
+ */
+import { randomBytes } from "node:crypto";
+import { existsSync, linkSync, readdirSync, readFileSync, renameSync, rmSync } from "node:fs";
+import { dirname, join, resolve } from "node:path";
+import { assert, keepOwner, syncPath } from "../../base/index.js";
+import { environmentLockPath } from "../../storage/backend/index.js";
+import { DataDirError, filesIn } from "./data-access.js";
+import { inheritOwner, makeDirDurably, writeDurably } from "./durable-files.js";
+import { memberPaths, type DataFolders, type MemberPaths } from "./member-paths.js";
+
+const places = ["snapDir", "walDir"] as const;
+type Place = (typeof places)[number];
+/** File names in each of the two directories. */
+type FileNames = Readonly<Record<Place, readonly string[]>>;
+
+/** Files of etcd or etcd-ts that a switch moves. Anything else in the two directories stays where it is. */
+const memberFiles: Readonly<Record<Place, RegExp>> = {
+  snapDir: /^db(-lock|\.pair|\.key-index)$|\.snap(\.db)?$/,
+  walDir: /\.(wal|seg)$|^(\d+|.*\.seg)\.tmp$/,
+};
+const stagingPrefix = ".staging-";
+
+/** Content of `member/switch`. */
+interface SwitchPlan {
+  /** Name of the staging subdirectories. */
+  readonly staging: string;
+  /** Name of the subdirectories that receive the old files; null if there are none. */
+  readonly keepAs: string | null;
+  /** For error messages only: a container may mount it elsewhere. */
+  readonly walDir: string;
+  readonly added: FileNames;
+  readonly retired: FileNames;
+}
+
+/** Returns a name for the subdirectories that keep the files of `owner`, for example `original-etcd-20261226T101500.123Z`. */
+export function keepName(owner: string): string {
+  return `original-${owner}-${new Date().toISOString().replaceAll(/[-:]/g, "")}`;
+}
+
+/**
+ * Has `build` write a member's files into staging directories, then switches to them. With `keepAs` null, only a
+ * placeholder is replaced. If this throws before the commit, the old files are as they were.
+ */
+export async function switchFiles<T>(
+  paths: MemberPaths,
+  keepAs: string | null,
+  build: (staging: DataFolders) => Promise<T>,
+): Promise<T> {
+  const staging = stagingPrefix + randomBytes(4).toString("hex");
+  makeDirDurably(paths.walDir);
+  inheritOwner(paths.walDir);
+  try {
+    const result = await build(stagingFolders(paths, staging));
+    const staged = stagedPaths(paths, staging);
+    // Recovery takes its absence to mean that the switch is committed.
+    assert(existsSync(staged.dbPath), "switch: no database was staged");
+    // The reader table belongs to the process that wrote the database.
+    rmSync(environmentLockPath(staged.dbPath), { force: true });
+    const plan = { staging, keepAs, walDir: resolve(paths.walDir), added: filesOf(staged), retired: filesOf(paths) };
+    writePlan(paths, plan);
+    commit(paths, plan);
+    return result;
+  } finally {
+    finishSwitch(paths);
+  }
+}
+
+/** Rolls back or completes an interrupted switch, and removes staging directories. Throws DataDirError. */
+export function finishSwitch(paths: MemberPaths): void {
+  if (existsSync(paths.switchMark)) {
+    // Written by `writePlan`, and renamed into place when complete.
+    const plan = JSON.parse(readFileSync(paths.switchMark, "utf8")) as SwitchPlan;
+    if (existsSync(stagedPaths(paths, plan.staging).dbPath)) rollBack(paths, plan);
+    else complete(paths, plan);
+    rmSync(paths.switchMark);
+    syncPath(paths.memberDir);
+  }
+  for (const place of places)
+    for (const path of filesIn(paths[place], /^\.staging-[0-9a-f]{8}$/)) rmSync(path, { recursive: true });
+}
+
+/** Moves a member's files, except the database, to the keep directories. Not atomic: for files that are obsolete. */
+export function retireFiles(paths: MemberPaths, keepAs: string): void {
+  moveToKeep(paths, filesOf(paths), keepAs);
+}
+
+function stagingFolders(paths: MemberPaths, staging: string): DataFolders {
+  return { dataDir: join(paths.snapDir, staging), walDir: join(paths.walDir, staging) };
+}
+
+function stagedPaths(paths: MemberPaths, staging: string): MemberPaths {
+  const { dataDir, walDir } = stagingFolders(paths, staging);
+  return memberPaths(dataDir, walDir);
+}
+
+function filesOf(paths: MemberPaths): FileNames {
+  const namesIn = (place: Place): string[] =>
+    existsSync(paths[place]) ? readdirSync(paths[place]).filter((name) => memberFiles[place].test(name)) : [];
+  return { snapDir: namesIn("snapDir"), walDir: namesIn("walDir") };
+}
+
+function writePlan(paths: MemberPaths, plan: SwitchPlan): void {
+  for (const place of places) {
+    const taken = plan.added[place].find((name) => plan.retired[place].includes(name));
+    if (taken !== undefined)
+      throw new DataDirError(`${join(paths[place], taken)} is in the way: move it elsewhere. Nothing was changed.`);
+  }
+  const temporary = `${paths.switchMark}.tmp`;
+  writeDurably(temporary, JSON.stringify(plan));
+  moveIn(temporary, paths.switchMark);
+  syncPath(paths.memberDir);
+}
+
+function commit(paths: MemberPaths, { staging, keepAs, added }: SwitchPlan): void {
+  const staged = stagedPaths(paths, staging);
+  for (const place of places) {
+    for (const name of added[place]) moveIn(join(staged[place], name), join(paths[place], name));
+    syncPath(paths[place]);
+  }
+  if (keepAs !== null) {
+    const keepDir = makeKeepDir(paths.snapDir, keepAs);
+    linkSync(paths.dbPath, join(keepDir, "db"));
+    syncPath(keepDir);
+  }
+  moveIn(staged.dbPath, paths.dbPath);
+  syncPath(paths.snapDir);
+  syncPath(staged.snapDir);
+}
+
+/** Changes the owner first, so that a crash cannot leave a file in place that the server may not open. */
+function moveIn(from: string, to: string): void {
+  keepOwner(dirname(to), from);
+  renameSync(from, to);
+}
+
+function rollBack(paths: MemberPaths, { staging, keepAs, added }: SwitchPlan): void {
+  for (const place of places) {
+    // Without our staging directory this is another --wal-dir, whose files are not ours to remove.
+    if (!existsSync(join(paths[place], staging))) continue;
+    for (const name of added[place]) rmSync(join(paths[place], name), { force: true });
+    syncPath(paths[place]);
+  }
+  if (keepAs !== null) rmSync(join(paths.snapDir, keepAs), { recursive: true, force: true });
+}
+
+function complete(paths: MemberPaths, { staging, keepAs, retired, walDir }: SwitchPlan): void {
+  if (!existsSync(join(paths.walDir, staging))) {
+    throw new DataDirError(
+      `a restore or conversion of ${paths.dataDir} was interrupted, and its WAL is in ${walDir}, not in ${paths.walDir}: ` +
+        "pass that directory as --wal-dir. Nothing was changed.",
+    );
+  }
+  if (keepAs !== null) moveToKeep(paths, retired, keepAs);
+}
+
+function moveToKeep(paths: MemberPaths, names: FileNames, keepAs: string): void {
+  for (const place of places) {
+    const present = names[place].filter((name) => existsSync(join(paths[place], name)));
+    if (present.length === 0) continue;
+    const keepDir = makeKeepDir(paths[place], keepAs);
+    for (const name of present) renameSync(join(paths[place], name), join(keepDir, name));
+    syncPath(keepDir);
+    syncPath(paths[place]);
+  }
+}
+
+function makeKeepDir(parent: string, keepAs: string): string {
+  const keepDir = join(parent, keepAs);
+  makeDirDurably(keepDir);
+  inheritOwner(keepDir);
+  return keepDir;
+}
