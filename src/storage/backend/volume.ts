@@ -10,6 +10,7 @@ const wholeBytes = 2 * 1024 ** 3;
 const blockBytes = 4096;
 const segmentBytesMin = 1 << 20;
 
+/** Both are Infinity if the file system reports no size. */
 export interface VolumeSpace {
   /** Bytes that this process may still write there. */
   readonly freeBytes: number;
@@ -65,7 +66,8 @@ export async function askSpaceOf(directory: string): Promise<VolumeSpace> {
   return spaceIn(await statfs(directory));
 }
 
-const spaceIn = ({ bavail, blocks, bsize }: StatsFs): VolumeSpace => ({
-  freeBytes: bavail * bsize,
-  volumeBytes: blocks * bsize,
-});
+/** Some file systems report no size: ramfs, tmpfs with size=0, and many of FUSE. They count as unlimited. */
+function spaceIn({ bavail, blocks, bsize }: StatsFs): VolumeSpace {
+  if (blocks === 0) return { freeBytes: Infinity, volumeBytes: Infinity };
+  return { freeBytes: bavail * bsize, volumeBytes: blocks * bsize };
+}
