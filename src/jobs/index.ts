@@ -1,5 +1,5 @@
 /**
- * What is long and rare, done by a pool of threads at low priority: snapshots, rebuilds of the store, checks of
+ * What is long and rare, done by a pool of threads: snapshots, rebuilds of the store, checks of
  * files. The backup job has a separate thread.
  * The pool is made at the first job, and a thread ends when it has been idle for a while.
  *

@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
+import { getPriority } from "node:os";
 import { test, type TestContext } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
 import { MessageChannel } from "node:worker_threads";
 import { silentLogger } from "../base/index.js";
 import { SnapshotFileError } from "../storage/snap/index.js";
 import { JobPool } from "./job-pool.js";
-import { Niceness } from "./job-thread.js";
 
 const position = { index: 1, term: 1 };
 
@@ -39,7 +39,7 @@ function poolOf(t: TestContext, idleMs?: number) {
 const onLinux = { skip: process.platform !== "linux" };
 
 test(
-  "threads of low priority are there from the first job until they have been idle for a while",
+  "threads run at normal priority, and exist from the first job until they have been idle for a while",
   onLinux,
   async (t) => {
     const { jobs } = poolOf(t, 100);
@@ -48,10 +48,10 @@ test(
     assert.deepEqual(threads, []);
     // On a slow machine they may have gone again before one looks.
     for (let tries = 0; tries < 100 && threads.length === 0; tries++) {
-      await Promise.all([check(), check(), check()]);
+      await Promise.all([check(), check(), jobs.hashPassword("password", 4)]);
       threads = jobThreads();
     }
-    assert.ok(Math.max(...threads) >= Niceness.Long, `${threads}`);
+    assert.deepEqual(new Set(threads), new Set([getPriority()]));
     while (jobThreads().length > 0) await delay(20);
     await check();
   },

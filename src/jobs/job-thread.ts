@@ -1,17 +1,18 @@
-/** What makes a thread of the pool one: its name and its priority. */
-import { getPriority, setPriority } from "node:os";
+/** The name and priority of the pool's threads. */
+import { constants, getPriority, setPriority } from "node:os";
 import { platform } from "node:process";
 import { nameThread } from "../base/index.js";
 
 /**
- * Beside threads that serve, and want all of a processor, a thread of 6 gets a quarter of it, one of 2 two thirds: others
- * wait for snapshots, and a client for its login for 2 s.
+ * Increments of a job thread's niceness. Only work that no client or peer waits for may run at low priority: on a busy
+ * host it also yields to every other program. `Long` gets a quarter of the CPU time of a competing thread.
  */
-export const Niceness = { Long: 6, Password: 2 } as const;
+export const Niceness = { Normal: 0, Long: 6 } as const;
 
-/** To be called by each file that the pool has a thread load. A thread that is nicer already stays so. */
+/** Called by each file that a thread of the pool loads. The priority cannot be raised again. */
 export function enterJobThread(niceness: number): void {
   nameThread("job");
   // On Linux 0 is the calling thread.
-  if (platform === "linux" && getPriority(0) < niceness) setPriority(0, niceness);
+  if (platform === "linux" && niceness > 0)
+    setPriority(0, Math.min(getPriority(0) + niceness, constants.priority.PRIORITY_LOW));
 }

@@ -9,7 +9,7 @@ import { enterJobThread, Niceness } from "./job-thread.js";
 import { RebuildJob } from "./rebuild-job.js";
 import { SnapshotsJob } from "./snapshots-job.js";
 
-enterJobThread(Niceness.Long);
+enterJobThread(Niceness.Normal);
 
 /** Does a job; called by the pool. */
 export async function work(job: Job): Promise<void> {

@@ -3,7 +3,7 @@ import { fitsPassword, hashPassword } from "../native/index.js";
 import type { PasswordJob } from "./job-pool.js";
 import { enterJobThread, Niceness } from "./job-thread.js";
 
-enterJobThread(Niceness.Password);
+enterJobThread(Niceness.Normal);
 
 /** A hash, or whether the password has it; called by the pool. */
 export function work(job: PasswordJob): string | boolean {

@@ -90,7 +90,7 @@ test("the file shrinks, and what is written meanwhile is in it", async (t) => {
   let defragmenting = true;
   const done = backend.defragment().finally(() => (defragmenting = false));
   while (defragmenting) {
-    // The copy has a thread of low priority: a busy machine gives it little while this one has something to do.
+    // The copy has its own thread: a busy machine gives it little while this one has something to do.
     for (let i = 0; i < 20 && index < writtenMeanwhileMax; i++) applyEntry(backend, ++index, 3000);
     const view = emptyRecordView();
     assert.ok(backend.readRecord(index - 500, 0, (index - 501) % 7 === 0, view));

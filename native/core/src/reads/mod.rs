@@ -24,16 +24,19 @@ pub use order::Order;
 
 use crate::environment::Fetch;
 use crate::mailbox::Mailbox;
-use crate::priority;
+use crate::priority::{self, StarvationMeter};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Condvar, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::thread;
+use std::time::{Duration, Instant};
 
 /// More of them would wait for apply's thread.
 const THREADS_MAX: usize = 8;
-/// Of the threads: who lists without end gets the time that puts and short reads leave.
+/// Niceness of the reader threads, so that large scans cannot starve puts and point reads.
 const NICENESS: i32 = 10;
+/// How long reads run at normal priority after a reader thread was starved, as it is on a busy host.
+const PROMOTION: Duration = Duration::from_secs(30);
 /// So many reads the disk has at a time.
 const FETCHERS: usize = 8;
 
@@ -64,6 +67,7 @@ struct Task {
     read: Box<dyn Read>,
     number: u32,
     done: Arc<Mailbox>,
+    queued_at: Instant,
 }
 
 struct Threads {
@@ -76,17 +80,31 @@ struct Threads {
 }
 
 static READERS: Threads = Threads::new("read", thread_count, Some(NICENESS));
+/// Separate threads, because a thread cannot regain its priority.
+static PROMOTED_READERS: Threads = Threads::new("read-normal", thread_count, None);
+static PROMOTED_UNTIL: Mutex<Option<Instant>> = Mutex::new(None);
 static FETCHING: Threads = Threads::new("fetch", || FETCHERS, None);
 
 /// Has a read done; `done` then gets its number and result.
 pub fn begin(read: Box<dyn Read>, number: u32, done: Arc<Mailbox>) {
-    READERS.begin(Task { read, number, done });
+    // Threads inherit their creator's priority, so a low-priority thread must not start these.
+    PROMOTED_READERS.ensure_started();
+    let threads = if is_promoted() {
+        &PROMOTED_READERS
+    } else {
+        &READERS
+    };
+    threads.begin(Task::new(read, number, done));
+}
+
+fn is_promoted() -> bool {
+    lock(&PROMOTED_UNTIL).is_some_and(|until| Instant::now() < until)
 }
 
 /// The same for a fetch.
 pub fn fetch(fetch: Fetch, number: u32, done: Arc<Mailbox>) {
     let read = Box::new(fetch);
-    FETCHING.begin(Task { read, number, done });
+    FETCHING.begin(Task::new(read, number, done));
 }
 
 fn thread_count() -> usize {
@@ -111,22 +129,46 @@ impl Threads {
     }
 
     fn begin(&'static self, task: Task) {
-        if self.count.load(Relaxed) == 0 {
-            self.count.store(self.start(), Relaxed);
-        }
+        self.ensure_started();
         self.add(task);
         if self.count.load(Relaxed) == 0 {
             self.run_all();
         }
     }
 
-    /// Returns how many there are.
+    fn ensure_started(&'static self) {
+        if self.count.load(Relaxed) == 0 {
+            self.count.store(self.start(), Relaxed);
+        }
+    }
+
+    /// Runs tasks at low priority, and moves them to `PROMOTED_READERS` while that starves them.
+    fn work_at_low_priority(&self, niceness: i32) -> ! {
+        priority::lower_priority(niceness);
+        let mut meter = StarvationMeter::default();
+        let mut idle_since = Instant::now();
+        loop {
+            let task = self.next();
+            let runnable_since = task.queued_at.max(idle_since);
+            if is_promoted() && PROMOTED_READERS.count.load(Relaxed) > 0 {
+                PROMOTED_READERS.add(task);
+            } else {
+                task.run(self);
+            }
+            idle_since = Instant::now();
+            if meter.record(idle_since - runnable_since) {
+                *lock(&PROMOTED_UNTIL) = Some(idle_since + PROMOTION);
+            }
+        }
+    }
+
+    /// Returns the number of threads that were started.
     fn start(&'static self) -> usize {
         let wanted = (self.wanted)();
         for number in 1..=wanted {
             let work = move || {
                 if let Some(niceness) = self.niceness {
-                    priority::stand_back(niceness);
+                    self.work_at_low_priority(niceness);
                 }
                 loop {
                     self.next().run(self);
@@ -168,6 +210,15 @@ impl Threads {
 }
 
 impl Task {
+    fn new(read: Box<dyn Read>, number: u32, done: Arc<Mailbox>) -> Task {
+        Task {
+            read,
+            number,
+            done,
+            queued_at: Instant::now(),
+        }
+    }
+
     fn run(self, threads: &Threads) {
         let (result, damaged) = match self.read.read() {
             Ok(Turn::Ended(result)) => (result, Damaged { main: 0, sub: 0 }),
@@ -191,4 +242,39 @@ impl Task {
 /// A panic aborts the process, so a poisoned lock is never seen.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+    use std::sync::mpsc::{Sender, channel};
+
+    /// Makes no progress at low priority, like a read on a busy host.
+    struct Starving {
+        normal_niceness: i32,
+        ended: Sender<()>,
+    }
+
+    impl Read for Starving {
+        fn read(&self) -> Result<Turn, Damaged> {
+            if priority::niceness() > self.normal_niceness {
+                thread::sleep(Duration::from_millis(50));
+                return Ok(Turn::GoesOn);
+            }
+            self.ended.send(()).expect("the test waits");
+            Ok(Turn::Left)
+        }
+    }
+
+    #[test]
+    fn a_starved_read_continues_at_normal_priority() {
+        let (ended, end) = channel();
+        let read = Starving {
+            normal_niceness: priority::niceness(),
+            ended,
+        };
+        begin(Box::new(read), 0, Mailbox::open(64));
+        end.recv_timeout(Duration::from_secs(300))
+            .expect("the read ends");
+    }
 }

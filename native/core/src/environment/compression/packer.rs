@@ -141,7 +141,7 @@ impl State {
             let is_later = self.context.is_some();
             let make = move || {
                 if is_later {
-                    priority::stand_back(LATER_NICENESS);
+                    priority::lower_priority(LATER_NICENESS);
                 }
                 dictionary::make(&samples, &lengths)
             };
