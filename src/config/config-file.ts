@@ -6,21 +6,23 @@ import { readFileSync } from "node:fs";
 import { inspect } from "node:util";
 import { openErrorText } from "../base/index.js";
 import { ConfigError } from "./config.js";
-import { readYaml, YamlError } from "./go-yaml.js";
+import { readYaml, YamlError, type YamlDocument } from "./go-yaml.js";
 import type { Option } from "./kinds.js";
 import { OptionValueError } from "./option-value-error.js";
 import { options, type OptionName } from "./options.js";
 
 /** Reads the file's option values. Throws ConfigError. */
 export function readConfigFile(path: string): Map<OptionName, unknown> {
-  const root = readRoot(path);
+  const { root, occurrences } = readDocument(path);
   const given = new Map<OptionName, unknown>();
   for (const name of Object.keys(options) as OptionName[]) {
-    const { yaml = [name], fromYaml } = options[name] as Option<unknown>;
+    const { yaml = [name], fromYaml, merge } = options[name] as Option<unknown>;
     if (yaml.length === 0) continue;
     try {
       const value = yaml.reduce(property, root);
-      if (value !== null) given.set(name, fromYaml(value));
+      const repeated = merge === undefined ? [] : occurrences(name).filter((each) => each !== null);
+      if (merge !== undefined && repeated.length > 0) given.set(name, repeated.map(fromYaml).reduce(merge));
+      else if (value !== null) given.set(name, fromYaml(value));
     } catch (error) {
       if (!(error instanceof OptionValueError)) throw error;
       throw new ConfigError(`${name} in ${path}: ${error.message}`);
@@ -29,7 +31,7 @@ export function readConfigFile(path: string): Map<OptionName, unknown> {
   return given;
 }
 
-function readRoot(path: string): unknown {
+function readDocument(path: string): YamlDocument {
   try {
     return readYaml(readFileSync(path));
   } catch (error) {

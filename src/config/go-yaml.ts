@@ -11,13 +11,20 @@ export class YamlError extends Error {
   override readonly name = "YamlError";
 }
 
-/** The value of the first document; null where there is none. Throws YamlError. */
-export function readYaml(bytes: Uint8Array): unknown {
+export interface YamlDocument {
+  /** Null if the file has no document. Of a repeated key it has the last value. */
+  readonly root: unknown;
+  /** Returns the value of each occurrence of a top-level key, which is given in lower case and matched in any. */
+  readonly occurrences: (key: string) => readonly unknown[];
+}
+
+/** Reads the first document. Throws YamlError. */
+export function readYaml(bytes: Uint8Array): YamlDocument {
   const text = decode(bytes)
     .replace(/\r\n?|[\u0085\u2028\u2029]/g, "\n")
     .replace(/^\ufeff/gm, "");
   // Loaded by a start with a configuration file alone: it takes 10 ms.
-  const { LineCounter, parseDocument } = createRequire(import.meta.url)("yaml") as typeof Yaml;
+  const { isMap, isNode, LineCounter, parseDocument } = createRequire(import.meta.url)("yaml") as typeof Yaml;
   const lineCounter = new LineCounter();
   const document = parseDocument(text, {
     schema: "failsafe",
@@ -32,7 +39,12 @@ export function readYaml(bytes: Uint8Array): unknown {
   });
   const [error] = document.errors;
   if (error !== undefined) throw new YamlError(`line ${lineCounter.linePos(error.pos[0]).line}: ${error.message}`);
-  return document.toJS();
+  const pairs = isMap(document.contents) ? document.contents.items : [];
+  const occurrences = (key: string): unknown[] =>
+    pairs
+      .filter((pair) => String(pair.key).toLowerCase() === key)
+      .map(({ value }): unknown => (isNode(value) ? value.toJS(document) : null));
+  return { root: document.toJS(), occurrences };
 }
 
 const scalarTags: Yaml.ScalarTag[] = [

@@ -42,6 +42,8 @@ export interface Option<T> extends About<T> {
   readonly parse: (text: string) => T;
   /** From the configuration file, where types are strict. Throws OptionValueError. */
   readonly fromYaml: (value: unknown) => T;
+  /** Combines the values of a repeated flag or YAML key. Without it the last value wins, as in etcd. */
+  readonly merge?: (earlier: T, later: T) => T;
   readonly print: (value: T) => string;
   /** As the line logged at start shows it: numbers and truth values as such. */
   readonly logged: (value: T) => unknown;
@@ -183,6 +185,21 @@ export function logLevel(about: About<string>): Option<string> {
 export function list(about: About<readonly string[]>): Option<readonly string[]> {
   const parse = (value: string): readonly string[] => (value === "" ? [] : value.split(","));
   return { ...listOption(about, parse), fromYaml: stringsFromYaml };
+}
+
+/**
+ * A list in an etcd-ts extension. Unlike in etcd's lists, spaces around commas and empty items are ignored, and a
+ * repeated flag adds to the list. The file can have such a string or a YAML list. An item of a YAML list is split only
+ * at a comma followed by a space, so that a key prefix can contain a comma.
+ */
+export function extensionList(about: About<readonly string[]>): Option<readonly string[]> {
+  const nonEmpty = (items: readonly string[]): readonly string[] => items.filter((item) => item !== "");
+  const parse = (value: string): readonly string[] => nonEmpty(value.split(",").map((item) => item.trim()));
+  const fromYaml = (value: unknown): readonly string[] =>
+    typeof value === "string"
+      ? parse(value)
+      : nonEmpty(stringsFromYaml(value).flatMap((item) => item.split(/\s*,\s+/)));
+  return { ...listOption(about, parse), fromYaml, merge: (earlier, later) => [...earlier, ...later] };
 }
 
 /** Strings between commas, sorted and each once; in the file a YAML list as it is, and an empty one the default. */

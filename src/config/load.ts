@@ -112,7 +112,7 @@ function flagKind(name: string): FlagKind {
   return options[name].isBoolean ? "boolean" : "value";
 }
 
-/** The values of the flags; of one given twice, the last. Throws UsageError. */
+/** Returns the values of the flags. Throws UsageError. */
 function readFlags(
   { flags }: CommandLine,
   warnings: ConfigWarning[],
@@ -123,8 +123,9 @@ function readFlags(
     if (name === "version") special.version = readFlag(name, true, parseBoolean, value);
     else if (name === "config-file") special.configFile = value;
     else if (isOption(name)) {
-      const { isBoolean, parse } = options[name] as Option<unknown>;
-      given.set(name, readFlag(name, isBoolean, parse, value));
+      const { isBoolean, parse, merge } = options[name] as Option<unknown>;
+      const parsed = readFlag(name, isBoolean, parse, value);
+      given.set(name, merge !== undefined && given.has(name) ? merge(given.get(name), parsed) : parsed);
     } else warnings.push({ message: "ignoring deprecated flag", fields: { flag: name } });
   }
   return { given, special };

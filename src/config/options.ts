@@ -7,6 +7,7 @@ import {
   boolean,
   choice,
   duration,
+  extensionList,
   integer,
   list,
   logLevel,
@@ -247,15 +248,15 @@ export const options = {
     default: 4294967295,
     help: "Most HTTP/2 streams a client connection.",
   }),
-  "prefix-rates": list({
+  "prefix-rates": extensionList({
     section: "member",
     default: [],
-    help: "Most requests a second about keys that begin so, like /shop/=100; others wait. Not an option of etcd's.",
+    help: "Maximum key-value requests per second by key prefix, such as /shop/=100. Further requests wait. (etcd-ts extension)",
   }),
-  "user-rates": list({
+  "user-rates": extensionList({
     section: "member",
     default: [],
-    help: "Most requests about keys a second of these users, like alice=100; others wait. Not an option of etcd's.",
+    help: "Maximum key-value requests per second by user, such as alice=100. Further requests wait. (etcd-ts extension)",
   }),
   "grpc-keepalive-min-time": duration({
     section: "member",
@@ -572,22 +573,22 @@ export const options = {
   "audit-log": text({
     section: "logging",
     default: "",
-    help: "File of the audit log: who has asked for what, a JSON object a line. Not an option of etcd's.",
+    help: "Write one JSON line per client request to this file or FIFO, or to stdout or stderr. (etcd-ts extension)",
   }),
-  "audit-methods": list({
+  "audit-methods": extensionList({
     section: "logging",
     default: [],
-    help: "Methods that it tells of, like KV/Put and Auth/*; all when not given. Not an option of etcd's.",
+    help: "RPC methods to audit, such as KV/Put or Auth/*. Default: all. (etcd-ts extension)",
   }),
-  "audit-prefixes": list({
+  "audit-prefixes": extensionList({
     section: "logging",
     default: [],
-    help: "Of calls about keys it tells of those whose keys begin so; of all when not given. Not an option of etcd's.",
+    help: "Audit key-value requests only under these key prefixes. Default: all keys. (etcd-ts extension)",
   }),
   "audit-rotation-config-json": text({
     section: "logging",
     default: '{"maxsize":100,"maxage":0,"maxbackups":0,"compress":false}',
-    help: "How it is rotated, in the words of --log-rotation-config-json. Not an option of etcd's.",
+    help: "Rotation of the audit log file, in the format of --log-rotation-config-json. (etcd-ts extension)",
   }),
   "warning-unary-request-duration": duration({
     section: "logging",

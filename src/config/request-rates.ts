@@ -18,7 +18,7 @@ export function requestRates(options: {
 }
 
 function rateOf(of: RequestRate["of"], text: string): RequestRate {
-  const [, name, perSecond] = /^(.+)=([1-9]\d{0,8})$/s.exec(text) ?? [];
+  const [, name, perSecond] = /^(.+?)\s*=\s*([1-9]\d{0,8})$/s.exec(text) ?? [];
   if (name !== undefined) return { of, name: Buffer.from(name), perSecond: Number(perSecond) };
   const example = of === "prefix" ? "/shop/=100" : "alice=100";
   throw new OptionValueError(`--${of}-rates: ${JSON.stringify(text)} is not like ${example}`);
