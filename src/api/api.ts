@@ -3,14 +3,15 @@
  * Thread: main.
  */
 import { resolve } from "node:path";
-import { AlarmBoard, type Logger, profileThread, type ProfileQuestion, tidyBackups } from "../base/index.js";
+import { AlarmBoard, type Logger, profileThread, type ProfileQuestion } from "../base/index.js";
 import { addressText, hasFeature, type Config } from "../config/index.js";
 import type { EtcdError } from "../errors/index.js";
 import { addProcessMetrics, ProcessMetrics, registry } from "../metrics/index.js";
 import { serverVersionText } from "../membership/index.js";
-import { auditCounts, auditUser, Mailbox, setGatewayMailbox, startEdge, type Edge } from "../native/index.js";
+import { auditUser, Mailbox, setGatewayMailbox, startEdge, type Edge } from "../native/index.js";
 import type { EtcdServer } from "../server/index.js";
-import { auditRotation, auditRules } from "./audit-rules.js";
+import { AuditLog } from "./audit-log.js";
+import { auditRules } from "./audit-rules.js";
 import { debugVars } from "./debug-vars.js";
 import { clientDescriptorsMax } from "./descriptors.js";
 import { EdgeSocket } from "./edge-socket.js";
@@ -40,8 +41,6 @@ const messageBytesCap = 2 ** 31;
 const closeGraceMs = 400;
 /** How long it waits for the collector of spans. */
 const spansGraceMs = 200;
-/** Between two looks at former files of the audit log. */
-const auditTidyMs = 60_000;
 
 /** The member's client side. */
 export interface Api {
@@ -100,7 +99,7 @@ class ClientApi implements Api {
   #isProfiling = false;
   /** null: no call is traced. */
   readonly #spans: SpanExporter | null;
-  #auditTidying: NodeJS.Timeout | undefined;
+  readonly #auditLog: AuditLog | null;
 
   constructor(config: Config, options: ApiOptions) {
     const { logger, tls } = options;
@@ -143,7 +142,7 @@ class ClientApi implements Api {
       },
       () => this.#dispatcher?.wake(),
     );
-    if (this.#isAudited) this.#beginAudit();
+    this.#auditLog = this.#isAudited ? new AuditLog(config, logger) : null;
     tls?.onChange((material) => this.#edge.setTls(listenRules(tls.settings, material)));
   }
 
@@ -239,7 +238,7 @@ class ClientApi implements Api {
   async close(): Promise<void> {
     // Idle HTTP connections would hold the edge for its whole grace.
     await Promise.all([this.#edge.close(closeGraceMs), this.#http?.close()]);
-    clearInterval(this.#auditTidying);
+    this.#auditLog?.close();
     if (this.#spans !== null)
       await Promise.race([this.#spans.close(), new Promise((resolve) => setTimeout(resolve, spansGraceMs))]);
     this.#gateway.close();
@@ -248,15 +247,6 @@ class ClientApi implements Api {
 
   get #isAudited(): boolean {
     return this.#config.auditLog !== "";
-  }
-
-  #beginAudit(): void {
-    const written = registry.counter("etcd_audit_lines_total");
-    const dropped = registry.counter("etcd_audit_lines_dropped_total");
-    registry.onCollect(() => ([written.value, dropped.value] = auditCounts()));
-    const rotation = auditRotation(this.#config);
-    const tidy = (): void => void tidyBackups(this.#config.auditLog, rotation).catch(() => {});
-    this.#auditTidying = setInterval(tidy, auditTidyMs).unref();
   }
 
   get #messageBytesMax(): number {

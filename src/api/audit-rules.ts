@@ -1,16 +1,16 @@
 /**
- * What the audit log tells of (--audit-log): which methods, which keys, and which fields of a request. Those that are not
- * named here, values and passwords among them, are never shown.
+ * The rules of the audit log (docs/audit.md): which methods and keys are audited, and which fields of a request are
+ * logged. A field that is not listed here, such as a value or a password, is never logged.
  */
 import type { Rotation } from "../base/index.js";
-import { logRotation, type Config } from "../config/index.js";
+import { readRotation, type Config } from "../config/index.js";
 import { AuditKind, type AuditPart, type EdgeAudit } from "../native/index.js";
 import type { FieldDescriptor, MessageDescriptor, MethodDescriptor } from "../proto/index.js";
 
 /** Numbers that etcd's tools print in hexadecimal. */
 const ids: ReadonlySet<string> = new Set(["lease", "ID", "targetID", "memberID"]);
 
-const shown: ReadonlySet<string> = new Set([
+const loggedFields: ReadonlySet<string> = new Set([
   ...ids,
   "key",
   "range_end",
@@ -38,39 +38,52 @@ const shown: ReadonlySet<string> = new Set([
   "request_put",
   "request_delete_range",
   "request_txn",
+  "options",
+  "no_password",
+  // Tenants/Change
+  "setting",
+  "remove",
+  "quota",
+  "rate",
+  "inclusion",
+  "anonymous",
+  "prefix",
+  "keys",
+  "bytes",
+  "per_second",
+  "included",
 ]);
 
-/** Null: there is no audit log. Throws an error that names an option's fault. */
+/** Returns null if the audit log is off. Throws if --audit-methods names an unknown method. */
 export function auditRules(config: Config, methods: readonly MethodDescriptor[]): EdgeAudit | null {
   const { auditLog: path, auditMethods, auditPrefixes } = config;
   if (path === "") return null;
   const nameOf = ({ path: full }: MethodDescriptor): string => full.replace(/^\/(?:\w+\.)*/, "");
-  const isMeant = (pattern: string, name: string): boolean =>
+  const matches = (pattern: string, name: string): boolean =>
     pattern.endsWith("/*") ? name.startsWith(pattern.slice(0, -1)) : pattern === name;
-  const unknown = auditMethods.find((pattern) => !methods.some((method) => isMeant(pattern, nameOf(method))));
+  const unknown = auditMethods.find((pattern) => !methods.some((method) => matches(pattern, nameOf(method))));
   if (unknown !== undefined)
-    throw new Error(`--audit-methods: there is no method ${JSON.stringify(unknown)}; they are like KV/Put and Auth/*`);
+    throw new Error(`--audit-methods: there is no method ${JSON.stringify(unknown)}; examples: KV/Put, Auth/*`);
   const shapes = new Shapes();
   return {
     path,
     bytesMax: auditRotation(config).bytesMax,
     methods: methods.map((method) => {
       const name = nameOf(method);
-      const isWanted = auditMethods.length === 0 || auditMethods.some((pattern) => isMeant(pattern, name));
-      return isWanted ? { name, shape: shapes.of(method.request) } : null;
+      const isAudited = auditMethods.length === 0 || auditMethods.some((pattern) => matches(pattern, name));
+      return isAudited ? { name, shape: shapes.of(method.request) } : null;
     }),
     shapes: shapes.all,
     prefixes: auditPrefixes.map((prefix) => Buffer.from(prefix)),
   };
 }
 
-/** When its file begins anew, and which former ones are kept. */
-export function auditRotation({ auditRotationConfigJson, auditLog }: Config): Rotation {
-  const options = { enableLogRotation: true, logRotationConfigJson: auditRotationConfigJson, logOutputs: [auditLog] };
-  return logRotation(options)!;
+/** Returns when the file is rotated, and which rotated files are kept. */
+export function auditRotation({ auditRotationConfigJson }: Config): Rotation {
+  return readRotation(auditRotationConfigJson);
 }
 
-/** The shapes of messages, each once: they refer to one another in cycles. */
+/** The logged fields of each message type. Types refer to each other by index, because they form cycles. */
 class Shapes {
   readonly all: AuditPart[][] = [];
   readonly #places = new Map<MessageDescriptor, number>();
@@ -82,7 +95,7 @@ class Shapes {
     const parts: AuditPart[] = [];
     this.#places.set(message, place);
     this.all.push(parts);
-    for (const field of message.fields) if (shown.has(field.name)) parts.push(this.#partOf(field));
+    for (const field of message.fields) if (loggedFields.has(field.name)) parts.push(this.#partOf(field));
     return place;
   }
 
@@ -93,7 +106,7 @@ class Shapes {
 }
 
 function kindOf({ name, type, repeated }: FieldDescriptor): AuditKind {
-  if (type === "message") return AuditKind.Message;
+  if (type === "message") return repeated ? AuditKind.Messages : AuditKind.Message;
   if (type === "string" || type === "bytes") return repeated ? AuditKind.Texts : AuditKind.Text;
   return ids.has(name) ? AuditKind.Id : AuditKind.Number;
 }

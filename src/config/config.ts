@@ -8,7 +8,7 @@ import { cipherSuiteFault } from "./cipher-suites.js";
 import { hasFeature } from "./feature-gates.js";
 import { addressText, type EtcdUrl } from "./go-url.js";
 import { printDuration, type Option } from "./kinds.js";
-import { logRotation } from "./log-rotation.js";
+import { logRotation, readRotation } from "./log-rotation.js";
 import { options, type OptionName } from "./options.js";
 import { requestRates } from "./request-rates.js";
 
@@ -172,9 +172,7 @@ function checkLogging(config: Config): void {
   if (logOutputs.length > 1 && logOutputs.includes("default"))
     throw new ConfigError('multi logoutput for "default" is not supported yet');
   checkText(() => logRotation(config));
-  checkText(() =>
-    logRotation({ enableLogRotation: true, logRotationConfigJson: config.auditRotationConfigJson, logOutputs: ["/"] }),
-  );
+  checkText(() => readRotation(config.auditRotationConfigJson));
   if (logOutputs.length > 1 && logOutputs.includes("systemd/journal")) {
     const given = logOutputs.map((output) => JSON.stringify(output)).join(" ");
     throw new ConfigError(

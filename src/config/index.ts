@@ -17,7 +17,7 @@ export { featureGateStates, gateLines, hasFeature, type FeatureGate, type GateNa
 export { helpText, usageText } from "./help.js";
 export { addressText, parseUrls, type EtcdUrl } from "./go-url.js";
 export { parseDurationMs, printDuration } from "./kinds.js";
-export { logRotation } from "./log-rotation.js";
+export { logRotation, readRotation } from "./log-rotation.js";
 export { memberAddress } from "./member-address.js";
 export { requestRates, type RequestRate } from "./request-rates.js";
 export { UsageError } from "./flag-syntax.js";

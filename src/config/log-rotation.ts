@@ -28,7 +28,8 @@ export function logRotation({ enableLogRotation, logRotationConfigJson, logOutpu
   return readRotation(logRotationConfigJson);
 }
 
-function readRotation(json: string): Rotation {
+/** Parses rotation settings. Throws OptionValueError. */
+export function readRotation(json: string): Rotation {
   const fields: Fields = { maxsize: 0, maxage: 0, maxbackups: 0, localtime: false, compress: false };
   for (const [given, value] of Object.entries(objectOf(json)) as [string, unknown][]) {
     const name = given.toLowerCase();

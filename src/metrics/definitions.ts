@@ -28,7 +28,7 @@ export const bucketSets = { B14, A20, P16 } as const;
 export const definitions = {
   etcd_audit_lines_dropped_total: {
     kind: "counter",
-    help: "Lines of the audit log that were dropped, as its disk did not take them.",
+    help: "Audit log lines dropped because the destination was too slow or not writable.",
   },
   etcd_audit_lines_total: { kind: "counter", help: "Lines written to the audit log." },
   // These three are none of etcd's.

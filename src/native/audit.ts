@@ -1,44 +1,46 @@
 /**
- * The audit log, which `native/core/src/audit/` writes: the edge tells of its own calls, the JSON gateway of its own here.
- * Thread: any.
+ * Bindings of the audit log (`native/core/src/audit/`). The edge reports gRPC calls itself; the JSON gateway reports its
+ * calls through `auditCall`. Thread: any.
  */
 import { addon } from "./addon.js";
 
-/** What a field of a request holds. */
-export const AuditKind = { Text: 0, Number: 1, Id: 2, Message: 3, Texts: 4 } as const;
+/** The type of a logged field. `Texts` and `Messages` are repeated fields. */
+export const AuditKind = { Text: 0, Number: 1, Id: 2, Message: 3, Texts: 4, Messages: 5 } as const;
 export type AuditKind = (typeof AuditKind)[keyof typeof AuditKind];
 
-/** A field that is shown. */
+/** A logged field of a request. */
 export interface AuditPart {
   readonly number: number;
   readonly name: string;
   readonly kind: AuditKind;
-  /** Of a message: the place of its shape. */
+  /** Index of a message's shape. */
   readonly shape: number;
 }
 
 export interface EdgeAudit {
+  /** A path, `stdout`, `-` or `stderr`. */
   readonly path: string;
-  /** The file begins anew at about so many bytes. */
+  /** Size at which a regular file is rotated. */
   readonly bytesMax: number;
-  /** By method index; null: not told of. */
+  /** By method index; null if the method is not audited. */
   readonly methods: readonly ({ readonly name: string; readonly shape: number } | null)[];
   readonly shapes: readonly (readonly AuditPart[])[];
-  /** Calls about keys are told of only if one of these begins a key of theirs; none: all are. */
+  /** If not empty, a request with keys is audited only if it touches one of these prefixes. */
   readonly prefixes: readonly Uint8Array[];
 }
 
-/** A call of the JSON gateway that has ended, or a message of a stream. */
+/** A finished call of the JSON gateway, or one message of its streams. */
 export interface AuditedCall {
   readonly method: number;
   /** "ip:port" */
   readonly remote: string;
-  /** Empty: it has none. */
+  /** Empty if the call has none. */
   readonly token: Uint8Array;
-  readonly request: Uint8Array;
-  /** gRPC's status; null: the stream goes on. */
+  /** Null if the request could not be read. */
+  readonly request: Uint8Array | null;
+  /** gRPC status. Null for a message of a stream. */
   readonly code: number | null;
-  /** Of the store, after it; 0: not told. */
+  /** Revision in the response, or 0. */
   readonly revision: number;
   readonly microseconds: number;
 }
@@ -48,11 +50,14 @@ const native = addon as {
   auditCall(call: AuditedCall): void;
   auditUser(token: Uint8Array, name: string): void;
   auditCounts(): [written: number, dropped: number];
+  closeAudit(timeoutMs: number): void;
 };
 
-/** Adds its line, if it is one that is told of. */
+/** Adds the call's line, if it is audited. */
 export const auditCall: (call: AuditedCall) => void = native.auditCall;
-/** The token is this user's: for calls that are answered from now on. */
+/** Records the user that a token belongs to, for lines written from now on. */
 export const auditUser: (token: Uint8Array, name: string) => void = native.auditUser;
-/** Lines written and lines dropped since the start. */
+/** Returns the numbers of lines written and dropped since the start. */
 export const auditCounts: () => [written: number, dropped: number] = native.auditCounts;
+/** Blocks for up to `timeoutMs` until the queued lines are written. The rest count as dropped. */
+export const closeAudit: (timeoutMs: number) => void = native.closeAudit;

@@ -16,6 +16,7 @@ export {
   auditCounts,
   AuditKind,
   auditUser,
+  closeAudit,
   type AuditedCall,
   type AuditPart,
   type EdgeAudit,

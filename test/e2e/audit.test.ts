@@ -19,15 +19,7 @@ import {
   until,
   type JsonObject,
 } from "../support/index.js";
-
-interface Line {
-  readonly user?: string;
-  readonly remote: string;
-  readonly method: string;
-  readonly request: JsonObject;
-  readonly result?: string;
-  readonly revision?: number;
-}
+import { waitForLine, type AuditLine } from "./audited-member.js";
 
 describe("a member with an audit log and a collector", () => {
   let folder: Awaited<ReturnType<typeof temporaryFolder>>;
@@ -76,19 +68,8 @@ describe("a member with an audit log and a collector", () => {
 
   const call = (path: string, request: JsonObject, headers = {}): Promise<JsonObject> =>
     callAt(server.port, path, request, headers);
-  const lines = async (): Promise<Line[]> => {
-    const text = await readFile(join(folder.path, "audit.log"), "utf8");
-    // The last one may be half there.
-    return text
-      .split("\n")
-      .slice(0, -1)
-      .map((line) => JSON.parse(line) as Line);
-  };
-  const lineOf = async (isMeant: (line: Line) => boolean): Promise<Line> => {
-    let found: Line | undefined;
-    await until(async () => (found = (await lines()).find(isMeant)) !== undefined, "a line of the audit log");
-    return found!;
-  };
+  const lineOf = (matches: (line: AuditLine) => boolean): Promise<AuditLine> =>
+    waitForLine(join(folder.path, "audit.log"), matches);
 
   test("a call is told with its client, keys and result, by gRPC and by JSON; other keys are not told of", async () => {
     await call("KV/Put", { key: base64("other"), value: base64("v") });

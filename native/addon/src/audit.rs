@@ -1,22 +1,23 @@
 //! Conversions for `etcd_core::audit`.
 
-use etcd_core::audit::{self, Audit, Call, Kind, Part, Rules};
+use etcd_core::audit::{self, Audit, Call, Counts, Kind, Lines, Part, Rules};
 use napi::bindgen_prelude::{Error, Result, Uint8Array};
 use napi_derive::napi;
 use std::sync::Arc;
+use std::time::Duration;
 
-/// A field of a request that is shown.
+/// A logged field of a request.
 #[napi(object, use_nullable = true)]
 pub struct AuditPart {
     pub number: u32,
     pub name: String,
-    /// 0 text, 1 number, 2 ID, 3 message, 4 texts
+    /// 0 text, 1 number, 2 ID, 3 message, 4 texts, 5 messages
     pub kind: u32,
-    /// Of a message: the place of its shape.
+    /// Index of a message's shape.
     pub shape: u32,
 }
 
-/// How a method is told of.
+/// An audited method.
 #[napi(object, use_nullable = true)]
 pub struct AuditMethod {
     pub name: String,
@@ -28,7 +29,7 @@ pub struct AuditMethod {
 pub struct EdgeAudit {
     pub path: String,
     pub bytes_max: f64,
-    /// By method index; null: not told of.
+    /// By method index; null if not audited.
     pub methods: Vec<Option<AuditMethod>>,
     pub shapes: Vec<Vec<AuditPart>>,
     pub prefixes: Vec<Uint8Array>,
@@ -65,39 +66,59 @@ fn part(part: AuditPart) -> Part {
             1 => Kind::Number,
             2 => Kind::Id,
             4 => Kind::Texts,
+            5 => Kind::Messages(part.shape as usize),
             _ => Kind::Message(part.shape as usize),
         },
     }
 }
 
-/// A call of the JSON gateway, or a message of one.
+/// A finished call of the JSON gateway, or one message of its streams.
 #[napi(object, use_nullable = true)]
 pub struct AuditedCall {
     pub method: u32,
     pub remote: String,
     pub token: Uint8Array,
-    pub request: Uint8Array,
-    /// gRPC's status; null: it goes on.
+    /// Null if the request could not be read.
+    pub request: Option<Uint8Array>,
+    /// gRPC status. Null for a message of a stream.
     pub code: Option<u32>,
     pub revision: f64,
     pub microseconds: f64,
 }
 
+/// Adds the call's line, if it is audited.
 #[napi]
 pub fn audit_call(call: AuditedCall) {
-    audit::tell(&Call {
-        method: call.method as u16,
+    let Some(mut lines) = audit::current().map(Lines::new) else {
+        return;
+    };
+    let (method, mut summary) = (call.method as u16, Vec::new());
+    if let Some(request) = &call.request
+        && !lines.rules().summarize(method, request, &mut summary)
+    {
+        return;
+    }
+    lines.add(&Call {
+        method,
         remote: &call.remote,
         certificate: "",
         token: &call.token,
-        request: &call.request,
+        summary: &summary,
         code: call.code.map(|code| code as u8),
         revision: call.revision as u64,
         took: call.microseconds as u64,
     });
 }
 
-/// The token is this user's.
+/// See `Audit::close`.
+#[napi]
+pub fn close_audit(timeout_ms: u32) {
+    if let Some(audit) = audit::current() {
+        audit.close(Duration::from_millis(timeout_ms.into()));
+    }
+}
+
+/// Records the user that a token belongs to.
 #[napi]
 pub fn audit_user(token: &[u8], name: String) {
     audit::note_user(token, &name);
@@ -106,6 +127,8 @@ pub fn audit_user(token: &[u8], name: String) {
 /// Lines written, and lines dropped.
 #[napi]
 pub fn audit_counts() -> Vec<f64> {
-    let (written, dropped) = audit::counts();
+    let Counts { written, dropped } = audit::current()
+        .map(|audit| audit.counts())
+        .unwrap_or_default();
     vec![written as f64, dropped as f64]
 }

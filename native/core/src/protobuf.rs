@@ -14,10 +14,6 @@ impl Field<'_> {
     pub fn number(&self) -> u64 {
         self.tag >> 3
     }
-
-    pub fn is_bytes(&self) -> bool {
-        self.tag & 7 == 2
-    }
 }
 
 /// The fields of a message, up to its end or to what is none; that is left then.
@@ -77,7 +73,7 @@ mod tests {
             let mut fields = Fields(bytes);
             let found: Vec<_> = fields
                 .by_ref()
-                .map(|field| (field.number(), field.is_bytes(), field.value))
+                .map(|field| (field.number(), field.tag & 7 == 2, field.value))
                 .collect();
             (found, fields.0.len())
         };

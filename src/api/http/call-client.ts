@@ -8,16 +8,8 @@
  */
 import { copyOf, fail } from "../../base/index.js";
 import { ErrStopped, ErrTooManyRequests, EtcdError, GrpcCode } from "../../errors/index.js";
-import { answerFacts } from "../request-facts.js";
-import {
-  type AuditedCall,
-  CallFlag,
-  CallKind,
-  callHeaderBytes,
-  gatewayCallBit,
-  MetadataTag,
-  ReplyKind,
-} from "../../native/index.js";
+import { CallFlag, CallKind, callHeaderBytes, gatewayCallBit, MetadataTag, ReplyKind } from "../../native/index.js";
+import { CallAudit, type Audit, type CallToAudit } from "./call-audit.js";
 
 /** Takes a batch of call records to main; false when main's queue is full. */
 export type Submit = (bytes: Uint8Array, length: number) => boolean | void;
@@ -68,10 +60,8 @@ export interface StreamCall {
 }
 
 interface Waiting {
-  /** For the audit log; undefined: it is not told of this one. */
-  readonly audited: Call | undefined;
-  /** The store's, which the answer has told; 0: none. */
-  revision: number;
+  /** Undefined if there is no audit log, or the call is internal. */
+  readonly audit: CallAudit | undefined;
   readonly method: number;
   readonly sinceMs: number;
   /** A further message of the client's is waited for. */
@@ -98,7 +88,7 @@ export interface CallClientOptions {
   readonly callsMax: number;
   readonly counter?: CallCounter;
   /** Hears of each call that is neither the member's own nor part of another one. */
-  readonly audit?: ((call: AuditedCall) => void) | undefined;
+  readonly audit?: Audit | undefined;
 }
 
 /** No ID is above this: all ones, and one less, stand for "no call" elsewhere. */
@@ -119,7 +109,7 @@ export class CallClient {
   #flushing = false;
   #closed = false;
   readonly #counter: CallCounter | undefined;
-  readonly #audit: ((call: AuditedCall) => void) | undefined;
+  readonly #audit: Audit | undefined;
 
   constructor(submit: Submit, options: CallClientOptions) {
     this.#submit = submit;
@@ -163,7 +153,7 @@ export class CallClient {
       send: (message) => {
         const waiting = this.#waiting.get(id);
         waiting?.counter?.received(method, message.length);
-        if (waiting !== undefined) this.#tellAudit(waiting, message, null);
+        waiting?.audit?.sent(message);
         tell(CallKind.Message, message);
       },
       halfClose: () => {
@@ -173,6 +163,11 @@ export class CallClient {
       writable: () => tell(CallKind.Writable),
       cancel: (error) => this.cancel(id, error),
     };
+  }
+
+  /** Reports a request that was rejected before it became a call to the audit log. */
+  auditRejection(call: CallToAudit, code: GrpcCode): void {
+    if (this.#audit !== undefined) new CallAudit(this.#audit, call).ended(code);
   }
 
   /** Gives a call up: its reply, if one comes, is dropped, and its promise rejects with `error`. */
@@ -196,16 +191,19 @@ export class CallClient {
   }
 
   #begin(call: Call, isStream: boolean, hears: Pick<Waiting, "message" | "end">): number {
-    if (this.#closed) throw new ErrStopped();
     const isInternal = call.isInternal === true || (call.flags & CallFlag.Root) !== 0;
-    if (!isInternal && this.#waiting.size - this.#internal >= this.#callsMax) throw new ErrTooManyRequests();
+    const audit = this.#audit === undefined || isInternal ? undefined : new CallAudit(this.#audit, call);
+    if (this.#closed || (!isInternal && this.#waiting.size - this.#internal >= this.#callsMax)) {
+      const error = this.#closed ? new ErrStopped() : new ErrTooManyRequests();
+      audit?.ended(error.code);
+      throw error;
+    }
     const id = this.#nextId();
     const { method, clientStreams: receives = false } = call;
     const counter = isInternal ? undefined : this.#counter;
     if (isInternal) this.#internal++;
-    const about = { method, sinceMs: performance.now(), receives, isStream, isInternal, counter, revision: 0 };
-    const audited = this.#audit === undefined || isInternal ? undefined : call;
-    this.#waiting.set(id, { ...hears, ...about, audited, parts: [] });
+    const about = { method, sinceMs: performance.now(), receives, isStream, isInternal, counter };
+    this.#waiting.set(id, { ...hears, ...about, audit, parts: [] });
     counter?.started(method, isStream, versionOf(call));
     if (!receives) counter?.received(method, call.message.length);
     this.#append(id, CallKind.Call, call);
@@ -220,15 +218,8 @@ export class CallClient {
     this.#waiting.delete(id);
     if (waiting.isInternal) this.#internal--;
     waiting.counter?.ended(waiting.method, code, (performance.now() - waiting.sinceMs) / 1000);
-    if (waiting.audited?.clientStreams !== true) this.#tellAudit(waiting, waiting.audited?.message ?? nothing, code);
+    waiting.audit?.ended(code);
     return waiting;
-  }
-
-  #tellAudit({ audited, method, revision, sinceMs }: Waiting, request: Uint8Array, code: GrpcCode | null): void {
-    if (audited === undefined) return;
-    const token = audited.metadata.find(({ tag }) => tag === MetadataTag.Token)?.value ?? nothing;
-    const microseconds = (performance.now() - sinceMs) * 1000;
-    this.#audit?.({ method, remote: audited.remote ?? "", token, request, code, revision, microseconds });
   }
 
   /** Go's middleware counts the end of a client's messages as one more. */
@@ -257,7 +248,7 @@ export class CallClient {
       let message = bytes.subarray(at + 16, messageEnd);
       if (kind === ReplyKind.LastPart) message = Buffer.concat([...waiting.parts.splice(0), message]);
       waiting.counter?.sent(waiting.method, message.length);
-      if (waiting.audited !== undefined && !isStreams) waiting.revision = answerFacts(message).revision;
+      waiting.audit?.received(message, !isStreams);
       waiting.message(message, isStreams && code === 1);
     }
     if (isStreams) return;

@@ -38,6 +38,11 @@ interface Route {
   readonly index: number | undefined;
 }
 
+interface ReadRequest {
+  readonly call: Call;
+  readonly timeoutMs: number | undefined;
+}
+
 export interface GatewayOptions {
   /** Paths of the RPCs that main serves, by their method index. */
   readonly served: readonly string[];
@@ -79,27 +84,47 @@ export class Gateway {
     try {
       return await this.#call(request, route);
     } catch (error) {
-      if (error instanceof EtcdError) return errorResponse(error);
-      if (error instanceof JsonSyntaxError || error instanceof ProtoJsonError) {
-        return errorResponse(new EtcdError(GrpcCode.InvalidArgument, error.message));
-      }
-      return errorResponse(new EtcdError(GrpcCode.Internal, toStatus(error).message));
+      return errorResponse(statusOf(error));
     }
   }
 
-  #call(request: HttpRequest, { method, index }: Route): Promise<HttpResponse | undefined> {
+  #call(request: HttpRequest, route: Route): Promise<HttpResponse | undefined> {
+    const { method } = route;
+    const { call, timeoutMs } = this.#readOrAudit(request, route);
+    if (method.clientStreams) return this.#requestStream(request, method, call, timeoutMs);
+    if (!method.serverStreams) return this.#unary(request, method, call, timeoutMs);
+    return this.#answered(new GatewayStream(this.#client, method, call, request), timeoutMs);
+  }
+
+  #readOrAudit(request: HttpRequest, route: Route): ReadRequest {
+    try {
+      return this.#read(request, route);
+    } catch (error) {
+      if (route.index !== undefined)
+        this.#auditUnreadable(callOf(request, route.index, emptyBytes), statusOf(error).code);
+      throw error;
+    }
+  }
+
+  #auditUnreadable(call: Call, code: GrpcCode): void {
+    this.#client.auditRejection({ ...call, message: null }, code);
+  }
+
+  /** Throws if the request cannot become a call. The messages of a client's stream are read later. */
+  #read(request: HttpRequest, { method, index }: Route): ReadRequest {
     const timeoutMs = timeoutOf(request);
-    if (method.clientStreams && index !== undefined) return this.#requestStream(request, method, index, timeoutMs);
-    const { body, droppedBytes } = request;
-    // etcd tells the message's length; of a body that was dropped only its own is known.
+    const message = method.clientStreams && index !== undefined ? emptyBytes : this.#readMessage(request, method);
+    if (index === undefined) throw unknownMethodError(method.path, this.#services);
+    if (timeoutMs !== undefined && timeoutMs < 0) throw new ErrContextDeadlineExceeded();
+    return { call: callOf(request, index, message), timeoutMs };
+  }
+
+  #readMessage({ body, droppedBytes }: HttpRequest, method: MethodDescriptor): Uint8Array {
+    // etcd reports the message's length. If the body was dropped, only the body's length is known.
     if (droppedBytes !== undefined) throw messageTooLargeError(droppedBytes, this.#messageBytesMax);
     const message = decodeJson(method.request, body);
     this.#checkLength(message);
-    if (index === undefined) throw unknownMethodError(method.path, this.#services);
-    if (timeoutMs !== undefined && timeoutMs < 0) throw new ErrContextDeadlineExceeded();
-    const call = callOf(request, index, message);
-    if (!method.serverStreams) return this.#unary(request, method, call, timeoutMs);
-    return this.#answered(new GatewayStream(this.#client, method, call, request), timeoutMs);
+    return message;
   }
 
   async #unary(
@@ -153,16 +178,10 @@ export class Gateway {
   #requestStream(
     request: HttpRequest,
     method: MethodDescriptor,
-    index: number,
+    call: Call,
     timeoutMs: number | undefined,
   ): Promise<HttpResponse | undefined> {
-    if (timeoutMs !== undefined && timeoutMs < 0) throw new ErrContextDeadlineExceeded();
-    const stream = new GatewayStream(
-      this.#client,
-      method,
-      { ...callOf(request, index, new Uint8Array(0)), clientStreams: true },
-      request,
-    );
+    const stream = new GatewayStream(this.#client, method, { ...call, clientStreams: true }, request);
     const objects = new JsonStream(jsonGrowthMax * this.#messageBytesMax, (json) => {
       const message = decodeJson(method.request, json);
       this.#checkLength(message);
@@ -175,6 +194,7 @@ export class Gateway {
       isOver = isLast || objects.state !== "open";
       if (error !== undefined) stream.call.cancel(error);
       else if (isOver) stream.call.halfClose();
+      if (error === undefined && objects.state === "broken") this.#auditUnreadable(call, GrpcCode.InvalidArgument);
     });
     return this.#answered(stream, timeoutMs);
   }
@@ -206,6 +226,13 @@ export class Gateway {
   #checkLength(message: Uint8Array): void {
     if (message.length > this.#messageBytesMax) throw messageTooLargeError(message.length, this.#messageBytesMax);
   }
+}
+
+function statusOf(error: unknown): EtcdError {
+  if (error instanceof EtcdError) return error;
+  if (error instanceof JsonSyntaxError || error instanceof ProtoJsonError)
+    return new EtcdError(GrpcCode.InvalidArgument, error.message);
+  return new EtcdError(GrpcCode.Internal, toStatus(error).message);
 }
 
 /** Milliseconds until the client gives up; undefined, also for a zero: never. */

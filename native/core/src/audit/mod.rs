@@ -1,59 +1,75 @@
-//! The audit log: who has asked for what, and what came of it, a JSON object a line.
+//! The audit log: one JSON line per client request (docs/audit.md).
 //!
-//! * `line.rs`: how a call is told.
-//! * `writer.rs`: the thread that writes lines to their file, and what becomes of them when it falls behind.
-//! * `users.rs`: whose a token is.
+//! * `summary.rs` selects requests and extracts their logged fields, when a request arrives.
+//! * `line.rs` formats the line, when the call ends.
+//! * `writer.rs` queues lines and writes them on its own thread, to a destination of `output.rs`.
+//! * `users.rs` maps tokens to user names.
 //!
-//! Whoever serves a call adds its line to a buffer of his own and hands that over when there is time; nobody waits.
+//! Invariant: every audited request produces a line or increments the drop counter. No caller waits for the output.
 
+mod clock;
+mod json;
 mod line;
+mod output;
+mod summary;
 mod users;
 mod writer;
 
-pub use line::{Call, Kind, Part, Rules};
+pub use line::Call;
+pub use summary::{Kind, Part, Rules};
 pub use users::note_user;
+pub use writer::Counts;
 
+use clock::Clock;
+use output::Output;
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
 use writer::Writer;
 
-/// Where lines go, for any thread.
+/// A thread submits its lines early once they reach this size, so that a full queue drops few at a time.
+const BUFFER_BYTES_MAX: usize = 256 << 10;
+
+/// An open audit log, shared by all threads.
 pub struct Audit {
     rules: Rules,
     writer: Writer,
 }
 
-/// The one that is open.
 static CURRENT: RwLock<Option<Arc<Audit>>> = RwLock::new(None);
 
+/// Returns the audit log that was opened last.
+pub fn current() -> Option<Arc<Audit>> {
+    CURRENT
+        .read()
+        .unwrap_or_else(PoisonError::into_inner)
+        .clone()
+}
+
 impl Audit {
-    /// Opens the file at `path`, which begins anew from `bytes_max` on.
+    /// Opens the destination `path`. A regular file is rotated at `bytes_max`.
     pub fn open(path: PathBuf, bytes_max: u64, rules: Rules) -> io::Result<Arc<Audit>> {
-        let audit = Arc::new(Audit {
-            rules,
-            writer: Writer::start(path, bytes_max)?,
-        });
+        let writer = Writer::start(Output::open(path, bytes_max)?)?;
+        let audit = Arc::new(Audit { rules, writer });
         *CURRENT.write().unwrap_or_else(PoisonError::into_inner) = Some(audit.clone());
         Ok(audit)
     }
 
-    /// Whether calls of the method are told of.
-    pub fn wants(&self, method: u16) -> bool {
-        self.rules.wants(method)
+    pub fn counts(&self) -> Counts {
+        self.writer.counts()
     }
 
-    /// Writes all that was handed over, and no more.
-    pub fn close(&self) {
-        *CURRENT.write().unwrap_or_else(PoisonError::into_inner) = None;
-        self.writer.close();
+    /// Waits up to `timeout` for the submitted lines to be written. The rest, and any later ones, count as dropped.
+    pub fn close(&self, timeout: Duration) {
+        self.writer.close(timeout);
     }
 }
 
-/// Lines that one thread has still to hand over.
+/// One thread's buffer of lines that have not been submitted to the writer.
 pub struct Lines {
     audit: Arc<Audit>,
-    clock: line::Clock,
+    clock: Clock,
     bytes: Vec<u8>,
     count: u64,
 }
@@ -62,50 +78,43 @@ impl Lines {
     pub fn new(audit: Arc<Audit>) -> Lines {
         Lines {
             audit,
-            clock: line::Clock::default(),
+            clock: Clock::default(),
             bytes: Vec::new(),
             count: 0,
         }
     }
 
-    pub fn wants(&self, method: u16) -> bool {
-        self.audit.wants(method)
+    pub fn rules(&self) -> &Rules {
+        &self.audit.rules
     }
 
-    /// Adds the call's line, unless it is about other keys than those that are watched over.
+    /// Adds the call's line if its method is audited.
     pub fn add(&mut self, call: &Call<'_>) {
-        let is_added = self
-            .audit
-            .rules
-            .put_line(call, &mut self.clock, &mut self.bytes);
-        self.count += u64::from(is_added);
+        let Some((method, _)) = self.audit.rules.method(call.method) else {
+            return;
+        };
+        line::put_line(method, call, &mut self.clock, &mut self.bytes);
+        self.count += 1;
+        if self.bytes.len() >= BUFFER_BYTES_MAX {
+            self.submit();
+        }
     }
 
-    /// To be called as often as the time that lines bear shall change.
-    pub fn hand_over(&mut self) {
-        self.clock.go_on();
+    /// Passes the lines to the writer. Lines added between two calls have the same timestamp.
+    pub fn submit(&mut self) {
+        self.clock.expire();
         if self.count > 0 {
-            self.audit.writer.take(&mut self.bytes, self.count);
-            self.count = 0;
+            self.audit
+                .writer
+                .submit(&self.bytes, std::mem::take(&mut self.count));
+            self.bytes.clear();
+            self.bytes.shrink_to(2 * BUFFER_BYTES_MAX);
         }
     }
 }
 
-/// Tells of a call that the edge has not seen as one: of the JSON gateway.
-pub fn tell(call: &Call<'_>) {
-    let current = CURRENT.read().unwrap_or_else(PoisonError::into_inner);
-    let Some(audit) = current.as_ref().filter(|audit| audit.wants(call.method)) else {
-        return;
-    };
-    let mut lines = Lines::new(audit.clone());
-    lines.add(call);
-    lines.hand_over();
-}
-
-/// Lines written, and lines dropped, since the start.
-pub fn counts() -> (u64, u64) {
-    let current = CURRENT.read().unwrap_or_else(PoisonError::into_inner);
-    current
-        .as_ref()
-        .map_or((0, 0), |audit| audit.writer.counts())
+impl Drop for Lines {
+    fn drop(&mut self) {
+        self.submit();
+    }
 }

@@ -1,240 +1,295 @@
-//! The thread that writes the audit log. What waits for it is bounded; beyond that, lines are dropped and counted.
+//! The thread that writes the audit log, and its bounded queue.
+//!
+//! Invariant: every submitted line is pending, written or dropped, and none is pending after `close`.
 
-use super::line::time_in_name;
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, Ordering};
+use super::output::Output;
+use std::io::{self, ErrorKind};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::thread::JoinHandle;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant};
 
-/// Bytes of lines that may wait for the disk.
-const WAITING_BYTES_MAX: usize = 16 << 20;
-/// After each write others gather for so long: fewer, larger writes.
-const GATHER: Duration = Duration::from_millis(50);
+/// Maximum size of the queue. Lines beyond it are dropped.
+const QUEUE_BYTES_MAX: usize = 16 << 20;
+/// Pause after each batch, so that writes are few and large.
+const BATCH_INTERVAL: Duration = Duration::from_millis(50);
+/// How long lines are kept for a pipe without a reader, so that a log collector can restart.
+const NO_READER_GRACE: Duration = Duration::from_secs(5);
+
+/// Numbers of lines since the start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    pub written: u64,
+    pub dropped: u64,
+}
 
 #[derive(Default)]
-struct Queue {
-    bytes: Vec<u8>,
-    lines: u64,
-    closed: bool,
-    /// The thread waits to be told of lines.
-    asleep: bool,
+struct State {
+    queue: Vec<u8>,
+    /// Lines in the queue or in the batch that is being written.
+    pending: u64,
+    counts: Counts,
+    is_closed: bool,
+    /// The thread waits for lines, and must be notified.
+    is_idle: bool,
 }
 
 #[derive(Default)]
 struct Shared {
-    queue: Mutex<Queue>,
-    ready: Condvar,
-    written: AtomicU64,
-    dropped: AtomicU64,
+    state: Mutex<State>,
+    changed: Condvar,
 }
 
 impl Shared {
-    fn lock(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits for at most `timeout` while `condition` holds.
+    fn wait_while(
+        &self,
+        timeout: Duration,
+        condition: fn(&mut State) -> bool,
+    ) -> MutexGuard<'_, State> {
+        let waited = self
+            .changed
+            .wait_timeout_while(self.lock(), timeout, condition);
+        waited.unwrap_or_else(PoisonError::into_inner).0
+    }
+
+    /// Counts the lines that end in `bytes` as written or as dropped.
+    fn settle(&self, bytes: &[u8], counter: fn(&mut Counts) -> &mut u64) {
+        let lines = bytes.iter().filter(|&&byte| byte == b'\n').count() as u64;
+        let mut state = self.lock();
+        // If `close` timed out, it has already counted them.
+        let lines = lines.min(state.pending);
+        state.pending -= lines;
+        *counter(&mut state.counts) += lines;
+        if state.is_closed {
+            self.changed.notify_all();
+        }
     }
 }
 
-/// See the module.
+/// The handle through which other threads submit lines. Submitting never waits for the destination.
 pub struct Writer {
     shared: Arc<Shared>,
-    thread: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl Writer {
-    pub fn start(path: PathBuf, bytes_max: u64) -> io::Result<Writer> {
-        let mut log = Log::open(path, bytes_max)?;
+    pub fn start(output: Output) -> io::Result<Writer> {
         let shared = Arc::new(Shared::default());
-        let own = shared.clone();
-        let thread = std::thread::Builder::new()
+        let thread = WriterThread {
+            shared: shared.clone(),
+            is_within_line: output.ends_within_line(),
+            output,
+            no_reader_since: None,
+        };
+        std::thread::Builder::new()
             .name("audit".into())
-            .spawn(move || own.run(&mut log))?;
-        Ok(Writer {
-            shared,
-            thread: Mutex::new(Some(thread)),
-        })
+            .spawn(move || thread.run())?;
+        Ok(Writer { shared })
     }
 
-    /// Takes so many lines out of `bytes`.
-    pub fn take(&self, bytes: &mut Vec<u8>, lines: u64) {
-        let mut queue = self.shared.lock();
-        if queue.closed || queue.bytes.len() + bytes.len() > WAITING_BYTES_MAX {
-            self.shared.dropped.fetch_add(lines, Ordering::Relaxed);
-        } else {
-            queue.bytes.extend_from_slice(bytes);
-            queue.lines += lines;
-            if std::mem::take(&mut queue.asleep) {
-                self.shared.ready.notify_one();
-            }
+    /// Queues or drops `count` whole lines.
+    pub fn submit(&self, lines: &[u8], count: u64) {
+        let mut state = self.shared.lock();
+        if state.is_closed || state.queue.len() + lines.len() > QUEUE_BYTES_MAX {
+            state.counts.dropped += count;
+            return;
         }
-        bytes.clear();
-    }
-
-    pub fn counts(&self) -> (u64, u64) {
-        let Shared {
-            written, dropped, ..
-        } = &*self.shared;
-        (
-            written.load(Ordering::Relaxed),
-            dropped.load(Ordering::Relaxed),
-        )
-    }
-
-    pub fn close(&self) {
-        let mut queue = self.shared.lock();
-        queue.closed = true;
-        self.shared.ready.notify_one();
-        drop(queue);
-        let mut thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(thread) = thread.take() {
-            thread.join().expect("a panic aborts the process");
+        state.queue.extend_from_slice(lines);
+        state.pending += count;
+        if std::mem::take(&mut state.is_idle) {
+            self.shared.changed.notify_all();
         }
+    }
+
+    pub fn counts(&self) -> Counts {
+        self.shared.lock().counts
+    }
+
+    /// Waits up to `timeout` for the pending lines to be written, and counts the rest as dropped. The thread is not
+    /// joined, because it may be blocked in a write.
+    pub fn close(&self, timeout: Duration) {
+        self.shared.lock().is_closed = true;
+        self.shared.changed.notify_all();
+        let mut state = self.shared.wait_while(timeout, |state| state.pending > 0);
+        state.counts.dropped += std::mem::take(&mut state.pending);
+        state.queue.clear();
     }
 }
 
-impl Shared {
-    fn run(&self, log: &mut Log) {
-        let mut bytes = Vec::new();
-        loop {
-            let mut queue = self.lock();
-            while queue.lines == 0 && !queue.closed {
-                queue.asleep = true;
-                queue = self
-                    .ready
-                    .wait(queue)
-                    .unwrap_or_else(PoisonError::into_inner);
-            }
-            let (lines, closed) = (std::mem::take(&mut queue.lines), queue.closed);
-            std::mem::swap(&mut queue.bytes, &mut bytes);
-            drop(queue);
-            if lines > 0 {
-                let count = match log.write(&bytes) {
-                    Ok(()) => &self.written,
-                    Err(_) => &self.dropped,
-                };
-                count.fetch_add(lines, Ordering::Relaxed);
-            }
-            bytes.clear();
-            if closed {
-                return;
-            }
-            std::thread::sleep(GATHER);
-        }
-    }
+struct WriterThread {
+    shared: Arc<Shared>,
+    output: Output,
+    /// The output ends with part of a line, which must be terminated before the next line.
+    is_within_line: bool,
+    no_reader_since: Option<Instant>,
 }
 
-/// The file, and when the next one begins.
-struct Log {
-    path: PathBuf,
-    file: File,
-    bytes: u64,
-    bytes_max: u64,
-    /// The last write may have ended within a line.
-    torn: bool,
-}
-
-impl Log {
-    fn open(path: PathBuf, bytes_max: u64) -> io::Result<Log> {
-        let file = open(&path)?;
-        Ok(Log {
-            bytes: file.metadata()?.len(),
-            path,
-            file,
-            bytes_max,
-            torn: false,
-        })
+impl WriterThread {
+    fn run(mut self) {
+        let mut batch = Vec::new();
+        while self.next_batch(&mut batch) {
+            let mut rest = &batch[..];
+            while let Err(error) = self.write(&mut rest) {
+                if !self.should_retry(&error) {
+                    self.shared.settle(rest, |counts| &mut counts.dropped);
+                    break;
+                }
+                std::thread::sleep(BATCH_INTERVAL);
+            }
+            drop(
+                self.shared
+                    .wait_while(BATCH_INTERVAL, |state| !state.is_closed),
+            );
+        }
     }
 
-    fn write(&mut self, lines: &[u8]) -> io::Result<()> {
-        if self.bytes > 0 && self.bytes + lines.len() as u64 > self.bytes_max {
-            self.rotate()?;
-        }
-        if self.torn {
-            self.file.write_all(b"\n")?;
-            self.torn = false;
-        }
-        self.bytes += lines.len() as u64;
-        let written = self.file.write_all(lines);
-        self.torn = written.is_err();
-        written
+    /// Waits for lines and moves them to `batch`. Returns false once the writer is closed and the queue is empty.
+    fn next_batch(&self, batch: &mut Vec<u8>) -> bool {
+        let waited = self.shared.changed.wait_while(self.shared.lock(), |state| {
+            state.is_idle = state.queue.is_empty() && !state.is_closed;
+            state.is_idle
+        });
+        batch.clear();
+        std::mem::swap(
+            &mut waited.unwrap_or_else(PoisonError::into_inner).queue,
+            batch,
+        );
+        !batch.is_empty()
     }
 
-    /// The file takes the time into its name, as log files do (src/base/rotating-file.ts), which also clears them away.
-    fn rotate(&mut self) -> io::Result<()> {
-        let stem = self.path.with_extension("");
-        let extension = self.path.extension().unwrap_or_default();
-        let mut name = stem.into_os_string();
-        name.push("-");
-        name.push(time_in_name(SystemTime::now()));
-        if !extension.is_empty() {
-            name.push(".");
-            name.push(extension);
+    /// Writes `rest`, and leaves in it the lines that were not written completely.
+    fn write(&mut self, rest: &mut &[u8]) -> io::Result<()> {
+        self.output.prepare(rest.len())?;
+        if self.is_within_line {
+            self.output.write(b"\n")?;
         }
-        if self.path.exists() {
-            fs::rename(&self.path, name)?;
+        let mut unwritten = *rest;
+        while !unwritten.is_empty() {
+            self.is_within_line = unwritten.len() < rest.len();
+            let (written, after) = unwritten.split_at(self.output.write(unwritten)?);
+            self.shared.settle(written, |counts| &mut counts.written);
+            self.no_reader_since = None;
+            if let Some(end) = written.iter().rposition(|&byte| byte == b'\n') {
+                *rest = &unwritten[end + 1..];
+            }
+            unwritten = after;
         }
-        self.file = open(&self.path)?;
-        self.bytes = 0;
-        self.torn = false;
+        self.is_within_line = false;
         Ok(())
     }
-}
 
-fn open(path: &PathBuf) -> io::Result<File> {
-    OpenOptions::new()
-        .create(true)
-        .append(true)
-        .mode(0o600)
-        .open(path)
+    fn should_retry(&mut self, error: &io::Error) -> bool {
+        error.kind() == ErrorKind::BrokenPipe
+            && self
+                .no_reader_since
+                .get_or_insert_with(Instant::now)
+                .elapsed()
+                < NO_READER_GRACE
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs;
+    use std::path::{Path, PathBuf};
 
-    #[test]
-    fn lines_are_written_whole_in_files_of_about_the_size_that_is_asked_for() {
-        let folder = std::env::temp_dir().join(format!("audit-{}", std::process::id()));
-        fs::create_dir(&folder).expect("create");
-        let path = folder.join("audit.log");
-        let writer = Writer::start(path.clone(), 100).expect("start");
-        for i in 0..50 {
-            writer.take(&mut format!("line {i:02}\n").into_bytes(), 1);
-            if i % 10 == 9 {
-                // Its turn has come.
-                while writer.counts().0 <= i {
-                    std::thread::yield_now();
-                }
-            }
+    const HANG: Duration = Duration::from_secs(300);
+
+    fn directory(name: &str) -> PathBuf {
+        let path = std::env::temp_dir().join(format!("audit-{name}-{}", std::process::id()));
+        fs::create_dir(&path).expect("create");
+        path
+    }
+
+    fn start(path: &Path, bytes_max: u64) -> Writer {
+        Writer::start(Output::open(path.into(), bytes_max).expect("open")).expect("start")
+    }
+
+    /// Returns once the line has been written or dropped.
+    fn write_line(writer: &Writer, text: &str) {
+        writer.submit(format!("{text}\n").as_bytes(), 1);
+        let start = Instant::now();
+        while writer.shared.lock().pending > 0 {
+            assert!(start.elapsed() < HANG);
+            std::thread::sleep(Duration::from_millis(1));
         }
-        writer.close();
-        writer.take(&mut b"late\n".to_vec(), 1);
-        assert_eq!(writer.counts(), (50, 1));
-        let files = fs::read_dir(&folder).expect("read");
-        let mut files: Vec<PathBuf> = files.map(|file| file.expect("file").path()).collect();
-        assert!(files.len() >= 4, "{files:?}");
-        // The present one has no time in its name, and comes last.
-        files.sort_by_key(|file| (*file == path, file.clone()));
-        let texts = files
-            .iter()
-            .map(|file| fs::read_to_string(file).expect("text"));
-        let all: String = texts.collect();
-        let expected: String = (0..50).map(|i| format!("line {i:02}\n")).collect();
-        assert_eq!(all, expected);
-        fs::remove_dir_all(&folder).expect("remove");
+    }
+
+    fn counts(written: u64, dropped: u64) -> Counts {
+        Counts { written, dropped }
     }
 
     #[test]
-    fn a_disk_that_is_full_loses_lines_and_they_are_counted() {
-        if !std::path::Path::new("/dev/full").exists() {
+    fn rotates_at_the_maximum_size_without_splitting_lines() {
+        let directory = directory("rotation");
+        let path = directory.join("audit.log");
+        let writer = start(&path, 20);
+        for i in 0..8 {
+            write_line(&writer, &format!("line {i:02}"));
+        }
+        writer.close(HANG);
+        writer.submit(b"late\n", 1);
+        assert_eq!(writer.counts(), counts(8, 1));
+        let files = fs::read_dir(&directory).expect("read");
+        let mut files: Vec<PathBuf> = files.map(|file| file.expect("file").path()).collect();
+        assert_eq!(files.len(), 4, "{files:?}");
+        files.sort_by_key(|file| (*file == path, file.clone()));
+        let all: String = files
+            .iter()
+            .map(|file| fs::read_to_string(file).expect("text"))
+            .collect();
+        assert_eq!(
+            all,
+            (0..8).map(|i| format!("line {i:02}\n")).collect::<String>()
+        );
+        fs::remove_dir_all(&directory).expect("remove");
+    }
+
+    #[test]
+    fn truncation_resets_the_size_and_a_torn_line_is_terminated() {
+        let directory = directory("truncation");
+        let path = directory.join("audit.log");
+        fs::write(&path, "torn").expect("write");
+        let writer = start(&path, 20);
+        write_line(&writer, "first line");
+        assert_eq!(
+            fs::read_to_string(&path).expect("read"),
+            "torn\nfirst line\n"
+        );
+        fs::write(&path, "").expect("truncate");
+        write_line(&writer, "second line");
+        assert_eq!(fs::read_to_string(&path).expect("read"), "second line\n");
+        assert_eq!(fs::read_dir(&directory).expect("read").count(), 1);
+        fs::remove_dir_all(&directory).expect("remove");
+    }
+
+    #[test]
+    fn lines_for_a_deleted_file_that_cannot_be_recreated_are_dropped() {
+        let directory = directory("deleted");
+        let writer = start(&directory.join("audit.log"), 100);
+        fs::remove_dir_all(&directory).expect("remove");
+        write_line(&writer, "lost");
+        fs::create_dir(&directory).expect("create");
+        write_line(&writer, "kept");
+        assert_eq!(writer.counts(), counts(1, 1));
+        assert_eq!(
+            fs::read_to_string(directory.join("audit.log")).expect("read"),
+            "kept\n"
+        );
+        fs::remove_dir_all(&directory).expect("remove");
+    }
+
+    #[test]
+    fn lines_for_a_full_disk_are_dropped() {
+        if !Path::new("/dev/full").exists() {
             return;
         }
-        let writer = Writer::start("/dev/full".into(), 1 << 20).expect("start");
-        writer.take(&mut b"{}\n".to_vec(), 1);
-        writer.close();
-        assert_eq!(writer.counts(), (0, 1));
+        let writer = start(Path::new("/dev/full"), 1 << 20);
+        writer.submit(b"{}\n{}\n", 2);
+        writer.close(HANG);
+        assert_eq!(writer.counts(), counts(0, 2));
     }
 }

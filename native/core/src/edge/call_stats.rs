@@ -1,6 +1,5 @@
 //! What JavaScript is told of a unary call that took long, for its line in the log.
 
-use super::audited;
 use super::batch::call_flag;
 use super::call_table::{Call, MethodKind};
 use super::context::Context;
@@ -18,13 +17,11 @@ const FACTS_END: usize = 64;
 pub fn keep_request(id: u32, message: &[u8], context: &mut Context) {
     let now = context.now;
     let budget = KEPT_BYTES_TOTAL_MAX - context.shown_bytes;
-    let is_logged = context.limits.slow_after != u64::MAX || context.audit.is_some();
-    let (kind, method) = (context.calls.at(id).kind, context.calls.at(id).method);
-    let is_kept = kind == MethodKind::Unary || audited::keeps_request(kind, method, context);
+    let is_logged = context.limits.slow_after != u64::MAX;
     let call = context.calls.at(id);
     call.received = now;
     call.request_bytes = message.len() as u32;
-    if !is_logged || !is_kept {
+    if !is_logged || call.kind != MethodKind::Unary {
         return;
     }
     let shown = message.len().min(REQUEST_BYTES_KEPT);

@@ -79,8 +79,10 @@ pub struct Call {
     pub received: u64,
     /// JavaScript was told that it is slow.
     pub told: bool,
-    /// The audit log was told of it.
-    pub audited: bool,
+    /// Its audit line has been written, or it needs none.
+    pub is_audit_done: bool,
+    /// The summary of its request for the audit log. For a client's stream, one line per message not yet logged.
+    pub audit_summaries: Vec<u8>,
     /// What of its message the log may show.
     pub shown: Vec<u8>,
     /// When its header fields came, in microseconds of the edge's clock.
@@ -157,6 +159,7 @@ impl Call {
             &mut self.kept,
             &mut self.metadata,
             &mut self.shown,
+            &mut self.audit_summaries,
         ]
         .map(std::mem::take);
         for buffer in &mut buffers {
@@ -165,7 +168,7 @@ impl Call {
                 *buffer = Vec::new();
             }
         }
-        let [assembly, kept, metadata, shown] = buffers;
+        let [assembly, kept, metadata, shown, audit_summaries] = buffers;
         let mut pending = std::mem::take(&mut self.pending);
         pending.reset(bytes_kept);
         *self = Call {
@@ -174,6 +177,7 @@ impl Call {
             metadata,
             pending,
             shown,
+            audit_summaries,
             ..Call::default()
         };
     }

@@ -86,7 +86,7 @@ pub struct Context {
     /// Calls that are gone and that JavaScript may still work for, by ID, and the slots of their connections.
     pub orphans: HashMap<u32, u32>,
     pub counters: Arc<Counters>,
-    /// What the audit log is told in this turn.
+    /// The audit lines of this turn.
     pub audit: Option<Lines>,
     /// The number given last to a token.
     pub newest_token: u32,
@@ -102,6 +102,8 @@ pub struct Context {
     pub pending_bytes: usize,
     /// Bytes of requests that are kept for the log.
     pub shown_bytes: usize,
+    /// Total size of all calls' `audit_summaries`.
+    pub audit_summary_bytes: usize,
     /// Microseconds since the process started, as of this turn.
     pub now: u64,
 }
@@ -123,6 +125,7 @@ impl Context {
             relayed: Vec::new(),
             pending_bytes: 0,
             shown_bytes: 0,
+            audit_summary_bytes: 0,
             head: Head::new(),
             now: 0,
         }

@@ -12,6 +12,7 @@ pub mod code {
     pub const RESOURCE_EXHAUSTED: u8 = 8;
     pub const UNIMPLEMENTED: u8 = 12;
     pub const INTERNAL: u8 = 13;
+    pub const UNAVAILABLE: u8 = 14;
 }
 
 /// Bytes before each message: a flag for compression and the length.

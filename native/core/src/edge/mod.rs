@@ -122,7 +122,6 @@ pub struct Edge {
     shared: Arc<Shared>,
     /// There is one if some door has TLS.
     rules: Option<RulesDoor>,
-    audit: Option<Arc<Audit>>,
     addresses: Vec<String>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
@@ -198,7 +197,7 @@ impl Edge {
         };
         let rules = handshakes.as_ref().map(Handshakes::rules);
         let mut context = Context::new(options.limits, options.methods, counters);
-        context.audit = options.audit.clone().map(Lines::new);
+        context.audit = options.audit.map(Lines::new);
         let mut server = Server::new(
             poll,
             listeners,
@@ -216,7 +215,6 @@ impl Edge {
         Ok(Edge {
             shared,
             rules,
-            audit: options.audit,
             addresses,
             thread: Mutex::new(Some(thread)),
         })
@@ -268,9 +266,6 @@ impl Edge {
             .take();
         if let Some(thread) = thread {
             thread.join().expect("a panic aborts the process");
-        }
-        if let Some(audit) = &self.audit {
-            audit.close();
         }
         self.shared.calls.clear_wake();
     }

@@ -72,8 +72,9 @@ impl Connection {
         }
         match self.check(context) {
             Ok(timeout) => self.open(stream, ends_stream, timeout, context),
-            Err(Refusal::Reset(reason)) => self.reset(stream, reason, context),
+            Err(Refusal::Reset(reason)) => self.reject(stream, reason, context),
             Err(Refusal::Answer { http, code, text }) => {
+                self.audit_rejection(code, context);
                 let subtype = subtype(&context.head);
                 self.put_trailers_only(stream, http, subtype, code, text.as_bytes());
                 if !ends_stream {
@@ -82,6 +83,17 @@ impl Connection {
             }
         }
         Ok(())
+    }
+
+    /// Resets a stream that has not become a call.
+    fn reject(&mut self, stream: u32, reason: Reason, context: &mut Context) {
+        // The status that a gRPC client derives from the reset.
+        let status = match reason {
+            Reason::RefusedStream => code::UNAVAILABLE,
+            _ => code::INTERNAL,
+        };
+        self.audit_rejection(status, context);
+        self.reset(stream, reason, context);
     }
 
     /// Header fields after a request's messages: gRPC has none, so only their end counts.
@@ -175,10 +187,10 @@ impl Connection {
         context: &mut Context,
     ) {
         if self.held_bytes >= context.limits.held_bytes_max {
-            return self.reset(stream, Reason::RefusedStream, context);
+            return self.reject(stream, Reason::RefusedStream, context);
         }
         let Some((id, call)) = context.calls.insert() else {
-            return self.reset(stream, Reason::RefusedStream, context);
+            return self.reject(stream, Reason::RefusedStream, context);
         };
         let head = &context.head;
         call.connection = self.slot;

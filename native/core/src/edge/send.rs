@@ -39,6 +39,8 @@ impl Connection {
                 code::OK
             };
             self.answered(id, message, code, context);
+        } else {
+            self.audit_stream_messages(id, context);
         }
         let call = context.calls.at(id);
         if reply.kind == reply_kind::LAST_PART {

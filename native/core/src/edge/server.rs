@@ -153,6 +153,15 @@ impl Server {
             self.write_all();
             self.relay();
             self.free.append(&mut self.freed);
+            if let Some(lines) = &mut self.context.audit {
+                lines.submit();
+            }
+        }
+        // Calls that outlasted the grace period still need their audit lines.
+        for client in self.clients.iter_mut().flatten() {
+            if let Peer::Http2(connection) = &mut client.peer {
+                connection.abandon(&mut self.context);
+            }
         }
         shared::clear_current(&self.shared);
     }
@@ -257,9 +266,6 @@ impl Server {
         if !self.context.records.is_empty() {
             self.shared.calls.append(&mut self.context.records);
             self.shared.calls.wake_if_due();
-        }
-        if let Some(lines) = &mut self.context.audit {
-            lines.hand_over();
         }
     }
 
