@@ -333,6 +333,7 @@ function stateOf(server: EtcdServer): ServerState {
     isLearner: server.core.cluster.view.local?.isLearner === true,
     isAuthOn: server.core.requests.callers.isAuthOn,
     alarms: server.core.alarms.map(({ alarm }) => alarm),
+    storageStall: server.commitMonitor.stall,
     clusterVersion,
     // The storage follows the cluster.
     storageVersion: clusterVersion,

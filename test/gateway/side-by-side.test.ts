@@ -29,6 +29,7 @@ const state: ServerState = {
   isLearner: false,
   isAuthOn: false,
   alarms: [],
+  storageStall: undefined,
   clusterVersion: "3.7.0",
   storageVersion: "3.7.0",
 };

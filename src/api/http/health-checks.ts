@@ -25,6 +25,9 @@ export interface HealthChecksOptions {
   readonly read: (isSerializable: boolean) => { readonly id: number; readonly reply: Promise<unknown> };
 }
 
+/** An etcd-ts extension. /readyz lists it only while it fails, so that a healthy member's output is etcd's. */
+export const storageCheck = "storage_progress";
+
 /** Why the check fails; undefined when it does not. */
 type Check = (request: HttpRequest) => Promise<string | undefined> | string | undefined;
 
@@ -39,6 +42,7 @@ export function healthCheckHandlers(options: HealthChecksOptions): ReadonlyMap<s
     data_corruption: () => (state().alarms.includes(AlarmType.CORRUPT) ? "alarm activated: CORRUPT" : undefined),
     ...reads,
     non_learner: () => (state().isLearner ? "not supported for learner" : undefined),
+    [storageCheck]: () => state().storageStall,
   };
   return new Map([
     ...new CheckGroup("livez", { serializable_read: reads.serializable_read }, options.logger).handlers(),
@@ -64,6 +68,8 @@ class CheckGroup {
   readonly #type: string;
   readonly #checks: Readonly<Record<string, Check>>;
   readonly #logger: Logger;
+  /** The last result of the storage check. */
+  #isStalled = false;
 
   constructor(type: string, checks: Readonly<Record<string, Check>>, logger: Logger) {
     this.#type = type;
@@ -73,12 +79,23 @@ class CheckGroup {
 
   handlers(): [string, Handler][] {
     const names = Object.keys(this.#checks);
-    const all: Handler = (request) => this.#answer(request, `/${this.#type}`, this.#wanted(request));
+    const all: Handler = (request) => this.#answer(request, `/${this.#type}`, this.#toRun(request));
     const single = names.map((name): [string, Handler] => {
       const path = `/${this.#type}/${name}`;
       return [path, (request) => this.#answer(request, path, [name])];
     });
     return [[`/${this.#type}`, all], ...single];
+  }
+
+  /** While storage is stalled, only that check runs: the reads of the others might never return. */
+  #toRun(request: HttpRequest): string[] {
+    const wanted = this.#wanted(request);
+    if (!wanted.includes(storageCheck)) return wanted;
+    const wasStalled = this.#isStalled;
+    this.#isStalled = this.#checks[storageCheck]!(request) !== undefined;
+    if (this.#isStalled) return [storageCheck];
+    if (wasStalled) checkResults.with({ type: this.#type, name: storageCheck }).set(1);
+    return wanted.filter((name) => name !== storageCheck);
   }
 
   /** The checks that a request does not exclude. */

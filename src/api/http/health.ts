@@ -1,9 +1,9 @@
-/** GET /health: alarms, then the leader, then a read of one key under the request timeout (reference/http.md). */
+/** GET /health: alarms, the leader, stalled storage, then a read of one key under the request timeout (reference/http.md). */
 import { goJsonString } from "../../base/index.js";
 import { ErrContextDeadlineExceeded, toStatus } from "../../errors/index.js";
 import { AlarmType, AlarmTypeDescriptor } from "../../proto/index.js";
 import { type HttpRequest, type HttpResponse, methodNotAllowed, plainError, textType } from "./exchange.js";
-import type { HealthChecksOptions } from "./health-checks.js";
+import { storageCheck, type HealthChecksOptions } from "./health-checks.js";
 import { healthFailures, healthSuccess } from "./metrics.js";
 
 export interface HealthOptions extends HealthChecksOptions {
@@ -50,6 +50,11 @@ export class HealthHandler {
     if (!isSerializable && !state().hasLeader) {
       logger.warn("serving /health false; no leader");
       return "RAFT NO LEADER";
+    }
+    const { storageStall } = state();
+    if (storageStall !== undefined && !excluded.has(storageCheck)) {
+      logger.warn("serving /health false; storage has stalled", { reason: storageStall });
+      return `STORAGE STALLED:${storageStall}`;
     }
     return this.#readReason(isSerializable);
   }

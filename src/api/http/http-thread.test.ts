@@ -99,6 +99,23 @@ test("clients' requests wait until the member serves them, and those for metrics
   await thread.close();
 });
 
+test("/health and /readyz fail while storage is stalled, without waiting for a read", async () => {
+  const socketPath = join(folder, "stalled-metrics");
+  const thread = await start({ socketPath: join(folder, "stalled"), metricsSocketPath: socketPath });
+  const reason = "backend commits are not completing";
+  const ready = "/readyz?verbose&exclude=linearizable_read&exclude=serializable_read";
+  const etcdOutput = "[+]data_corruption ok\n[+]non_learner ok\nok\n";
+  thread.setState({ ...unknownState, storageStall: reason });
+  const health = "/health?serializable=true";
+  assert.equal(await ask(socketPath, health), `{"health":"false","reason":"STORAGE STALLED:${reason}"}\n`);
+  assert.equal(await ask(socketPath, "/readyz"), `[-]storage_progress failed: ${reason}\n\n`);
+  assert.equal(await ask(socketPath, `${ready}&exclude=storage_progress`), etcdOutput);
+  thread.setState(unknownState);
+  assert.equal(await ask(socketPath, ready), etcdOutput);
+  assert.equal(await ask(socketPath, "/readyz/storage_progress"), "ok\n");
+  await thread.close();
+});
+
 test("a socket that cannot be made fails the start, and the thread ends in good order", async () => {
   const metricsSocketPath = join(folder, "nowhere", "socket");
   await assert.rejects(start({ metricsSocketPath }), { message: `cannot listen for HTTP on ${metricsSocketPath}` });

@@ -5,6 +5,8 @@ export interface ServerState {
   readonly isAuthOn: boolean;
   /** Numbers of etcdserverpb.AlarmType, in the order of the alarm list. */
   readonly alarms: readonly number[];
+  /** Why the WAL or the backend makes no progress; undefined if both do. */
+  readonly storageStall: string | undefined;
   /** "3.7.0"; undefined before it is decided. */
   readonly clusterVersion: string | undefined;
   readonly storageVersion: string | undefined;
@@ -16,6 +18,7 @@ export const unknownState: ServerState = {
   isLearner: false,
   isAuthOn: false,
   alarms: [],
+  storageStall: undefined,
   clusterVersion: undefined,
   storageVersion: undefined,
 };

@@ -21,6 +21,7 @@ import { DatabaseLock } from "../disk/database-lock.js";
 import { DiskSpace } from "../disk/disk-space.js";
 import { ShortageMark } from "../disk/shortage-mark.js";
 import { IdleMemory } from "./idle-memory.js";
+import { CommitMonitor } from "./commit-monitor.js";
 import { MemberCore } from "./member-core.js";
 import { Replies } from "../requests/replies.js";
 import { PeerService } from "./peer-service.js";
@@ -95,6 +96,7 @@ export class EtcdServer {
   readonly passwords: Passwords;
   /** By which callers prove who they are. */
   readonly tokens: Tokens;
+  readonly commitMonitor: CommitMonitor;
   readonly #network: PeerNetwork;
   readonly #storage: OpenedStorage;
   readonly #logger: Logger;
@@ -223,8 +225,11 @@ export class EtcdServer {
     this.tokens = tokens;
     this.passwords = new Passwords(jobs, this.config.bcryptCost);
     this.snapshots = snapshots;
+    this.commitMonitor = new CommitMonitor({ ...surroundings, raft: core.raft, progress: storage.apply.progress });
+    defragmentations.subscribe(this.commitMonitor);
     this.#ticker = setInterval(() => {
       core.tick();
+      this.commitMonitor.tick();
       tokens.tick();
     }, this.config.heartbeatInterval);
     this.#spaceTimer = setInterval(() => void space.look(), spaceIntervalMs);

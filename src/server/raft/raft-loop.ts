@@ -163,6 +163,14 @@ export class RaftLoop {
   needsSnapshot(index: number): boolean {
     return index === this.#installIndex && index > this.#options.apply.progress.flushedIndex;
   }
+  /** Whether a snapshot from the leader has been accepted, but not yet installed. */
+  get isInstalling(): boolean {
+    return this.needsSnapshot(this.#installIndex);
+  }
+  /** Increases with every completed WAL write. */
+  get durableToken(): number {
+    return this.#durableToken;
+  }
   /** Everything handed to the WAL is durable. */
   get allDurable(): boolean {
     return this.#durableToken === this.#token;

@@ -1,0 +1,84 @@
+/**
+ * Detects storage that has stopped making progress, for /health and /readyz. Reads are served from memory and keep
+ * succeeding during such a stall. The monitor only compares indexes, so it does not depend on the cause, nor on the
+ * thread that hangs.
+ * Thread: main.
+ */
+import type { Logger } from "../../base/index.js";
+import type { Config } from "../../config/index.js";
+import type { RaftLoop } from "../raft/raft-loop.js";
+import { requestTimeoutMs } from "../requests/requests.js";
+
+/** Extra time while a defragmentation, which pauses commits to replace the file, or a snapshot installation runs. */
+const graceMs = { defragmenting: 60_000, installing: 600_000 };
+
+export interface CommitMonitorOptions {
+  readonly config: Pick<Config, "heartbeatInterval" | "electionTimeout" | "backendBatchInterval">;
+  readonly raft: Pick<RaftLoop, "commitIndex" | "isInstalling" | "allDurable" | "durableToken">;
+  readonly progress: { readonly flushedIndex: number };
+  readonly logger: Logger;
+  /** Called when `stall` changes. */
+  readonly stateChanged: () => void;
+}
+
+/** Measures for how long a position has not advanced although there was work to do. */
+class StallClock {
+  stalledMs = 0;
+  #position = 0;
+
+  /** Time is counted in ticks, so that a suspended process does not find itself stalled when it resumes. */
+  tick(tickMs: number, position: number, hasWork: boolean): void {
+    this.stalledMs = hasWork && position === this.#position ? this.stalledMs + tickMs : 0;
+    this.#position = position;
+  }
+}
+
+export class CommitMonitor {
+  /** Describes the stall; undefined while storage is idle or making progress. */
+  stall: string | undefined;
+  readonly #options: CommitMonitorOptions;
+  readonly #backend = new StallClock();
+  readonly #wal = new StallClock();
+  #isDefragmenting = false;
+  #graceMs = 0;
+
+  constructor(options: CommitMonitorOptions) {
+    this.#options = options;
+  }
+
+  defragmenting(isActive: boolean): void {
+    this.#isDefragmenting = isActive;
+  }
+
+  /** Must be called once per heartbeat interval. */
+  tick(): void {
+    const { config, raft, progress } = this.#options;
+    this.#backend.tick(config.heartbeatInterval, progress.flushedIndex, raft.commitIndex > progress.flushedIndex);
+    this.#wal.tick(config.heartbeatInterval, raft.durableToken, !raft.allDurable);
+    // The grace lasts until the next commit, which comes only after the operation has ended.
+    if (this.#backend.stalledMs === 0) this.#graceMs = 0;
+    if (this.#isDefragmenting) this.#graceMs = Math.max(this.#graceMs, graceMs.defragmenting);
+    if (raft.isInstalling) this.#graceMs = graceMs.installing;
+    this.#report(this.#findStall());
+  }
+
+  #findStall(): string | undefined {
+    const { config } = this.#options;
+    const limitMs = requestTimeoutMs(config);
+    if (this.#wal.stalledMs > limitMs) return "WAL writes are not completing";
+    // A stall that has been reported ends with a commit, not with the start of a defragmentation.
+    const extraMs = config.backendBatchInterval + (this.stall === undefined ? this.#graceMs : 0);
+    const isStalled = this.#backend.stalledMs > limitMs + extraMs;
+    return isStalled ? "backend commits are not completing" : undefined;
+  }
+
+  #report(stall: string | undefined): void {
+    if (stall === this.stall) return;
+    const { raft, progress, logger, stateChanged } = this.#options;
+    const fields = { "commit-index": raft.commitIndex, "backend-index": progress.flushedIndex };
+    if (stall === undefined) logger.info("storage is making progress again", fields);
+    else logger.warn("storage has stalled", { reason: stall, ...fields });
+    this.stall = stall;
+    stateChanged();
+  }
+}

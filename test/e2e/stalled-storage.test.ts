@@ -1,0 +1,53 @@
+/** /health and /readyz of a member whose database is on a frozen file system, while its WAL still works. */
+import assert from "node:assert/strict";
+import { mkdir } from "node:fs/promises";
+import { join } from "node:path";
+import { test } from "node:test";
+import {
+  base64,
+  callAt,
+  HttpClient,
+  Member,
+  optionsAlike,
+  ourCommand,
+  StandingDisk,
+  temporaryFolder,
+  until,
+} from "../support/index.js";
+
+test("/health and /readyz fail while the backend cannot commit, and recover with it", async (t) => {
+  const directory = await temporaryFolder();
+  const mount = join(directory.path, "disk");
+  await mkdir(mount);
+  const disk = StandingDisk.mount(mount, `${mount}.image`, 400);
+  let member: Member | null = null;
+  t.after(async () => {
+    if (typeof disk !== "string") disk.unmount();
+    await member?.kill();
+    await directory.remove();
+  });
+  if (typeof disk === "string") return t.skip(disk);
+  const flags = [`--wal-dir=${join(directory.path, "wal")}`];
+  member = await Member.start(await optionsAlike(ourCommand(), join(mount, "data"), flags));
+  const client = new HttpClient(member.port);
+  t.after(() => client.close());
+  const get = async (path: string): Promise<string> => {
+    const { status, body } = await client.send({ method: "GET", path });
+    return `${status} ${body.toString().trim()}`;
+  };
+  const isHealthy = async (): Promise<boolean> => (await get("/health")) === '200 {"health":"true","reason":""}';
+  await until(isHealthy, "the member is healthy");
+
+  disk.stand();
+  await callAt(member.port, "KV/Put", { key: base64("key") });
+  await member.waitForLog("backend commits are not completing");
+  await until(async () => !(await isHealthy()), "/health fails");
+  assert.match(await get("/health"), /^503 .*"STORAGE STALLED:backend commits are not completing"/);
+  assert.match(await get("/readyz"), /^503 \[-\]storage_progress failed/);
+  assert.match(await get("/health?exclude=storage_progress"), /^200 /);
+  assert.equal(await get("/livez"), "200 ok");
+
+  disk.goOn();
+  await until(isHealthy, "the member is healthy again");
+  assert.equal(await get("/readyz"), "200 ok");
+});
