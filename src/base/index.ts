@@ -26,6 +26,7 @@ export { ByteSlab } from "./byte-slab.js";
 export { copyOf } from "./copy-of.js";
 export { EntryBatch, EntryType } from "./entry-batch.js";
 export { parseGoDuration } from "./go-duration.js";
+export { parseTime, TimeError } from "./parse-time.js";
 export { parseGoInteger } from "./go-integer.js";
 export { goJsonString, quoteByte, quoteBytes, quoteText, runeLength } from "./go-text.js";
 export type { Environment } from "./environment.js";

@@ -240,11 +240,10 @@ function checkCertificates(config: Config): void {
     throw new ConfigError("client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url");
 }
 
-function checkBackup({ backupInterval, backupRetention }: Config): void {
-  if (backupInterval <= 0)
-    throw new ConfigError(`--backup-interval must be >0 (set to ${printDuration(backupInterval)})`);
-  if (backupRetention <= 0)
-    throw new ConfigError(`--backup-retention must be >0 (set to ${printDuration(backupRetention)})`);
+/** A shell expands `~` neither after `--flag=` nor in a unit or a configuration file. */
+function checkBackup({ backupTo }: Config): void {
+  if (backupTo.startsWith("~"))
+    throw new ConfigError(`--backup-to ${JSON.stringify(backupTo)} begins with an unexpanded ~; use an absolute path`);
 }
 
 function checkBackupEncryption({ backupTo, backupS3Sse, backupS3SseKmsKeyId }: Config): void {

@@ -162,6 +162,32 @@ export function duration(about: About<number>): Option<number> {
   return { ...option(about, parseDurationMs, printDuration), fromYaml };
 }
 
+const periodMsMin = 1000;
+const periodHint = "write a number with a unit, such as 90m, 1.5h, 7d or 2w";
+const hoursPer: Readonly<Record<string, number>> = { d: 24, w: 7 * 24 };
+
+/**
+ * A period of at least a second, in milliseconds: a Go duration, which may also have days and weeks. The file accepts
+ * the same strings, and whole nanoseconds as for etcd's durations.
+ */
+export function period(about: About<number>): Option<number> {
+  const parse = (value: string): number => {
+    const compact = value.trim().replaceAll(/(?<=\d) +(?=[a-z])|(?<=[a-z]) +(?=\d)/g, "");
+    if (/^[\d.]+$/.test(compact)) throw new OptionValueError(`${compact} has no unit; ${periodHint}`);
+    const inHours = (_: string, count: string, unit: string): string => `${Number(count) * hoursPer[unit]!}h`;
+    const ms = parseGoDuration(compact.replaceAll(/([\d.]+)([dw])/g, inHours));
+    if (ms === undefined) throw new OptionValueError(`not a duration; ${periodHint}`);
+    if (ms < periodMsMin) throw new OptionValueError(`must be at least 1s; ${periodHint}`);
+    return ms;
+  };
+  const fromYaml = (value: unknown): number => {
+    if (typeof value !== "bigint") return parse(typeof value === "number" ? String(value) : asType("string", value));
+    if (value >= periodMsMin * 1e6) return Number(value) / 1e6;
+    throw new OptionValueError(`${value} has no unit and would mean ${value} nanoseconds; ${periodHint}`);
+  };
+  return { ...option(about, parse, printDuration), fromYaml };
+}
+
 /** One of `values`; anything else is refused while flags are parsed. */
 export function choice<const T extends string>(
   about: About<NoInfer<T>> & { values: readonly T[]; refusal?: (value: string) => string },

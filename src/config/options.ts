@@ -13,6 +13,7 @@ import {
   logLevel,
   milliseconds,
   origins,
+  period,
   set,
   text,
   urls,
@@ -628,15 +629,15 @@ export const options = {
     default: "",
     help: "Folder, or s3://bucket/prefix, in which the cluster's leader keeps a backup; the same for all members. Not an option of etcd's.",
   }),
-  "backup-interval": duration({
+  "backup-interval": period({
     section: "backup",
     default: 24 * 3_600_000,
-    help: "Time between two snapshots of it; the log is stored every few seconds. Not an option of etcd's.",
+    help: "Time between full snapshots in the backup, such as 6h or 1d. New log entries are stored every few seconds. (etcd-ts extension)",
   }),
-  "backup-retention": duration({
+  "backup-retention": period({
     section: "backup",
     default: 7 * 24 * 3_600_000,
-    help: "How far back states can be restored. Not an option of etcd's.",
+    help: "How far back the backup can be restored, such as 36h or 7d. Older files are deleted. (etcd-ts extension)",
   }),
   "backup-encryption-key-file": text({
     section: "backup",
