@@ -48,3 +48,15 @@ tests:
               summary: "etcd-b has the alarm NOSPACE"
               description: "With NOSPACE writes are refused; with CORRUPT members hold different data."
       - { alertname: EtcdManyLeaderChanges, eval_time: 25m }
+  - interval: 1m
+    input_series:
+      - { series: 'etcd_backup_conflict{job="etcd-a",instance="1"}', values: "0x30" }
+      - { series: 'etcd_backup_conflict{job="etcd-a",instance="2"}', values: "0x9 1x20" }
+    alert_rule_test:
+      - { alertname: EtcdBackupConflict, eval_time: 9m }
+      - alertname: EtcdBackupConflict
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: etcd-a }
+            exp_annotations:
+              summary: "The backup location of etcd-a holds another history; the cluster may have lost its data"

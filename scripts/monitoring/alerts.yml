@@ -154,6 +154,13 @@ groups:
         annotations:
           summary: "The backup of {{ $labels.job }} lacks what was written in the last {{ $value | humanizeDuration }}"
 
+      - alert: EtcdBackupConflict
+        expr: max by (job) (etcd_backup_conflict{job=~".*etcd.*"}) == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The backup location of {{ $labels.job }} holds another history; the cluster may have lost its data"
+
       - alert: EtcdCertificateExpires
         expr: etcd_tls_certificate_expiration_timestamp_seconds{job=~".*etcd.*"} - time() < 7 * 24 * 3600
         labels: { severity: warning }

@@ -1,7 +1,6 @@
 /** Streaming encryption in the age format (https://age-encryption.org/v1), which authenticates every 64 KiB chunk and the end. */
-import { BackupError } from "./backup-error.js";
 import type { BackupKey } from "./key-file.js";
-import { BackupKeyError } from "./store-errors.js";
+import { BackupKeyError, CorruptFileError } from "./store-errors.js";
 
 /** Every age file starts with this line. */
 const signature = Buffer.from("age-encryption.org/v1\n");
@@ -35,7 +34,7 @@ export interface DecryptOptions {
 
 /**
  * Returns the plaintext of a file, which may or may not be encrypted. Throws BackupKeyError if no key fits, and
- * BackupError if the file is truncated or modified. Errors of the source pass through unchanged.
+ * CorruptFileError if the file is truncated or modified. Errors of the source pass through unchanged.
  */
 export async function* plaintextOf(
   chunks: AsyncIterable<Uint8Array>,
@@ -64,7 +63,7 @@ async function* decrypt(source: PeekableSource, { name, keys }: DecryptOptions):
     // The library has no error classes.
     if (message.startsWith("no identity matched"))
       throw new BackupKeyError(`${name} is encrypted with a key that is not in --backup-encryption-key-file`);
-    throw new BackupError(`${name} is corrupt: decryption failed: ${message}`);
+    throw new CorruptFileError(`${name} is corrupt: decryption failed: ${message}`);
   }
 }
 

@@ -1,255 +1,276 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
-import { EntryBatch, EntryType } from "../base/index.js";
-import { BackupJob, type BackupSource, type BackupState, type SnapshotStream } from "./backup-job.js";
-import type { BackupStore } from "./backup-store.js";
-import { planRestore, readCatalog } from "./catalog.js";
-import { storedLog } from "./stored-log.js";
-import { encodeBatches, readBatches, type EntriesPart } from "./log-file.js";
+import { describe, test } from "node:test";
+import { rangesOf } from "./catalog.js";
+import { readHistories } from "./read-histories.js";
+import { MemoryStore, ModelClock, ModelCluster, restore, type ModelState } from "./model-cluster.test-support.js";
+import { verifyHistory } from "./verify.js";
 
-const second = 1000;
-const hour = 3600 * second;
+const hour = 3_600_000;
+const settings = { intervalMs: hour, retentionMs: 2 * hour };
 
-class MemoryStore implements BackupStore {
-  readonly files = new Map<string, Uint8Array>();
-  /** Is asked before each call; what it throws is the call's outcome. */
-  obstacle: (call: string, name: string) => void = () => {};
-  /** The file as the disk has kept it. */
-  damage: (bytes: Buffer) => Uint8Array = (bytes) => bytes;
+/** A cluster whose backup has a snapshot and a log. */
+async function backedUp(): Promise<ModelCluster> {
+  const cluster = new ModelCluster(new ModelClock(), new MemoryStore(), settings).start();
+  await cluster.sync();
+  await write(cluster, 3);
+  return cluster;
+}
 
-  async list(): Promise<string[]> {
-    this.obstacle("list", "");
-    return [...this.files.keys()];
-  }
-  async *read(name: string): AsyncGenerator<Uint8Array, void> {
-    this.obstacle("read", name);
-    const bytes = this.files.get(name);
-    if (bytes === undefined) throw new Error(`there is no ${name}`);
-    yield bytes;
-  }
-  async write(name: string, pieces: AsyncIterable<Uint8Array>): Promise<void> {
-    const held: Uint8Array[] = [];
-    for await (const piece of pieces) held.push(piece);
-    this.obstacle("write", name);
-    this.files.set(name, this.damage(Buffer.concat(held)));
-  }
-  async remove(name: string): Promise<void> {
-    this.files.delete(name);
+/** Stores `files` log files, `milliseconds` apart. */
+async function write(cluster: ModelCluster, files: number, milliseconds = 5000): Promise<void> {
+  for (let i = 0; i < files; i++) {
+    cluster.put(2);
+    await cluster.poll(0);
+    await cluster.poll(milliseconds);
   }
 }
 
-/** A log of one entry a second, of which the newest are there; `history` is in their bytes. */
-class Log implements BackupSource {
-  readonly history: string;
-  last: number;
-  oldest: number;
+async function assertCurrent(cluster: ModelCluster): Promise<void> {
+  assert.deepEqual((await restore(cluster.store)).state, cluster.last);
+  assert.equal(cluster.state.conflict, null);
+}
 
-  constructor(history: string, last: number, oldest = 1) {
-    this.history = history;
-    this.last = last;
-    this.oldest = oldest;
-  }
+const sibling = ({ clock, store }: ModelCluster, initial?: ModelState): ModelCluster =>
+  new ModelCluster(clock, store, settings, initial);
 
-  async entries(index: number): Promise<EntriesPart | null> {
-    const firstIndex = Math.max(index, this.oldest);
-    if (firstIndex > this.last) return null;
-    const last = Math.min(this.last, firstIndex + 9);
-    const batches = Array.from({ length: last - firstIndex + 1 }, (_, i) => {
-      const data = Buffer.from(`${this.history} ${firstIndex + i}`);
-      const batch = EntryBatch.single({ term: 2, index: firstIndex + i, type: EntryType.Normal, data });
-      return { batch, timeMs: (firstIndex + i) * second };
+test("stores a snapshot and all later entries, in few files", async () => {
+  const cluster = await backedUp();
+  await write(cluster, 200);
+  await assertCurrent(cluster);
+  assert.ok(cluster.store.files.size < 65, `${cluster.store.files.size} files`);
+  assert.equal(cluster.state.restorableMs, cluster.clock.wallMs);
+  assert.deepEqual(cluster.failures, []);
+});
+
+test("stores the last entries when it is stopped", async () => {
+  const cluster = await backedUp();
+  cluster.put();
+  cluster.job.stop();
+  await cluster.job.run();
+  await assertCurrent(cluster);
+});
+
+test("throttles the log unless files fill quickly", async (t) => {
+  const pausesFor = async (megabytes: number, waitedMs: number): Promise<number> => {
+    const cluster = await backedUp();
+    const sleep = t.mock.method(cluster, "sleep");
+    cluster.put(megabytes, 1 << 20);
+    await cluster.poll(0);
+    await cluster.poll(waitedMs);
+    await assertCurrent(cluster);
+    return sleep.mock.callCount();
+  };
+  assert.ok((await pausesFor(1, 5000)) >= 14, "a pause for each 128 KiB that is written or read back");
+  assert.equal(await pausesFor(20, 0), 0);
+});
+
+describe("the same history", () => {
+  test("continues under a new leader without a new snapshot", async () => {
+    const cluster = await backedUp();
+    await write(cluster.elect(1), 3);
+    await assertCurrent(cluster);
+    assert.equal(cluster.store.named(".db").length, 1);
+  });
+
+  test("continues with a snapshot after an outage that outlasts buffers and leaders", async () => {
+    const cluster = await backedUp();
+    for (const leader of [1, 2, 1]) cluster.elect(leader).put(5);
+    cluster.overflow();
+    await write(cluster, 4);
+    await assertCurrent(cluster);
+    const [history] = await readHistories(cluster.store);
+    assert.equal(rangesOf(history!).length, 2);
+    const { errors, warnings } = await verifyHistory(cluster.store, history!);
+    assert.deepEqual(errors, []);
+    assert.match(warnings.join(), /were never stored/);
+  });
+
+  test("continues under a member that joined through a snapshot", async () => {
+    const cluster = await backedUp();
+    cluster.replace(1);
+    await write(cluster, 1);
+    await write(cluster.elect(1), 1);
+    await assertCurrent(cluster);
+  });
+
+  test("continues a backup that has no head, and gives it one", async () => {
+    const cluster = await backedUp();
+    cluster.store.files.delete(cluster.store.named(".json")[0]!);
+    await write(cluster.elect(1), 1);
+    await assertCurrent(cluster);
+    assert.equal(cluster.store.named(".json").length, 1);
+  });
+
+  test("is backed up next to the old files if no member can prove that they are its own", async () => {
+    const cluster = await backedUp();
+    const before = new Map(cluster.store.files);
+    cluster.put(5);
+    cluster.replace(1);
+    await write(cluster.elect(1), 8, hour);
+    assert.equal(cluster.state.conflict?.isRefused, false);
+    for (const [name, bytes] of before) assert.equal(cluster.store.files.get(name), bytes);
+    await assert.rejects(
+      restore(cluster.store),
+      /holds 2 histories; choose one:\n {2}--history \S+ covers revisions 1 /,
+    );
+    // A member that remembers both joins them.
+    await write(cluster.elect(0), 1);
+    await assertCurrent(cluster);
+  });
+});
+
+describe("another history", () => {
+  const strangers: Record<string, (cluster: ModelCluster) => ModelCluster | Promise<ModelCluster>> = {
+    "an empty restart": (cluster) => sibling(cluster),
+    "a restore of the newest state": (cluster) => sibling(cluster, cluster.last),
+    "another cluster": (cluster) => Object.assign(sibling(cluster), { id: "1234" }),
+    "an older copy of the data directory": async (cluster) => {
+      const copy = cluster.copy(cluster.store);
+      await write(cluster, 1);
+      return copy;
+    },
+    "an older copy that repeats the cluster's next term": async (cluster) => {
+      const copy = cluster.copy(cluster.store);
+      await write(cluster.elect(1), 1);
+      return copy;
+    },
+  };
+  for (const [name, create] of Object.entries(strangers)) {
+    test(`changes nothing, even after it has overtaken the backup: ${name}`, async () => {
+      const cluster = await backedUp();
+      const stranger = (await create(cluster)).start();
+      const before = new Map(cluster.store.files);
+      await stranger.sync();
+      assert.equal(stranger.state.conflict?.isRefused, true);
+      stranger.put(100);
+      stranger.overflow();
+      await write(stranger.elect(2), 5, hour);
+      assert.deepEqual([stranger.state.conflict?.isRefused, stranger.state.restorableMs], [true, null]);
+      assert.deepEqual(cluster.store.files, before);
     });
-    return { firstIndex, index: last, revision: last, timeMs: last * second, bytes: encodeBatches(batches) };
   }
 
-  async snapshot(): Promise<SnapshotStream> {
-    const pieces = [Buffer.from(`${this.history} up to ${this.last}`)];
-    const point = { index: this.last, revision: this.last, timeMs: this.last * second };
-    return { ...point, pieces: asyncOf(pieces) };
+  test("starts its backup once the location has been emptied", async () => {
+    const stranger = sibling(await backedUp()).start();
+    await stranger.sync();
+    stranger.store.files.clear();
+    await stranger.sync();
+    await assertCurrent(stranger);
+  });
+
+  test("of two clones that continue one backup, the first to write keeps it", async () => {
+    const cluster = await backedUp();
+    const clone = cluster.copy(cluster.store).start();
+    await clone.poll(0);
+    await write(cluster, 1);
+    await write(clone, 2);
+    assert.equal(clone.state.conflict?.isRefused, true);
+    await assertCurrent(cluster);
+  });
+});
+
+describe("retention", () => {
+  test("deletes what is older than the period, across leader changes", async () => {
+    const cluster = await backedUp();
+    for (let i = 0; i < 11; i++) await write(cluster.elect(i % 3), 6, hour / 12);
+    const [history] = await readHistories(cluster.store);
+    const ageMs = cluster.clock.wallMs - history!.snapshots[0]!.timeMs;
+    assert.ok(ageMs >= 2 * hour && ageMs < 4 * hour, `${ageMs / hour} hours`);
+    assert.ok(history!.logs[0]!.index > history!.snapshots[0]!.index);
+    assert.deepEqual((await verifyHistory(cluster.store, history!)).errors, []);
+    await assertCurrent(cluster);
+  });
+
+  for (const years of [1, -1]) {
+    test(`deletes nothing early, and snapshots continue, when the clock jumps by ${years} year`, async () => {
+      const cluster = await backedUp();
+      const [oldest] = cluster.store.named(".db");
+      cluster.clock.wallMs += years * 365 * 24 * hour;
+      await write(cluster.elect(1), 18, hour / 12);
+      assert.ok(cluster.store.files.has(oldest!));
+      assert.equal(cluster.store.named(".db").length, 3);
+      await assertCurrent(cluster);
+    });
   }
-}
+});
 
-async function* asyncOf(pieces: readonly Uint8Array[]): AsyncGenerator<Uint8Array, void> {
-  yield* pieces;
-}
+describe("store faults", () => {
+  /** Counts the bytes of log files that reach the store, and then calls `fault`. */
+  function countUploads({ store }: ModelCluster, fault: MemoryStore["after"] = () => {}): { bytes: number } {
+    const uploaded = { bytes: 0 };
+    store.after = (call, name) => {
+      if (call === "write" && name.endsWith(".log")) uploaded.bytes += store.files.get(name)!.length;
+      fault(call, name);
+    };
+    return uploaded;
+  }
 
-/** A member that leads, its clock, and what it has been told. */
-class Leader {
-  readonly store: MemoryStore;
-  readonly log: Log;
-  readonly job: BackupJob;
-  state: BackupState = { restorableMs: null, snapshotMs: null, failure: null };
+  const failing =
+    (isAffected: (call: string, name: string) => boolean) =>
+    (call: string, name: string): void => {
+      if (isAffected(call, name)) throw new Error("store fault");
+    };
 
-  constructor(store: MemoryStore, log: Log, retentionMs = 100 * hour) {
-    this.store = store;
-    this.log = log;
-    this.job = new BackupJob({
-      store,
-      source: log,
-      member: "8e9e05c52164694d",
-      intervalMs: hour,
-      retentionMs,
-      onState: (state) => (this.state = state),
-      wallMs: () => this.log.last * second,
-      sleep: () => this.sleep(),
+  const faults: Record<string, (cluster: ModelCluster) => { bytes: number }> = {
+    "deletes are forbidden": (cluster) => {
+      cluster.store.before = failing((call) => call === "remove");
+      return countUploads(cluster);
+    },
+    "every response to a write or delete is lost": (cluster) =>
+      countUploads(
+        cluster,
+        failing(() => true),
+      ),
+    "files cannot be overwritten": (cluster) => {
+      cluster.store.before = failing((call, name) => call === "write" && cluster.store.files.has(name));
+      return countUploads(cluster);
+    },
+  };
+  for (const [name, inject] of Object.entries(faults)) {
+    test(`the backup continues and uploads no more than usual if ${name}`, async () => {
+      const [healthy, cluster] = [await backedUp(), await backedUp()];
+      const [usual, uploaded] = [countUploads(healthy), inject(cluster)];
+      for (const each of [healthy, cluster]) await write(each, 150, 100_000);
+      assert.equal(uploaded.bytes, usual.bytes);
+      assert.equal(cluster.state.snapshotMs, healthy.state.snapshotMs);
+      await assertCurrent(cluster);
     });
   }
 
-  sleep(): Promise<void> {
-    return new Promise((resolve) => setImmediate(resolve));
+  test("a file that is read back wrong is retried with the same entries", async () => {
+    const cluster = await backedUp();
+    const names = new Set<string>();
+    cluster.store.after = (call, name) => {
+      if (call !== "write") return;
+      names.add(name);
+      cluster.store.flipByte(name);
+    };
+    await write(cluster, 5);
+    assert.equal(names.size, 1);
+    assert.match(cluster.failures[0]!, /was not read back as it was written/);
+    cluster.store.after = () => {};
+    await cluster.sync();
+    await assertCurrent(cluster);
+  });
+
+  test("a failing snapshot is retried less and less often", async (t) => {
+    const cluster = await backedUp();
+    cluster.store.before = failing((call, name) => call === "write" && name.endsWith(".db"));
+    const snapshot = t.mock.method(cluster, "snapshot");
+    await write(cluster, 120, 60_000);
+    assert.ok(
+      snapshot.mock.callCount() >= 2 && snapshot.mock.callCount() < 12,
+      `${snapshot.mock.callCount()} attempts`,
+    );
+    await assertCurrent(cluster);
+  });
+
+  for (const suffix of ["", ".db", ".log"]) {
+    test(`the backup recovers after all files named *${suffix} have disappeared`, async () => {
+      const cluster = await backedUp();
+      for (const name of cluster.store.named(suffix)) cluster.store.files.delete(name);
+      await write(cluster, 10, 60_000);
+      await assertCurrent(cluster);
+    });
   }
-
-  /** So many entries are committed, one a second, in between `turns` turns of the job. */
-  async commit(entries: number, turns = 1): Promise<void> {
-    for (let i = 0; i < turns; i++) {
-      this.log.last += entries / turns;
-      await this.job.turn();
-      // What a turn begins beside the others.
-      for (let j = 0; j < 50; j++) await new Promise((resolve) => setImmediate(resolve));
-    }
-  }
-
-  /** Stores what waits. */
-  async end(): Promise<void> {
-    this.job.stop();
-    await this.job.run();
-  }
-}
-
-/** Entries that a restore to the newest state reads, behind its snapshot. */
-function restored({ files }: MemoryStore): { readonly snapshot: string; readonly entries: readonly string[] } {
-  const { snapshot, logs } = planRestore(readCatalog([...files.keys()]), {});
-  const entries = new Map<number, string>();
-  for (const { name } of logs) {
-    for (const { batch } of readBatches(name, files.get(name)!)) {
-      if (batch.firstIndex <= snapshot.index) continue;
-      entries.set(batch.firstIndex, Buffer.from(batch.bytes).toString());
-    }
-  }
-  // The digest is behind the text.
-  return {
-    snapshot: Buffer.from(files.get(snapshot.name)!.subarray(0, -32)).toString(),
-    entries: [...entries.values()],
-  };
-}
-
-const entriesOf = (history: string, from: number, to: number): string[] =>
-  Array.from({ length: to - from + 1 }, (_, i) => `${history} ${from + i}`);
-
-test("a snapshot and all entries behind it are there, in few files", async () => {
-  const leader = new Leader(new MemoryStore(), new Log("a", 20));
-  await leader.commit(10);
-  await leader.commit(1200, 200);
-  await leader.end();
-  assert.deepEqual(restored(leader.store), { snapshot: "a up to 30", entries: entriesOf("a", 31, 1230) });
-  assert.ok(leader.store.files.size < 65, `${leader.store.files.size} files`);
-  assert.deepEqual(leader.state, { restorableMs: 1230 * second, snapshotMs: 30 * second, failure: null });
-});
-
-test("the log can be read while the leader makes one file of many", async () => {
-  const leader = new Leader(new MemoryStore(), new Log("a", 20));
-  await leader.commit(300, 50);
-  const plan = planRestore(readCatalog(await leader.store.list()), {});
-  const names: string[] = [];
-  let last = plan.snapshot.index;
-  for await (const { log } of storedLog(leader.store, plan)) {
-    assert.ok(log.firstIndex <= last + 1, "nothing is left out");
-    last = log.index;
-    names.push(log.name);
-    if (names.length === 3) await leader.commit(900, 150);
-  }
-  assert.ok(last >= plan.logs.at(-1)!.index);
-  assert.ok(!plan.logs.some(({ name }) => name === names[3]), "the rest has another name");
-});
-
-test("another leader goes on where the last one has stopped", async () => {
-  const store = new MemoryStore();
-  await new Leader(store, new Log("a", 20)).commit(100, 10);
-  const next = new Leader(store, new Log("a", 120, 90));
-  await next.commit(50, 10);
-  await next.end();
-  assert.equal(readCatalog([...store.files.keys()]).length, 1);
-  assert.deepEqual(restored(store), { snapshot: "a up to 30", entries: entriesOf("a", 31, 170) });
-});
-
-test("a gap, and another history with the same indexes and terms, begin a series of their own", async () => {
-  const store = new MemoryStore();
-  await new Leader(store, new Log("a", 20)).commit(100, 10);
-  const late = new Leader(store, new Log("a", 300, 200));
-  await late.commit(50, 10);
-  await late.end();
-  assert.deepEqual(restored(store), { snapshot: "a up to 305", entries: entriesOf("a", 306, 350) });
-  const other = new Leader(store, new Log("b", 400));
-  await other.commit(50, 10);
-  other.log.oldest = 600;
-  await other.commit(200);
-  await other.commit(10);
-  await other.end();
-  assert.deepEqual(restored(store), { snapshot: "b up to 650", entries: entriesOf("b", 651, 660) });
-  assert.equal(readCatalog([...store.files.keys()]).length, 4);
-});
-
-test("a store that fails, or keeps other bytes, costs time and nothing else", async () => {
-  const store = new MemoryStore();
-  const leader = new Leader(store, new Log("a", 20));
-  await leader.commit(10);
-  store.obstacle = (call) => {
-    if (call === "write") throw new Error("no space");
-  };
-  await assert.rejects(leader.commit(10), /no space/);
-  store.obstacle = () => {};
-  store.damage = (bytes) => bytes.subarray(1);
-  await assert.rejects(leader.commit(10), /was not read back as it was written/);
-  store.damage = (bytes) => bytes;
-  await leader.commit(10);
-  assert.deepEqual(restored(store), { snapshot: "a up to 30", entries: entriesOf("a", 31, 60) });
-});
-
-test("snapshots are made on time, and what is older than the retention goes", async () => {
-  const leader = new Leader(new MemoryStore(), new Log("a", 20), 2 * hour);
-  await leader.commit(5 * 3600, 600);
-  await leader.end();
-  const [series, ...others] = readCatalog([...leader.store.files.keys()]);
-  assert.deepEqual(others, []);
-  const hours = series!.snapshots.map(({ timeMs }) => Math.floor(timeMs / hour));
-  assert.deepEqual(hours, [2, 3, 4]);
-  assert.ok(series!.logs[0]!.index > series!.snapshots[0]!.index);
-  const { entries } = restored(leader.store);
-  assert.equal(entries.at(-1), `a ${leader.log.last}`);
-});
-
-test("once files are gone a new series begins", async () => {
-  const leader = new Leader(new MemoryStore(), new Log("a", 20));
-  await leader.commit(10);
-  leader.store.files.clear();
-  await assert.rejects(leader.commit(900, 150), /files of the backup are gone; it begins anew/);
-  await leader.commit(20, 2);
-  await leader.end();
-  assert.equal(restored(leader.store).entries.at(-1), `a ${leader.log.last}`);
-});
-
-test("what is stopped stores its last entries", async () => {
-  const leader = new Leader(new MemoryStore(), new Log("a", 20));
-  await leader.commit(10);
-  leader.log.last += 2;
-  const running = leader.job.run();
-  leader.job.stop();
-  await running;
-  assert.equal(restored(leader.store).entries.at(-1), "a 32");
-});
-
-test("the log is written in small pieces with rests, unless files fill quickly", async (t) => {
-  const restsOf = async (entries: number): Promise<number> => {
-    const leader = new Leader(new MemoryStore(), new Log("x".repeat(1 << 20), 1));
-    await leader.commit(5, 5);
-    const sleep = t.mock.method(leader, "sleep");
-    await leader.commit(entries);
-    const rests = sleep.mock.callCount();
-    assert.ok([...leader.store.files.keys()].some((name) => !name.endsWith(".db")));
-    await leader.end();
-    return rests;
-  };
-  assert.ok((await restsOf(1)) >= 7 * 8, "a rest for each 128 KiB");
-  const [first, more] = [await restsOf(20), await restsOf(60)];
-  assert.equal(more, first, "only the file that had waited is written with rests");
 });

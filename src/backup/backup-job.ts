@@ -1,83 +1,93 @@
 /**
- * Keeps a backup up to date for as long as its member leads: every few seconds the new entries, now and then a snapshot.
+ * Keeps a backup up to date while its member is the leader: new entries every few seconds, and a snapshot per interval.
  *
- * A member that begins to lead goes on with the newest series if the entries at its end are the member's own, too.
- * Otherwise, and wherever entries were missed, a new series begins. Whatever fails is tried again; what is to be stored
- * waits meanwhile, here up to `logBytesMax`, and with the member as long as that has room.
+ * The job writes only to a history that it has proven to be the member's own, or to a new one (ownership.ts). It checks
+ * before each write that nothing else has changed that history. Failed writes are retried with the same bytes. Entries
+ * wait here, up to `logBytesMax`, and then in the member's buffer; if that overflows, a new snapshot closes the gap.
  */
 import { createHash } from "node:crypto";
-import { crc32c } from "../native/index.js";
 import { BackupError } from "./backup-error.js";
-import { readWhole, type BackupStore } from "./backup-store.js";
-import {
-  logName,
-  logsBehind,
-  obsoleteFiles,
-  readCatalog,
-  seriesName,
-  snapshotName,
-  type Point,
-  type StoredLog,
-} from "./catalog.js";
+import type { BackupStore } from "./backup-store.js";
+import { coverageText, historyName, logName, reachOf, snapshotName, type History } from "./catalog.js";
+import { readHistories } from "./read-histories.js";
+import type { Point } from "./head.js";
+import { HistoryHead } from "./history-head.js";
 import { readBatches, type EntriesPart } from "./log-file.js";
+import { OwnershipCheck, type MemberLog } from "./ownership.js";
+import { expiredFiles, SnapshotAges } from "./retention.js";
+import { checkSnapshot } from "./snapshot-digest.js";
+import { VerifiedWriter } from "./verified-writer.js";
 
-/** Between two looks for new entries, and at what else is due: far less than it takes to write what the member keeps. */
-const turnMs = 200;
-/** A file that has filled sooner is written without rests. */
-const hurryMs = 2000;
-/** Entries are stored when the first of them has waited for so long, or when there are so many bytes. */
+/** Poll interval. Must be much shorter than the time it takes to fill the member's entry buffer. */
+const pollMs = 200;
+/** Skip throttling when a file fills faster than this, or the backup would fall behind. */
+const unthrottledBelowMs = 2000;
+/** Entries are stored when the first of them has waited this long, or when they reach this size. */
 const logMsMax = 5000;
 const logBytesMax = 16 << 20;
-/** So many small files of the log become one. */
+/** Number of small log files that are merged into one. */
 const filesMergedMax = 60;
-/** Between two looks whether the files are still there. */
-const checkMs = 5 * 60_000;
+/** Time between listings of the location, which reveal missing files and other histories. */
+const surveyMs = { writing: 5 * 60_000, refused: 10_000 };
 const retryMs = 5000;
-const snapshotRetryMs = 60_000;
-/** Of a file that is written with rests: a flush of the member's log waits for no more than one, about 0.2 ms. */
-const pieceBytes = 128 << 10;
-/** Between two pieces at most, however long the first has taken. */
-const restMsMax = 1000;
+/** The delay after a failed snapshot doubles from `min` to `max`, because each attempt may upload the whole database. */
+const snapshotRetryMs = { min: 10_000, max: 30 * 60_000 };
+/** A round of deletions is abandoned after this many failures. */
+const failedDeletesMax = 100;
 
-/** A snapshot's file on its way. */
+/** A snapshot file that is being produced. */
 export interface SnapshotStream extends Point {
   readonly pieces: AsyncIterable<Uint8Array>;
 }
 
 /** The member, as a backup needs it. */
-export interface BackupSource {
-  /** Committed entries from `index` on, or from the oldest that are still there; null: there are none yet. */
-  entries(index: number): Promise<EntriesPart | null>;
-  /** The state as it is now. */
+export interface BackupSource extends MemberLog {
+  /** Opens a snapshot of the current state. */
   snapshot(): Promise<SnapshotStream>;
 }
 
-/** What a backup has come to. */
+/** The location holds histories that are not the member's. */
+export interface BackupConflict {
+  /** true: the member stores nothing. false: it keeps its own history next to the others. */
+  readonly isRefused: boolean;
+  readonly histories: readonly { readonly id: string; readonly covers: string }[];
+}
+
 export interface BackupState {
-  /** All that was committed until then can be restored; null: nothing can be yet. */
+  /** Everything committed before this time can be restored; null if nothing can be restored yet. */
   readonly restorableMs: number | null;
-  /** Of the newest snapshot. */
+  /** Time of the newest snapshot. */
   readonly snapshotMs: number | null;
-  /** Why the last attempt has failed. */
+  /** Why the last attempt failed. */
   readonly failure: string | null;
+  readonly conflict: BackupConflict | null;
 }
 
 export interface BackupOptions {
   readonly store: BackupStore;
   readonly source: BackupSource;
-  /** The member's ID in hex. */
-  readonly member: string;
-  /** Between two snapshots. */
+  /** Cluster ID in hex. */
+  readonly cluster: string;
+  /** Time between snapshots. */
   readonly intervalMs: number;
   /** How far back states can be restored. */
   readonly retentionMs: number;
   readonly onState: (state: BackupState) => void;
+  /** Returns a random ID in hex for a new history. */
+  readonly randomId: () => string;
+  /** The wall clock, which only labels things. */
   readonly wallMs: () => number;
-  /** Resolves after so long. */
+  /** The clock for every schedule and age. */
+  readonly monotonicMs: () => number;
   readonly sleep: (milliseconds: number) => Promise<void>;
 }
 
-type Pieces = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
+/** The history that the job writes. */
+interface Claim {
+  readonly id: string;
+  readonly head: HistoryHead;
+  readonly ages: SnapshotAges;
+}
 
 /** Consecutive parts in one file. */
 interface RecentLog {
@@ -87,35 +97,46 @@ interface RecentLog {
 
 export class BackupJob {
   readonly #options: BackupOptions;
-  /** null: to be found, or begun. */
-  #series: string | null = null;
-  /** The entry to be asked for next. */
-  #next = 0;
+  readonly #ownership: OwnershipCheck;
+  readonly #writer: VerifiedWriter;
+  /** null: the location has not been read yet, or belongs to another history. */
+  #claim: Claim | null = null;
+  #conflict: BackupConflict | null = null;
+  #surveyAtMs = -Infinity;
+  /** Consecutive entries for the next log file. */
   #pending: EntriesPart[] = [];
   #pendingSinceMs = 0;
+  /** No more is added to `#pending`: it is full, a gap follows it, or its write is being retried. */
+  #isSealed = false;
+  #isHeadDue = false;
   /** Small files at the end of the log. */
   #recent: RecentLog[] = [];
-  #checkedMs = 0;
   #restorableMs: number | null = null;
-  /** The newest snapshot of the series. */
-  #snapshot: Point | null = null;
-  #snapshotUnderWay: Promise<void> | null = null;
-  #snapshotAfterMs = 0;
+  /** The newest snapshot, and when it was taken by the monotonic clock. */
+  #snapshot: (Point & { readonly takenMs: number }) | null = null;
+  /** The newest state can be restored only from a snapshot at this index or later, because of a gap. */
+  #snapshotIndexMin = 0;
+  #snapshotTask: Promise<void> | null = null;
+  #snapshotRetry = { atMs: -Infinity, delayMs: snapshotRetryMs.min };
+  /** The snapshot task waits for a poll that stores everything. */
+  #flushWaiter: { readonly resolve: () => void; readonly reject: (error: unknown) => void } | null = null;
   #stopping = false;
   #wake: () => void = () => {};
 
   constructor(options: BackupOptions) {
     this.#options = options;
+    this.#ownership = new OwnershipCheck(options.store, options.source, options.cluster);
+    this.#writer = new VerifiedWriter(options.store, async (ms) => (this.#stopping ? undefined : options.sleep(ms)));
   }
 
   /** Resolves after `stop`, once the last entries are stored or have failed to be. */
   async run(): Promise<void> {
     while (!this.#stopping) {
-      const isDone = await this.#tried(() => this.turn());
-      if (!this.#stopping) await this.#pause(isDone ? turnMs : retryMs);
+      const succeeded = await this.#attempt(() => this.poll());
+      if (!this.#stopping) await this.#pause(succeeded ? pollMs : retryMs);
     }
-    await this.#tried(() => this.turn());
-    await this.#snapshotUnderWay;
+    await this.#attempt(() => this.poll());
+    await this.#snapshotTask;
   }
 
   async #pause(milliseconds: number): Promise<void> {
@@ -123,38 +144,40 @@ export class BackupJob {
     await Promise.race([this.#options.sleep(milliseconds), stopped]);
   }
 
-  /** No snapshot goes on; entries up to now are still stored. */
+  /** Abandons a snapshot in progress. Entries committed so far are still stored. */
   stop(): void {
     this.#stopping = true;
     this.#wake();
   }
 
-  /** Does what is due. */
-  async turn(): Promise<void> {
-    const { source, wallMs, onState } = this.#options;
-    const nowMs = wallMs();
-    if (this.#series === null) {
-      const oldest = await source.entries(0);
-      if (oldest === null) return;
-      await this.#goOn(oldest);
+  /** Does whatever is due. */
+  async poll(): Promise<void> {
+    const { wallMs, monotonicMs, onState } = this.#options;
+    const startMs = wallMs();
+    const waiter = this.#flushWaiter;
+    this.#flushWaiter = null;
+    this.#isHeadDue ||= waiter !== null;
+    try {
+      if (monotonicMs() >= this.#surveyAtMs) await this.#survey();
+      await this.#storeEntries(waiter !== null || this.#stopping);
+      waiter?.resolve();
+    } catch (error) {
+      waiter?.reject(error);
+      throw error;
     }
-    for (let hasAll = false; !hasAll;) {
-      hasAll = await this.#pull();
-      if (this.#isLogDue()) await this.#storeLog();
-    }
-    if (nowMs - this.#checkedMs >= checkMs) await this.#checkSeries(nowMs);
-    if (this.#pending.length === 0) this.#restorableMs = nowMs;
-    if (this.#isSnapshotDue()) this.#snapshotUnderWay = this.#storeSnapshot(this.#series!);
+    if (this.#pending.length === 0 && !this.#needsSnapshot) this.#restorableMs = startMs;
+    if (this.#claim !== null && this.#isSnapshotDue()) this.#snapshotTask = this.#runSnapshotTask(this.#claim.id);
     onState(this.#state(null));
   }
 
   #state(failure: string | null): BackupState {
     const snapshotMs = this.#snapshot?.timeMs ?? null;
-    return { restorableMs: snapshotMs === null ? null : this.#restorableMs, snapshotMs, failure };
+    const restorableMs = snapshotMs === null ? null : this.#restorableMs;
+    return { restorableMs, snapshotMs, failure, conflict: this.#conflict };
   }
 
-  /** False: it has failed, and the member was told. */
-  async #tried(step: () => Promise<void>): Promise<boolean> {
+  /** Runs a step, reports its failure to the member, and returns whether it succeeded. */
+  async #attempt(step: () => Promise<void>): Promise<boolean> {
     try {
       await step();
       return true;
@@ -164,202 +187,214 @@ export class BackupJob {
     }
   }
 
-  /** Takes up the newest series, or begins one with the oldest entry that is there. */
-  async #goOn(oldest: EntriesPart): Promise<void> {
-    const series = readCatalog(await this.#options.store.list()).findLast(({ snapshots }) => snapshots.length > 0);
-    const snapshot = series?.snapshots.at(-1);
-    const last = series && logsBehind(series, snapshot!.index).at(-1);
-    if (last === undefined || !(await this.#isOurs(last))) return this.#begin(oldest.firstIndex);
-    this.#series = series!.name;
-    this.#snapshot = snapshot!;
-    this.#next = last.index + 1;
+  /** Reads the location, and decides whether and where to write. */
+  async #survey(): Promise<void> {
+    const { store, monotonicMs } = this.#options;
+    const { own, others, isRefused } = await this.#ownership.run(await readHistories(store), this.#claim?.id ?? null);
+    const histories = others.map((history) => ({ id: history.id, covers: coverageText(history) }));
+    this.#conflict = others.length === 0 ? null : { isRefused, histories };
+    this.#surveyAtMs = monotonicMs() + (isRefused ? surveyMs.refused : surveyMs.writing);
+    if (!isRefused) return this.#resume(own, others);
+    this.#claim = this.#snapshot = null;
+    this.#pending = [];
+    this.#recent = [];
   }
 
-  #begin(firstIndex: number): void {
-    const { wallMs, member } = this.#options;
-    this.#series = seriesName(wallMs(), member);
-    this.#next = firstIndex;
-    this.#recent = [];
-    this.#snapshot = null;
-    this.#snapshotAfterMs = 0;
+  /** Continues the first of `own`, or starts a history if there is none. */
+  #resume(own: readonly History[], others: readonly History[]): void {
+    const { store, cluster, retentionMs, wallMs, monotonicMs, randomId } = this.#options;
+    const [history] = own;
+    const previous = others.some(({ directories }) => directories.includes(this.#claim?.id ?? "")) ? null : this.#claim;
+    const id = history?.id ?? previous?.id ?? historyName(wallMs(), randomId());
+    const isSame = previous?.id === id && history !== undefined;
+    const ages = isSame ? previous.ages : new SnapshotAges(history, retentionMs, monotonicMs);
+    const head = new HistoryHead({ store, id, cluster, own, ages });
+    if (isSame) head.inherit(previous.head);
+    else this.#recent = [];
+    this.#claim = { id, head, ages };
+    this.#pending = this.#pending.filter(({ index }) => index > head.endIndex);
+    this.#isHeadDue ||= own.length > 1 || (history !== undefined && history.head === null);
+    this.#resumeSnapshots(history, head.endIndex);
+  }
+
+  #resumeSnapshots(history: History | undefined, endIndex: number): void {
+    const { wallMs, monotonicMs } = this.#options;
+    const newest = history?.snapshots.at(-1);
+    this.#snapshotIndexMin = newest !== undefined && reachOf(history!, newest).index < endIndex ? endIndex : 0;
+    if (newest === undefined) this.#snapshot = null;
+    else if (newest.index !== this.#snapshot?.index) {
+      // Only the wall clock knows the age of another leader's snapshot. One from the future is replaced at once.
+      const ageMs = wallMs() - newest.timeMs;
+      this.#snapshot = { ...newest, takenMs: ageMs < -logMsMax ? -Infinity : monotonicMs() - ageMs };
+    }
+  }
+
+  /** Fetches new entries, and stores those that are due, or all of them. */
+  async #storeEntries(storesAll: boolean): Promise<void> {
+    const { source, monotonicMs } = this.#options;
+    for (let hasMore = true; hasMore && this.#claim !== null;) {
+      await this.#fetch(this.#claim);
+      hasMore = this.#isSealed;
+      const hasWaited = monotonicMs() - this.#pendingSinceMs >= logMsMax;
+      const isLogDue = this.#pending.length > 0 && (hasMore || hasWaited || storesAll);
+      if (!isLogDue && !this.#isHeadDue) return;
+      const claim = await this.#confirmedClaim();
+      if (claim === null) return;
+      if (isLogDue && this.#pending.length > 0) await this.#storeLog(claim);
+      this.#isHeadDue = false;
+      // The log is usable without the head, so a store that refuses to overwrite it must not stop the backup.
+      await this.#attempt(async () => claim.head.write(await source.lineage()));
+      await this.#mergeRecent(claim, !hasMore);
+    }
+  }
+
+  async #confirmedClaim(): Promise<Claim | null> {
+    if (!(await this.#claim!.head.isUnchanged())) await this.#survey();
+    return this.#claim;
+  }
+
+  async #fetch({ head }: Claim): Promise<void> {
+    const { source, monotonicMs } = this.#options;
+    this.#isSealed &&= this.#pending.length > 0;
+    while (!this.#isSealed) {
+      const next = (this.#pending.at(-1)?.index ?? head.endIndex) + 1;
+      const part = await source.entries(next);
+      if (part === null) return;
+      const isFirst = this.#pending.length === 0;
+      const fits = isFirst || part.firstIndex === next;
+      if (isFirst) this.#pendingSinceMs = monotonicMs();
+      if (fits) this.#pending.push(part);
+      this.#isSealed = !fits || bytesOf(this.#pending) >= logBytesMax;
+    }
+  }
+
+  async #storeLog({ id, head }: Claim): Promise<void> {
+    const parts = this.#pending;
+    const { firstIndex } = parts[0]!;
+    this.#isSealed = true;
+    const isThrottled = this.#options.monotonicMs() - this.#pendingSinceMs >= unthrottledBelowMs;
+    const name = await this.#writeLog(id, parts, isThrottled);
+    if (firstIndex > head.endIndex + 1) this.#snapshotIndexMin = firstIndex - 1;
+    if (firstIndex - 1 !== this.#recent.at(-1)?.parts.at(-1)!.index) this.#recent = [];
+    this.#recent.push({ name, parts });
+    head.addLog(
+      parts.flatMap(({ bytes }) => [...readBatches(name, bytes)]),
+      parts.at(-1)!,
+    );
+    this.#pending = [];
+  }
+
+  async #writeLog(history: string, parts: readonly EntriesPart[], isThrottled: boolean): Promise<string> {
+    const name = logName(history, { ...parts.at(-1)!, firstIndex: parts[0]!.firstIndex });
+    const chunks = parts.map(({ bytes }) => bytes);
+    await this.#writer.write(name, chunks, isThrottled);
+    return name;
   }
 
   /**
-   * Whether the member's log has led to the end of this file. The same index, and even the same term, may stand for
-   * another entry in a cluster that was restored; but requests have IDs that are never used again.
+   * Merges small files, or a week would have a hundred thousand. It is attempted only once, so that no entry is uploaded
+   * more than twice. Files that it fails to delete expire like any others.
    */
-  async #isOurs(log: StoredLog): Promise<boolean> {
-    const stored = new Map<number, { readonly term: number; readonly data: Uint8Array }>();
-    for (const entry of entriesOf(log.name, await readWhole(this.#options.store, log.name)))
-      stored.set(entry.index, entry);
-    let isProven = false;
-    for (let next = log.firstIndex; next <= log.index;) {
-      const part = await this.#options.source.entries(next);
-      if (part === null) return false;
-      for (const { index, term, data } of entriesOf("the member's log", part.bytes)) {
-        const other = stored.get(index);
-        if (other === undefined) continue;
-        if (other.term !== term || Buffer.compare(other.data, data) !== 0) return false;
-        isProven ||= data.length > 0;
-      }
-      next = part.index + 1;
-    }
-    return isProven;
-  }
-
-  /** Takes what the member has committed since; false: there is more than may wait here. */
-  async #pull(): Promise<boolean> {
-    const { source, wallMs } = this.#options;
-    while (bytesOf(this.#pending) < logBytesMax) {
-      const part = await source.entries(this.#next);
-      if (part === null) return true;
-      if (part.firstIndex !== this.#next) {
-        // The member could not keep them for so long.
-        if (this.#pending.length > 0) await this.#storeLog();
-        this.#begin(part.firstIndex);
-      }
-      if (this.#pending.length === 0) this.#pendingSinceMs = wallMs();
-      this.#pending.push(part);
-      this.#next = part.index + 1;
-    }
-    return false;
-  }
-
-  #isLogDue(): boolean {
-    if (this.#pending.length === 0) return false;
-    const hasWaited = this.#options.wallMs() - this.#pendingSinceMs >= logMsMax;
-    return hasWaited || this.#stopping || bytesOf(this.#pending) >= logBytesMax;
-  }
-
-  async #storeLog(): Promise<void> {
-    const rests = this.#options.wallMs() - this.#pendingSinceMs >= hurryMs;
-    this.#recent.push(await this.#writeLog(this.#pending, rests));
-    this.#pending = [];
-    const bytes = bytesOf(this.#recent.flatMap(({ parts }) => parts));
-    if (this.#recent.length >= filesMergedMax || bytes >= logBytesMax) await this.#mergeRecent(rests);
-  }
-
-  async #writeLog(parts: readonly EntriesPart[], rests: boolean): Promise<RecentLog> {
-    const name = logName(this.#series!, { ...parts.at(-1)!, firstIndex: parts[0]!.firstIndex });
-    await this.#write(
-      name,
-      parts.map(({ bytes }) => bytes),
-      rests,
-    );
-    return { name, parts };
-  }
-
-  /** Makes one file of the small ones, lest a week's are a hundred thousand. */
-  async #mergeRecent(rests: boolean): Promise<void> {
+  async #mergeRecent({ id }: Claim, isThrottled: boolean): Promise<void> {
     const recent = this.#recent;
-    if (recent.length > 1) {
-      await this.#writeLog(
-        recent.flatMap(({ parts }) => parts),
-        rests,
-      );
-      for (const { name } of recent) await this.#options.store.remove(name);
-    }
+    const parts = recent.flatMap((log) => log.parts);
+    if (recent.length < filesMergedMax && bytesOf(parts) < logBytesMax) return;
     this.#recent = [];
+    if (recent.length === 1) return;
+    await this.#attempt(async () => {
+      await this.#writeLog(id, parts, isThrottled);
+      await this.#delete(recent.map(({ name }) => name));
+    });
   }
 
-  /** Somebody may have removed files. */
-  async #checkSeries(nowMs: number): Promise<void> {
-    this.#checkedMs = nowMs;
-    if (this.#snapshot === null) return;
-    const catalog = readCatalog(await this.#options.store.list());
-    const series = catalog.find(({ name }) => name === this.#series);
-    const snapshot = series?.snapshots.at(-1);
-    const end = snapshot && (logsBehind(series!, snapshot.index).at(-1) ?? snapshot);
-    const firstPending = this.#pending[0]?.firstIndex ?? this.#next;
-    if (end !== undefined && end.index >= firstPending - 1) return;
-    this.#pending = [];
-    this.#begin(firstPending);
-    throw new BackupError("files of the backup are gone; it begins anew");
+  /** Deletes as many of the files as possible, then throws if any remain. */
+  async #delete(names: readonly string[]): Promise<void> {
+    const errors: Error[] = [];
+    for (const name of names) {
+      if (errors.length >= failedDeletesMax || this.#stopping) break;
+      await this.#options.store.remove(name).catch((error: Error) => errors.push(error));
+    }
+    if (errors.length > 0) throw new BackupError(`failed to delete obsolete backup files: ${errors[0]!.message}`);
+  }
+
+  get #needsSnapshot(): boolean {
+    return this.#snapshot === null || this.#snapshot.index < this.#snapshotIndexMin;
   }
 
   #isSnapshotDue(): boolean {
-    if (this.#snapshotUnderWay !== null || this.#stopping) return false;
-    const nowMs = this.#options.wallMs();
-    const isOld = this.#snapshot === null || nowMs - this.#snapshot.timeMs >= this.#options.intervalMs;
-    return isOld && nowMs >= this.#snapshotAfterMs;
+    const nowMs = this.#options.monotonicMs();
+    if (this.#snapshotTask !== null || this.#stopping || nowMs < this.#snapshotRetry.atMs) return false;
+    return this.#needsSnapshot || nowMs - this.#snapshot!.takenMs >= this.#options.intervalMs;
   }
 
-  /** Never rejects. */
-  async #storeSnapshot(series: string): Promise<void> {
-    const { source, store, wallMs, retentionMs } = this.#options;
-    this.#snapshotAfterMs = wallMs() + snapshotRetryMs;
-    await this.#tried(async () => {
-      const { pieces, ...point } = await source.snapshot();
-      await this.#write(snapshotName(series, point), this.#withDigest(pieces), true);
-      if (series !== this.#series) return;
-      this.#snapshot = point;
-      const names = obsoleteFiles(readCatalog(await store.list()), wallMs() - retentionMs);
-      for (const name of names) await store.remove(name);
-    });
-    this.#snapshotUnderWay = null;
-  }
-
-  /** Writes a file and reads it back. */
-  async #write(name: string, pieces: Pieces, rests: boolean): Promise<void> {
-    const { store } = this.#options;
-    const written = new Sum();
-    await store.write(name, this.#summed(pieces, written, rests));
-    const read = new Sum();
-    for await (const _ of this.#summed(store.read(name), read, rests));
-    if (read.bytes === written.bytes && read.crc === written.crc) return;
-    await store.remove(name);
-    throw new BackupError(`${name} was not read back as it was written`);
-  }
-
-  /** It may rest after each piece for as long as that has taken: others want the disk, the network and the processor. */
-  async *#summed(pieces: Pieces, sum: Sum, rests: boolean): AsyncGenerator<Uint8Array, void> {
-    let [restAt, tookMs] = [pieceBytes, 0];
-    for await (const whole of pieces) {
-      const step = rests ? pieceBytes : whole.length;
-      for (let at = 0; at < whole.length; at += step) {
-        const began = performance.now();
-        const piece = whole.subarray(at, at + step);
-        sum.add(piece);
-        yield piece;
-        tookMs += performance.now() - began;
-        // What comes from a network comes in smaller pieces.
-        if (!rests || sum.bytes < restAt || this.#stopping) continue;
-        await this.#options.sleep(Math.min(tookMs, restMsMax));
-        [restAt, tookMs] = [sum.bytes + pieceBytes, 0];
-      }
+  /** Runs concurrently with the polls. Never rejects. */
+  async #runSnapshotTask(history: string): Promise<void> {
+    if (await this.#attempt(() => this.#storeSnapshot(history))) {
+      this.#snapshotRetry = { atMs: -Infinity, delayMs: snapshotRetryMs.min };
+      if (!this.#stopping) await this.#attempt(() => this.#prune(history));
+    } else {
+      const { delayMs } = this.#snapshotRetry;
+      const atMs = this.#options.monotonicMs() + delayMs;
+      this.#snapshotRetry = { atMs, delayMs: Math.min(2 * delayMs, snapshotRetryMs.max) };
     }
+    this.#snapshotTask = null;
   }
 
-  /** A snapshot's file with the SHA-256 behind it, as clients save it. */
-  async *#withDigest(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array, void> {
+  async #storeSnapshot(history: string): Promise<void> {
+    const { source, monotonicMs } = this.#options;
+    const lastEntryMs = this.#pending.at(-1)?.timeMs ?? this.#claim!.head.endTimeMs;
+    const { pieces, index, revision, timeMs } = await source.snapshot();
+    // Even if the clock has gone back, a snapshot must not look older than the entries in it.
+    const point = { index, revision, timeMs: Math.max(timeMs, lastEntryMs) };
+    const takenMs = monotonicMs();
+    const name = snapshotName(history, point);
+    await this.#writer.write(name, this.#snapshotFile(history, index, pieces), true);
+    if (this.#claim?.id !== history) return;
+    this.#snapshot = { ...point, takenMs };
+    this.#claim.ages.add(name);
+  }
+
+  /**
+   * Yields a snapshot followed by its SHA-256. The file is completed only after the log has caught up with it, because
+   * the log is what identifies the history.
+   */
+  async *#snapshotFile(history: string, index: number, chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
     const hash = createHash("sha256");
-    for await (const piece of pieces) {
-      if (this.#stopping) throw new BackupError("the member leads no more, or is stopping");
-      hash.update(piece);
-      yield piece;
+    for await (const chunk of chunks) {
+      this.#throwIfStopping();
+      hash.update(chunk);
+      yield chunk;
     }
+    while ((await this.#flush(history)).head.endIndex < index);
     yield hash.digest();
   }
-}
 
-/** Tells whether two files are equal. */
-class Sum {
-  bytes = 0;
-  crc = 0;
+  /** Waits for a poll that confirms the claim and stores all entries and the head. */
+  async #flush(history: string): Promise<Claim> {
+    this.#throwIfStopping();
+    await new Promise<void>((resolve, reject) => (this.#flushWaiter = { resolve, reject }));
+    if (this.#claim?.id !== history) throw new BackupError("the backup location changed during a snapshot");
+    return this.#claim;
+  }
 
-  add(piece: Uint8Array): void {
-    this.bytes += piece.length;
-    this.crc = crc32c(this.crc, piece);
+  #throwIfStopping(): void {
+    if (this.#stopping) throw new BackupError("snapshot abandoned: the member is stopping or no longer the leader");
+  }
+
+  /** Deletes the files of the job's own history that have expired. */
+  async #prune(id: string): Promise<void> {
+    const { head, ages } = await this.#flush(id);
+    const history = (await readHistories(this.#options.store)).find((each) => each.id === id);
+    const baseName = ages.base;
+    const base = history?.snapshots.find(({ name }) => name === baseName);
+    if (base === undefined) return;
+    const expired = expiredFiles(history!, base);
+    if (expired.length === 0) return;
+    // If this snapshot is corrupt, restores within the retention period depend on the older files.
+    await checkSnapshot(base.name, this.#writer.read(base.name));
+    await this.#delete(expired);
+    head.forgetUpTo(base.index);
   }
 }
 
 const bytesOf = (parts: readonly EntriesPart[]): number => parts.reduce((sum, { bytes }) => sum + bytes.length, 0);
-
-function* entriesOf(
-  name: string,
-  bytes: Uint8Array,
-): Generator<{ readonly index: number; readonly term: number; readonly data: Uint8Array }> {
-  for (const { batch } of readBatches(name, bytes))
-    for (let index = batch.firstIndex; index <= batch.lastIndex; index++)
-      yield { index, term: batch.term, data: batch.dataOf(index) };
-}

@@ -1,34 +1,36 @@
 /**
- * Backups that the server makes by itself: now and then a snapshot, and between them the log, in a folder or an
- * S3-compatible store. Any revision and any time since the first snapshot that is kept can be restored.
+ * Continuous backup: periodic snapshots and the Raft log between them, in a directory or an S3-compatible store. Any
+ * revision and any time since the oldest retained snapshot can be restored.
  *
- * Thread: the job of a leader (`jobs/backup.worker.ts`); tools read what it has stored.
- * Invariants: the store's content is the only truth, a member remembers nothing of it; a file is there as a whole or not
- * at all, and was read back; a series of files has no gap: what could leave one begins another series with a snapshot.
+ * Thread: a job of the leader (`jobs/backup.worker.ts`); etcdutl reads what it has stored.
+ * Invariants: a file appears whole or not at all, and has been read back; a member changes only a history that it has
+ * proven to be a prefix of its own log; Raft indexes order files, and monotonic clocks expire them; a restore produces
+ * exactly the requested state or fails.
  *
  *   const store = openBackupStore("s3://bucket/prefix", { environment });
  *   const job = new BackupJob({ store, source, intervalMs, retentionMs, … });
  *   await job.run();                                              // until job.stop()
- *   const plan = planRestore(readCatalog(await store.list()), { revision });
- *   for await (const { log, bytes } of storedLog(store, plan)) …
+ *   const history = chooseHistory(await readHistories(store), undefined);
+ *   await restoreState({ store, history, target: { revision }, builder, … });
  */
 export { BackupError } from "./backup-error.js";
-export { BackupJob, type BackupSource, type BackupState, type SnapshotStream } from "./backup-job.js";
-export { openBackupStore, type BackupStore, type StoreOptions } from "./backup-store.js";
 export {
-  planRestore,
-  rangesOf,
-  readCatalog,
-  timeText,
-  type Point,
-  type RestorePlan,
-  type RestoreTarget,
-  type Series,
-  type StoredLog,
-} from "./catalog.js";
+  BackupJob,
+  type BackupConflict,
+  type BackupSource,
+  type BackupState,
+  type SnapshotStream,
+} from "./backup-job.js";
+export { openBackupStore, type BackupStore, type StoreOptions } from "./backup-store.js";
+export { rangesOf, timeText, type History } from "./catalog.js";
+export { readHistories } from "./read-histories.js";
+export { decodeCheckedJson, encodeCheckedJson } from "./checked-json.js";
+export type { Point } from "./head.js";
 export { IsolatedStore } from "./isolated-store.js";
 export { isEncrypted, plaintextOf, signatureBytes } from "./age-stream.js";
 export { readKeyFile, type BackupKey } from "./key-file.js";
 export { BackupKeyError } from "./store-errors.js";
-export { storedLog } from "./stored-log.js";
+export { Lineage, type Segment } from "./lineage.js";
+export { chooseHistory, restoreState, type RestoreTarget, type StateBuilder } from "./restore.js";
+export { verifyHistory } from "./verify.js";
 export { encodeBatches, readBatches, type EntriesPart, type TimedBatch } from "./log-file.js";

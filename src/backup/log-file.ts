@@ -7,15 +7,16 @@
  */
 import { EntryBatch } from "../base/index.js";
 import { crc32c } from "../native/index.js";
-import { BackupError } from "./backup-error.js";
-import type { Point } from "./catalog.js";
+import type { StoredLog } from "./catalog.js";
+import type { Point } from "./head.js";
+import { CorruptFileError } from "./store-errors.js";
 
 export interface TimedBatch {
   readonly batch: EntryBatch;
   readonly timeMs: number;
 }
 
-/** Entries on their way to a file, encoded. */
+/** Consecutive encoded entries. */
 export interface EntriesPart extends Point {
   readonly firstIndex: number;
   readonly bytes: Uint8Array<ArrayBuffer>;
@@ -49,7 +50,7 @@ export function encodeBatches(batches: readonly TimedBatch[]): Uint8Array<ArrayB
   return bytes;
 }
 
-/** The batches of a file, whose bytes they share. Throws BackupError with the place of what is damaged. */
+/** Yields the batches in `bytes`, as views. Throws CorruptFileError with the offset of any corruption. */
 export function* readBatches(name: string, bytes: Uint8Array): Generator<TimedBatch, void> {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   for (let start = 0; start < bytes.length;) {
@@ -57,7 +58,7 @@ export function* readBatches(name: string, bytes: Uint8Array): Generator<TimedBa
     const at = start + prefixBytes;
     const isWhole = end <= bytes.length && end >= at + headBytes;
     if (!isWhole || crc32c(0, bytes.subarray(at, end)) !== view.getUint32(start + 4, true))
-      throw new BackupError(`${name} is damaged at byte ${start}`);
+      throw new CorruptFileError(`${name} is corrupt at byte ${start}`);
     const count = view.getUint32(at + 24, true);
     const typesAt = at + headBytes + 4 * count;
     const batch = new EntryBatch({
@@ -70,4 +71,17 @@ export function* readBatches(name: string, bytes: Uint8Array): Generator<TimedBa
     yield { batch, timeMs: view.getFloat64(at, true) };
     start = end;
   }
+}
+
+/** Returns the batches of a log file. Throws CorruptFileError unless they are exactly the entries that its name promises. */
+export function decodeLog({ name, firstIndex, index }: StoredLog, bytes: Uint8Array): TimedBatch[] {
+  const batches = [...readBatches(name, bytes)];
+  let next = firstIndex;
+  for (const { batch } of batches) {
+    if (batch.firstIndex !== next) break;
+    next = batch.lastIndex + 1;
+  }
+  if (next !== index + 1 || batches.at(-1)?.batch.lastIndex !== index)
+    throw new CorruptFileError(`${name} is corrupt: it does not hold entries ${firstIndex} to ${index}`);
+  return batches;
 }

@@ -7,5 +7,8 @@ import { BackupError } from "./backup-error.js";
  */
 export class BackupKeyError extends BackupError {}
 
+/** The file was read, but is truncated or modified. Reading it again will not help. */
+export class CorruptFileError extends BackupError {}
+
 /** The destination or a credential source did not respond. The blocked call may still hold a thread or a subprocess. */
 export class StoreTimeoutError extends BackupError {}

@@ -1,7 +1,7 @@
 /** Messages between an `IsolatedStore` and its child process. Each request gets exactly one response. */
 import { BackupError } from "./backup-error.js";
 import type { StoreOptions } from "./backup-store.js";
-import { BackupKeyError, StoreTimeoutError } from "./store-errors.js";
+import { BackupKeyError, CorruptFileError, StoreTimeoutError } from "./store-errors.js";
 
 /** `stream` identifies a file that is being read or written. The first request that names it opens the file. */
 export type StoreRequest =
@@ -19,7 +19,12 @@ export type ToStoreProcess =
   | { readonly type: "open"; readonly place: string; readonly options: StoreOptions }
   | { readonly type: "request"; readonly id: number; readonly request: StoreRequest };
 
-const errorClasses = { key: BackupKeyError, timeout: StoreTimeoutError, other: BackupError } as const;
+const errorClasses = {
+  key: BackupKeyError,
+  timeout: StoreTimeoutError,
+  corrupt: CorruptFileError,
+  other: BackupError,
+} as const;
 
 /** The properties of an error that callers inspect. */
 export interface StoreFailure {
@@ -33,7 +38,7 @@ export type FromStoreProcess =
   | { readonly id: number; readonly failure: StoreFailure };
 
 export function failureOf(error: NodeJS.ErrnoException): StoreFailure {
-  const kind = error instanceof BackupKeyError ? "key" : error instanceof StoreTimeoutError ? "timeout" : "other";
+  const kind = (["key", "timeout", "corrupt"] as const).find((each) => error instanceof errorClasses[each]) ?? "other";
   return { kind, message: error.message, code: error.code };
 }
 

@@ -10,6 +10,8 @@ export interface BackupInit {
   readonly destination?: Omit<StoreOptions, "environment"> | undefined;
   /** The member's ID in hex. */
   readonly member: string;
+  /** The cluster's ID in hex. */
+  readonly cluster: string;
   readonly intervalMs: number;
   readonly retentionMs: number;
 }
@@ -18,6 +20,8 @@ export interface BackupInit {
 export type BackupQuestion =
   /** See `BackupSource`: an EntriesPart, or null. */
   | { readonly type: "entries"; readonly index: number }
+  /** The member's lineage: an array of Segment. */
+  | { readonly type: "lineage" }
   /** Opens a snapshot: a Point. */
   | { readonly type: "snapshot" }
   /** The next bytes of the snapshot's file; null: that was all. */

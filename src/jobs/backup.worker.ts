@@ -1,4 +1,5 @@
 /** The pool's work on backups. It holds no part of the store: when it dies, another goes on from what is stored. */
+import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { MessagePort } from "node:worker_threads";
 import {
@@ -8,6 +9,7 @@ import {
   type BackupSource,
   type EntriesPart,
   type Point,
+  type Segment,
   type SnapshotStream,
 } from "../backup/index.js";
 import type { BackupQuestion, FromBackup, ToBackup } from "./backup-messages.js";
@@ -36,6 +38,10 @@ class Member implements BackupSource {
 
   entries(index: number): Promise<EntriesPart | null> {
     return this.#ask({ type: "entries", index });
+  }
+
+  lineage(): Promise<readonly Segment[]> {
+    return this.#ask({ type: "lineage" });
   }
 
   async snapshot(): Promise<SnapshotStream> {
@@ -70,17 +76,19 @@ class Member implements BackupSource {
 
 /** Backs up until main says "stop"; called by the pool. */
 export async function work({ init, port }: BackupTask): Promise<void> {
-  const { place, environment, member: writer, intervalMs, retentionMs } = init;
+  const { place, environment, member: writer, cluster, intervalMs, retentionMs } = init;
   const member = new Member(port);
   const store = new IsolatedStore(place, { ...init.destination, environment, writer });
   const job = new BackupJob({
     store,
     source: member,
-    member: writer,
+    cluster,
     intervalMs,
     retentionMs,
     onState: (state) => port.postMessage({ type: "state", state } satisfies FromBackup),
+    randomId: () => randomBytes(8).toString("hex"),
     wallMs: () => Date.now(),
+    monotonicMs: () => performance.now(),
     sleep: (milliseconds) => sleep(milliseconds),
   });
   const late = new Promise<void>((resolve) => {

@@ -31,7 +31,11 @@ export const definitions = {
     help: "Audit log lines dropped because the destination was too slow or not writable.",
   },
   etcd_audit_lines_total: { kind: "counter", help: "Lines written to the audit log." },
-  // These three are none of etcd's.
+  // The backup metrics are etcd-ts extensions.
+  etcd_backup_conflict: {
+    kind: "gauge",
+    help: "1 if this member is the leader and its backup location holds another history. 0 otherwise.",
+  },
   etcd_backup_late: {
     kind: "gauge",
     help: "1 if this member leads and its backup lacks what it should have. 0 otherwise.",

@@ -3,7 +3,7 @@
  * Thread: main. Invariants: an answer leaves only after its entry is durable here and committed; what cannot go
  * on ends the process; nothing that was acknowledged is dropped.
  */
-export { applyLog } from "./backup/apply-log.js";
+export { BackupStateBuilder } from "./backup/apply-log.js";
 export { BootstrapError, encodeLogMetadata, firstEntries, ReplayedLog, type MemberIdentity } from "./disk/bootstrap.js";
 export { DataDirError } from "./disk/data-access.js";
 export { convertInPlace, convertInto, type Conversion } from "./disk/conversion.js";

@@ -1,98 +1,173 @@
-/** Backups that the server has made (--backup-to): what can be restored from them, and the file of a snapshot for it. */
-import type { Environment } from "../base/index.js";
-import { createWriteStream, mkdirSync, statSync } from "node:fs";
-import { join } from "node:path";
-import { pipeline } from "node:stream/promises";
-import { openBackupStore, planRestore, rangesOf, readCatalog, timeText, type RestoreTarget } from "../backup/index.js";
-import { command, CommandError, ExitCode, log, text, unsigned } from "../cli/index.js";
-import { applyLog } from "../server/index.js";
-import { checkDigest, databaseBytes, openChecked } from "./database.js";
+/** etcdutl's commands for continuous backups (--backup-to): list, verify, and the state that a restore starts from. */
+import { mkdirSync, statSync } from "node:fs";
+import {
+  BackupError,
+  chooseHistory,
+  openBackupStore,
+  rangesOf,
+  readHistories,
+  restoreState,
+  timeText,
+  verifyHistory,
+  type BackupStore,
+  type History,
+  type Point,
+  type RestoreTarget,
+} from "../backup/index.js";
+import { parseTime, TimeError } from "../base/index.js";
+import { command, CommandError, ExitCode, log, print, text, unsigned, type Call, type Flags } from "../cli/index.js";
+import { BackupStateBuilder } from "../server/index.js";
 import { toldPlainly } from "./failure.js";
 import { Progress } from "./progress.js";
-import { show } from "./show.js";
+import { globalFlags, show } from "./show.js";
+
+const historyFlag = { history: text("History to use if the backup location holds several; see snapshot list") };
 
 export const targetFlags = {
-  "to-revision": unsigned("Restore from a backup of the server's the state that had this revision"),
-  "to-time": text("Restore from a backup of the server's the state at this time, like 2026-12-20T08:17:35Z"),
+  "to-revision": unsigned("Restore the state at this revision from a continuous backup"),
+  "to-time": text("Restore the state at this time from a continuous backup, such as 2026-12-20T08:17:35Z"),
+  ...historyFlag,
 };
 
-/** Whether the argument names such a backup, and not a file. */
-export const isBackup = (path: string): boolean =>
-  path.startsWith("s3://") || statSync(path, { throwIfNoEntry: false })?.isDirectory() === true;
-
-export function targetOf(flags: { readonly "to-revision": number; readonly "to-time": string }): RestoreTarget {
-  const { "to-revision": revision, "to-time": time } = flags;
-  if (revision > 0 && time !== "")
-    throw new CommandError(ExitCode.BadArgs, "--to-revision and --to-time exclude each other");
-  if (revision > 0) return { revision };
-  if (time === "") return {};
-  const timeMs = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)$/.test(time) ? Date.parse(time) : Number.NaN;
-  if (Number.isNaN(timeMs))
-    throw new CommandError(ExitCode.BadArgs, `--to-time ${JSON.stringify(time)} is not like 2026-12-20T08:17:35Z`);
-  return { timeMs };
+/** Returns whether the argument names a continuous backup rather than a snapshot file. */
+export function isBackup(path: string): boolean {
+  if (path.startsWith("s3://")) return true;
+  const found = statSync(path, { throwIfNoEntry: false });
+  if (found === undefined && path.startsWith("~"))
+    throw new CommandError(ExitCode.BadArgs, `${path} begins with an unexpanded ~; use an absolute path`);
+  return found?.isDirectory() === true;
 }
 
-export interface StateWanted {
-  readonly place: string;
-  readonly environment: Environment;
-  readonly target: RestoreTarget;
-  /** For files on the way. */
-  readonly folder: string;
+/** The state to restore, and the history that it is in. */
+export interface BackupTarget extends RestoreTarget {
+  readonly history?: string;
 }
 
-/** Gives `use` the path of a snapshot with that state, and the name of the series of files that it is from. */
-export async function withState(
-  { place, environment, target, folder }: StateWanted,
-  use: (path: string, series: string) => Promise<void>,
-): Promise<void> {
-  const store = openBackupStore(place, { environment });
-  const plan = planRestore(readCatalog(await store.list()), target);
-  const { series, snapshot, logs } = plan;
-  mkdirSync(folder, { recursive: true, mode: 0o700 });
-  log("info", "reading the backup", { snapshot: snapshot.name, logs: logs.length });
-  const saved = join(folder, "snapshot.db");
-  await pipeline(store.read(snapshot.name), createWriteStream(saved, { mode: 0o600 }));
-  checkDigest(saved);
-  if (logs.length === 0 || snapshot.revision === target.revision) return use(saved, series);
-  const file = openChecked(saved);
-  const progress = new Progress("applying the log", (entries) => `${entries} entries`);
-  let state: string;
+/** Reads `targetFlags`. A flag that is given but empty is an error: a script's variable was probably unset. */
+export function targetOf(set: Call<Flags>["set"]): BackupTarget {
+  const { "to-revision": revision, "to-time": time, history } = set.values(targetFlags);
+  const [hasRevision, hasTime] = [set.isChanged("to-revision"), set.isChanged("to-time")];
+  if (hasRevision && hasTime)
+    throw new CommandError(ExitCode.BadArgs, "--to-revision and --to-time are mutually exclusive");
+  if (hasRevision && revision === 0)
+    throw new CommandError(ExitCode.BadArgs, "--to-revision must be at least 1; omit it to restore the newest state");
+  return {
+    ...(hasRevision && { revision }),
+    ...(hasTime && { timeMs: timeOf(time) }),
+    ...(set.isChanged("history") && { history }),
+  };
+}
+
+function timeOf(given: string): number {
   try {
-    state = await applyLog(file, databaseBytes(saved), { store, plan, target, folder, onProgress: progress.update });
+    return parseTime(given);
+  } catch (error) {
+    if (!(error instanceof TimeError)) throw error;
+    throw new CommandError(ExitCode.BadArgs, `invalid --to-time ${JSON.stringify(given)}: ${error.message}`);
+  }
+}
+
+interface Location {
+  readonly store: BackupStore;
+  /** At least one. */
+  readonly histories: readonly History[];
+}
+
+async function openLocation(place: string, call: Call<Flags>): Promise<Location> {
+  const store = openBackupStore(place, { environment: call.environment });
+  if (!isBackup(place)) throw new BackupError(`no backup found at ${place}: no such directory`);
+  const histories = await readHistories(store);
+  if (histories.length === 0) throw new BackupError(`no backup found at ${place}`);
+  return { store, histories };
+}
+
+/** A state that has been rebuilt from a backup. */
+export interface BuiltState extends Point {
+  /** A bbolt file with the state. */
+  readonly path: string;
+  readonly history: string;
+}
+
+/** Rebuilds the target state in `directory`. Throws BackupError. */
+export async function buildState(
+  place: string,
+  call: Call<Flags>,
+  target: BackupTarget,
+  directory: string,
+): Promise<BuiltState> {
+  const { store, histories } = await openLocation(place, call);
+  const history = chooseHistory(histories, target.history);
+  log("info", "reading the backup", { history: history.id });
+  if (history.head === null && target.revision === undefined && target.timeMs === undefined)
+    log("warn", "the backup has no usable head file, so files missing at its end go unnoticed", {
+      history: history.id,
+    });
+  mkdirSync(directory, { recursive: true, mode: 0o700 });
+  const builder = new BackupStateBuilder(directory);
+  const progress = new Progress("applying the log", (entries) => `${entries} entries`);
+  const onUnusable = (file: string, { message }: Error): void =>
+    log("warn", "cannot use a backup file; looking for another", { file, error: message });
+  try {
+    const point = await restoreState({ store, history, target, builder, onUnusable, onProgress: progress.update });
+    return { ...point, path: await builder.finish(), history: history.id };
   } finally {
     progress.end();
-    file.close();
   }
-  await use(state, series);
+}
+
+export function printRestored(call: Call<Flags>, { revision, timeMs, history }: BuiltState, keys: number): void {
+  const time = timeText(timeMs);
+  const isJson = call.set.values(globalFlags)["write-out"] === "json";
+  const summary = `Restored revision ${revision}, time ${time}, ${keys} ${keys === 1 ? "key" : "keys"}`;
+  print(`${isJson ? JSON.stringify({ revision, time, keys, history }) : summary}\n`);
+}
+
+function showRanges(call: Call<Flags>, histories: readonly History[]): void {
+  const records = histories.flatMap((history) =>
+    rangesOf(history).map(({ from, to, snapshots }) => ({
+      fromRevision: from.revision,
+      fromTime: timeText(from.timeMs),
+      toRevision: to.revision,
+      toTime: timeText(to.timeMs),
+      snapshots,
+      history: history.id,
+    })),
+  );
+  const titles = ["from revision", "from time", "to revision", "to time", "snapshots", "history"];
+  const rows = records.map((record) => Object.values(record).map(String));
+  const fields = rows.map((row) => row.map((value, i) => `"${titles[i]}" : ${value}\n`).join("")).join("\n");
+  show(call, { titles, rows, fields, json: JSON.stringify(records) });
+}
+
+function placeOf({ args }: Call<Flags>, name: string): string {
+  if (args.length !== 1) throw new CommandError(ExitCode.BadArgs, `snapshot ${name} requires exactly one argument`);
+  return args[0]!;
 }
 
 export const listCommand = command({
-  use: "list <folder or s3://bucket/prefix>",
-  short: "Shows which revisions and times can be restored from a backup of the server's",
+  use: "list <directory or s3://bucket/prefix>",
+  short: "Lists the revisions and times that a continuous backup can restore",
   isHidden: true,
+  run: (call) => toldPlainly(async () => showRanges(call, (await openLocation(placeOf(call, "list"), call)).histories)),
+});
+
+export const verifyCommand = command({
+  use: "verify <directory or s3://bucket/prefix>",
+  short: "Reads every file of a continuous backup, and fails if any is corrupt or missing",
+  isHidden: true,
+  flags: historyFlag,
   run: (call) =>
     toldPlainly(async () => {
-      const [place] = call.args;
-      if (place === undefined || call.args.length !== 1)
-        throw new CommandError(ExitCode.BadArgs, "snapshot list requires exactly one argument");
-      const store = openBackupStore(place, call);
-      const ranges = rangesOf(readCatalog(await store.list()));
-      const titles = ["from revision", "from time", "to revision", "to time", "snapshots"];
-      const rows = ranges.map(({ from, to, snapshots }) => [
-        String(from.revision),
-        timeText(from.timeMs),
-        String(to.revision),
-        timeText(to.timeMs),
-        String(snapshots),
-      ]);
-      const records = ranges.map(({ from, to, snapshots }) => ({
-        fromRevision: from.revision,
-        fromTime: timeText(from.timeMs),
-        toRevision: to.revision,
-        toTime: timeText(to.timeMs),
-        snapshots,
-      }));
-      const fields = rows.map((row) => row.map((value, i) => `"${titles[i]}" : ${value}\n`).join("")).join("\n");
-      show(call, { titles, rows, fields, json: JSON.stringify(records) });
+      const { store, histories } = await openLocation(placeOf(call, "verify"), call);
+      const chosen = call.set.isChanged("history") ? [chooseHistory(histories, call.flags.history)] : histories;
+      const results = [];
+      for (const history of chosen) results.push(await verifyHistory(store, history));
+      for (const warning of results.flatMap(({ warnings }) => warnings)) log("warn", warning, {});
+      showRanges(
+        call,
+        results.map(({ intact }) => intact),
+      );
+      const errors = results.flatMap((result) => result.errors);
+      if (errors.length > 0) throw new BackupError(`the backup failed verification:\n  ${errors.join("\n  ")}`);
     }),
 });

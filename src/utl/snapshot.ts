@@ -7,7 +7,16 @@ import { decodeKeyValue } from "../proto/index.js";
 import { restoreMember, type SnapshotSource } from "../server/index.js";
 import { Bucket, metaKey, RevisionKeyReader } from "../storage/backend/index.js";
 import { hasDigest, readSnapshotPosition } from "../storage/snap/index.js";
-import { isBackup, listCommand, targetFlags, targetOf, withState } from "./backup.js";
+import {
+  buildState,
+  type BuiltState,
+  isBackup,
+  listCommand,
+  printRestored,
+  targetFlags,
+  targetOf,
+  verifyCommand,
+} from "./backup.js";
 import { checkDigest, databaseBytes, openChecked, refuseMissing } from "./database.js";
 import { failureOf, toldPlainly } from "./failure.js";
 import { Progress } from "./progress.js";
@@ -83,7 +92,7 @@ The items in the lists are hash, revision, total keys, total size.
  * Members of the old cluster, and hosts that have restored another state, are not let into a cluster that was made with
  * this token.
  */
-const tokenOf = (state: string, series: string): string => `${series} ${readSnapshotPosition(state).index}`;
+const tokenOf = (state: string, history: string): string => `${history} ${readSnapshotPosition(state).index}`;
 
 /** Returns the path of the snapshot as a plain bbolt file. */
 async function verifiedSnapshot(path: string, scratchDir: string, skipsHashCheck: boolean): Promise<string> {
@@ -135,32 +144,40 @@ export const restoreCommand = command({
     const dataDir = flags["data-dir"] || `${flags.name}.etcd`;
     const walDir = flags["wal-dir"];
     const about = { path, "wal-dir": walDir || `${dataDir}/member/wal`, "data-dir": dataDir };
-    const target = targetOf(call.set.values(targetFlags));
+    const target = targetOf(call.set);
     const isOfServer = isBackup(path);
     if (!isOfServer) {
       refuseMissing(databaseFileAt(path));
       if (Object.keys(target).length > 0)
         throw new CommandError(
           ExitCode.BadArgs,
-          `${path} holds one state: --to-revision and --to-time are for a backup`,
+          `${path} holds one state: --to-revision, --to-time and --history are for a backup`,
         );
     }
     const progress = new Progress("restoring the database");
     let bytes = 0;
     let token = flags["initial-cluster-token"];
+    let printSummary = (): void => {};
     const snapshot: SnapshotSource = async (folder, use) => {
-      const open = async (state: string, series?: string): Promise<void> => {
+      const open = async (state: string, built?: BuiltState): Promise<void> => {
         const file = openChecked(state);
         bytes = databaseBytes(state);
-        if (series !== undefined && !call.set.isChanged("initial-cluster-token")) token = tokenOf(state, series);
         try {
+          if (built !== undefined) {
+            if (!call.set.isChanged("initial-cluster-token")) token = tokenOf(state, built.history);
+            const { totalKey } = statusOf(file);
+            printSummary = () => printRestored(call, built, totalKey);
+          }
           await use({ file, fileBytes: bytes, token });
         } finally {
           progress.end();
           file.close();
         }
       };
-      if (isOfServer) return withState({ place: path, environment: call.environment, target, folder }, open);
+      if (isOfServer) {
+        const built = await buildState(path, call, target, folder);
+        return open(built.path, built);
+      }
       await open(await verifiedSnapshot(databaseFileAt(path), folder, flags["skip-hash-check"]));
     };
     log("info", "restoring snapshot", about);
@@ -178,11 +195,12 @@ export const restoreCommand = command({
       throw failureOf(error);
     }
     log("info", "restored snapshot", { ...about, "initial-cluster-token": token });
+    printSummary();
   },
 });
 
 export const snapshotCommand = command({
   use: "snapshot <subcommand>",
   short: "Manages etcd node snapshots",
-  commands: [restoreCommand, statusCommand, listCommand],
+  commands: [restoreCommand, statusCommand, listCommand, verifyCommand],
 });

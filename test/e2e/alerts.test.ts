@@ -38,6 +38,7 @@ const notMade = new Set([
   "EtcdMemberBehind",
   "EtcdFewDescriptorsLeft",
   "EtcdBackupLate",
+  "EtcdBackupConflict",
   "EtcdCertificateExpires",
 ]);
 

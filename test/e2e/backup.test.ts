@@ -1,7 +1,6 @@
 /**
- * docs/backup.md as an operator follows it: its commands, as they stand there, set a backup up, watch it, and restore one
- * member and a cluster. Only addresses and folders are others. What is restored is what the server had at that revision
- * or time, by its own HashKV and by what it said of leases, users and alarms.
+ * Runs the commands of docs/backup.md as they appear there, with other addresses and directories. Each restored state is
+ * compared with what the server reported at that revision or time: HashKV, leases, users and alarms.
  */
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
@@ -36,7 +35,8 @@ const here = (command: string): string =>
   command
     .replaceAll("10.0.0.", `${net}.`)
     .replaceAll("localhost", `${net}.1`)
-    .replaceAll(/\/(var\/lib|mnt\/backup)\//g, `${folder.path}/`);
+    .replaceAll("/var/lib/", `${folder.path}/`)
+    .replaceAll("/mnt/backup/", `${folder.path}/backup/`);
 
 const type = async (command: string): Promise<string> => {
   const env = { PATH, ...bucket.variables };
@@ -139,10 +139,14 @@ const write = async (client: GrpcClient, prng: Prng, calls: number): Promise<voi
   }
 };
 
-const ranges = async (): Promise<{ toRevision: number }[]> =>
-  JSON.parse(await type("etcdutl snapshot list /mnt/backup/etcd -w json")) as { toRevision: number }[];
+/** Returns the restorable ranges; none while the location is empty. */
+const ranges = async (location = "etcd"): Promise<{ toRevision: number }[]> =>
+  JSON.parse(await type(`etcdutl snapshot list /mnt/backup/${location} -w json || echo []`)) as {
+    toRevision: number;
+  }[];
 
-const isStored = async (revision: number): Promise<boolean> => ((await ranges()).at(-1)?.toRevision ?? 0) >= revision;
+const isStored = async (revision: number, location?: string): Promise<boolean> =>
+  ((await ranges(location)).at(-1)?.toRevision ?? 0) >= revision;
 
 before(async () => {
   if (skip !== false) return;
@@ -150,7 +154,7 @@ before(async () => {
   folder = await temporaryFolder();
   const page = await readFile(join(packageRoot, "docs", "backup.md"), "utf8");
   commands = [...page.matchAll(/^```sh\n(.*?)^```$/gms)].map(([, command = ""]) => command);
-  assert.equal(commands.length, 8);
+  assert.equal(commands.length, 10);
   member = await serve(commands[0]!);
   await member.waitForLog("the backup has a snapshot");
   const client = new GrpcClient(2379, `${net}.1`);
@@ -173,6 +177,8 @@ test("the backup tells what can be restored, and the server how far it is", { sk
   await until(async () => isRestorable.test((said = await type(commands[1]!))), "the metrics tell of it");
   assert.match(said, new RegExp(`│ +${lastRevision} │ +2\\S+Z │ +1 │`));
   assert.match(said, /^etcd_backup_late 0$/m);
+  assert.match(said, /^etcd_backup_conflict 0$/m);
+  assert.match(await type(commands[2]!), new RegExp(`│ +${lastRevision} │`));
 });
 
 test("each revision and each time is restored as it was", { skip }, async () => {
@@ -191,7 +197,7 @@ test("each revision and each time is restored as it was", { skip }, async () => 
   }
   const never =
     "etcdutl snapshot restore /mnt/backup/etcd --to-revision 1000000 --data-dir /var/lib/never 2>&1 || true";
-  assert.match(await type(never), /the state at revision 1000000 is not there; there is revision \d+ \(.*Z\) to \d+ /);
+  assert.match(await type(never), /cannot restore revision 1000000: the backup covers revisions \d+ \(.*Z\) to \d+ /);
 });
 
 test("a killed member goes on with its backup, and one that stops leaves nothing out", { skip }, async () => {
@@ -208,15 +214,15 @@ test("a killed member goes on with its backup, and one that stops leaves nothing
 });
 
 test("one member is restored, to an earlier state as well, and keeps its backup in a bucket", { skip }, async () => {
-  const [restore = "", start = ""] = commands[2]!.split("\n");
+  const [restore = "", start = ""] = commands[3]!.split("\n");
   await type(restore);
-  await type(commands[3]!);
+  await type(commands[4]!);
   assert.match(await type("etcdutl hashkv /var/lib/earlier -w json"), /"hashRevision":5,/);
-  member = await serve(start.replace("/mnt/backup/etcd", "s3://bucket/etcd"));
+  member = await serve(start.replace("/mnt/backup/etcd-2", "s3://bucket/etcd"));
   await member.waitForLog("the backup has a snapshot");
   const { kvs } = await callHere("KV/Range", { key: base64("last") });
   assert.equal((kvs as JsonObject[])[0]!["value"], base64("one"));
-  assert.match(await type(`cd /var/lib/; ${commands[7]!}`), /│ +3\.7\.0 │/);
+  assert.match(await type(`cd /var/lib/; ${commands[9]!}`), /│ +3\.7\.0 │/);
   const { header } = await callHere("KV/Put", { key: base64("last"), value: base64("two") });
   await member.stopWhole();
   await type("etcdutl snapshot restore s3://bucket/etcd --data-dir /var/lib/again");
@@ -225,7 +231,7 @@ test("one member is restored, to an earlier state as well, and keeps its backup 
 });
 
 test("a cluster is restored, and its backup goes on without a gap when the leader is killed", { skip }, async () => {
-  const [variables = "", restore = "", start = ""] = commands.slice(4);
+  const [variables = "", restore = "", start = ""] = commands.slice(5);
   const hosts = [1, 2, 3];
   const on = (host: number, command: string): string =>
     variables.replace("n1", `n${host}`).replace("10.0.0.1", `10.0.0.${host}`) + command;
@@ -233,9 +239,9 @@ test("a cluster is restored, and its backup goes on without a gap when the leade
   const started = await Promise.all(hosts.map((host) => serve(on(host, start), host)));
   const { members } = await callHere("Cluster/MemberList", { linearizable: true });
   assert.deepEqual((members as JsonObject[]).map(({ name }) => name).toSorted(), ["n1", "n2", "n3"]);
-  await until(async () => (await ranges()).length === 2, "the new cluster has a backup");
+  await until(async () => (await ranges("etcd-2")).length === 1, "the new cluster has a backup");
   const { header } = await callHere("KV/Put", { key: base64("next") });
-  await until(() => isStored(Number((header as JsonObject)["revision"])), "its log is there, too");
+  await until(() => isStored(Number((header as JsonObject)["revision"]), "etcd-2"), "its log is there, too");
   let leader = -1;
   await until(async () => {
     const states = await Promise.all(hosts.map((host) => callHere("Maintenance/Status", {}, host)));
@@ -250,6 +256,37 @@ test("a cluster is restored, and its backup goes on without a gap when the leade
     return answer !== null;
   };
   await until(isPut, "another member leads");
-  await until(() => isStored(revision), "it goes on with the backup");
-  assert.equal((await ranges()).length, 2);
+  await until(() => isStored(revision, "etcd-2"), "it goes on with the backup");
+  assert.equal((await ranges("etcd-2")).length, 1);
+  await Promise.all(started.map((each) => each.kill()));
+});
+
+const checksums = (): Promise<string> => type("cd /mnt/backup/etcd; sha256sum */*");
+
+test("a member continues a backup that has neither head nor lineage, as after an upgrade", { skip }, async () => {
+  await type(
+    "cp -a /var/lib/etcd /var/lib/copy; rm /mnt/backup/etcd/*/0-head.json /var/lib/etcd/member/backup-lineage",
+  );
+  member = await serve(commands[0]!);
+  await member.waitForLog("the backup has a snapshot");
+  const { header } = await callHere("KV/Put", { key: base64("upgraded") });
+  await until(() => isStored(Number((header as JsonObject)["revision"])), "the put is stored");
+  await member.stopWhole();
+  assert.equal((await ranges()).length, 1);
+});
+
+test("another history serves, reports the conflict and changes nothing in the location", { skip }, async () => {
+  const before = await checksums();
+  const metrics = "curl -s http://localhost:2379/metrics";
+  for (const dataDir of ["empty", "copy", "restored"]) {
+    await member.kill();
+    member = await serve(`etcd --data-dir /var/lib/${dataDir} --backup-to /mnt/backup/etcd --backup-retention 1s`);
+    await callHere("KV/Put", { key: base64("stranger") });
+    await member.waitForLog("the backup location belongs to another history; not backing up");
+    await until(async () => /^etcd_backup_conflict 1$/m.test(await type(metrics)), "the metric is set");
+  }
+  assert.equal(await checksums(), before);
+  await type(commands[8]!);
+  await member.waitForLog("the backup has a snapshot");
+  await until(async () => /^etcd_backup_conflict 0$/m.test(await type(metrics)), "the metric is cleared");
 });

@@ -1,71 +1,81 @@
 /**
- * The state that a cluster had, from its backup: the log behind a snapshot is applied to it as by each member, up to the
- * entry that led to that state. What comes of it is another snapshot's file, without a digest.
+ * Builds a state of the cluster from its backup: log entries are applied to a snapshot by the code that a member runs.
  *
- * Thread: main, of a tool; nobody else uses the folder.
+ * Thread: main, of a tool; nothing else uses the directory.
  */
+import { createWriteStream, statSync } from "node:fs";
 import { dirname, join } from "node:path";
+import { pipeline } from "node:stream/promises";
 import { ApplyMessageWriter, ApplyThread, type FromApply } from "../../apply/index.js";
-import {
-  BackupError,
-  readBatches,
-  storedLog,
-  type BackupStore,
-  type RestorePlan,
-  type RestoreTarget,
-} from "../../backup/index.js";
+import { BackupError, type Point, type StateBuilder } from "../../backup/index.js";
 import { silentLogger, type EntryBatch } from "../../base/index.js";
-import type { BoltFile } from "../../bolt/index.js";
+import { BoltFile } from "../../bolt/index.js";
 import { Registry } from "../../metrics/index.js";
 import { crc32c, Mailbox } from "../../native/index.js";
-import { copyFile } from "../../storage/snap/index.js";
+import { copyFile, digestBytes } from "../../storage/snap/index.js";
 import { quotaFor } from "../disk/new-folder.js";
 import { writeBoltFile } from "../disk/to-etcd.js";
 
 const mailboxBytes = 64 << 20;
-/** Sent before it is waited for. */
+/** Maximum number of bytes sent to apply before waiting for it. */
 const sentBytesMax = 8 << 20;
 
-export interface LogToApply {
-  readonly store: BackupStore;
-  readonly plan: RestorePlan;
-  readonly target: RestoreTarget;
-  /** Where the database and the file are made. */
-  readonly folder: string;
-  /** Hears how many of the log's entries are applied. */
-  readonly onProgress: (entries: number, total: number) => void;
+/** Throws BackupError, SnapshotFileError or BoltError. */
+export class BackupStateBuilder implements StateBuilder {
+  readonly #directory: string;
+  readonly #snapshotPath: string;
+  readonly #dbPath: string;
+  #snapshotRevision = 0;
+  /** null until an entry is applied: a snapshot that needs none is not converted. */
+  #replay: Replay | null = null;
+
+  /** Temporary files are created in `directory`, which must exist. */
+  constructor(directory: string) {
+    this.#directory = directory;
+    this.#snapshotPath = join(directory, "snapshot.db");
+    this.#dbPath = join(directory, "db");
+  }
+
+  async load({ revision }: Point, chunks: AsyncIterable<Uint8Array>): Promise<void> {
+    await pipeline(chunks, createWriteStream(this.#snapshotPath, { mode: 0o600 }));
+    this.#snapshotRevision = revision;
+  }
+
+  async apply(batch: EntryBatch, revisionMax: number): Promise<number> {
+    this.#replay ??= await this.#startReplay();
+    return this.#replay.apply(batch, revisionMax);
+  }
+
+  async revision(): Promise<number> {
+    return this.#replay === null ? this.#snapshotRevision : this.#replay.settle();
+  }
+
+  /** Returns the path of a bbolt file with the state. */
+  async finish(): Promise<string> {
+    if (this.#replay === null) return this.#snapshotPath;
+    await this.#replay.end();
+    const path = join(this.#directory, "state.db");
+    await writeBoltFile(this.#dbPath, path, () => {});
+    return path;
+  }
+
+  async #startReplay(): Promise<Replay> {
+    const fileBytes = statSync(this.#snapshotPath).size - digestBytes;
+    const quotaBytes = quotaFor(fileBytes);
+    const file = BoltFile.open(this.#snapshotPath, fileBytes);
+    try {
+      const { into } = await copyFile({ from: file, dbPath: this.#dbPath, quotaBytes });
+      await into.flush().finally(() => into.close());
+    } finally {
+      file.close();
+    }
+    const replay = await Replay.start(this.#dbPath, quotaBytes);
+    await replay.settle();
+    return replay;
+  }
 }
 
-/** Applies the log to the plan's snapshot, whose file is open; returns the path of the new file. Throws BackupError, SnapshotFileError or BoltError. */
-export async function applyLog(
-  file: BoltFile,
-  fileBytes: number,
-  { store, plan, target, folder, onProgress }: LogToApply,
-): Promise<string> {
-  const dbPath = join(folder, "db");
-  const quotaBytes = quotaFor(fileBytes);
-  const { into } = await copyFile({ from: file, dbPath, quotaBytes });
-  try {
-    await into.flush();
-  } finally {
-    into.close();
-  }
-  const replay = await Replay.start(dbPath, quotaBytes);
-  const first = plan.snapshot.index;
-  const last = plan.logs.at(-1)!.index;
-  for await (const { log, bytes } of storedLog(store, plan)) {
-    if (!(await replay.apply(log.name, bytes, target))) break;
-    onProgress(log.index - first, Math.max(log.index, last) - first);
-  }
-  const revision = await replay.end();
-  if (target.revision !== undefined && revision !== target.revision)
-    throw new BackupError(`the log leads to revision ${revision}, not to ${target.revision}`);
-  const path = join(folder, "state.db");
-  await writeBoltFile(dbPath, path, () => {});
-  return path;
-}
-
-/** Apply, as a member runs it, without a thread of its own and without anybody who waits for answers. */
+/** The apply loop, on the calling thread and with no client waiting for responses. */
 class Replay {
   readonly #thread: ApplyThread;
   readonly #toApply: Mailbox;
@@ -123,51 +133,46 @@ class Replay {
     return new Replay(thread, toApply, lastIndex, failed);
   }
 
-  /** Applies a file of the log; false: the target is reached, and nothing behind it was applied. */
-  async apply(
-    name: string,
-    bytes: Uint8Array,
-    { revision = Infinity, timeMs = Infinity }: RestoreTarget,
-  ): Promise<boolean> {
-    await this.#settle();
-    for (const { batch, timeMs: committedMs } of readBatches(name, bytes)) {
-      if (committedMs > timeMs) return false;
-      for (let next = Math.max(this.#lastIndex + 1, batch.firstIndex); next <= batch.lastIndex;) {
-        // An entry raises the revision by one at most.
-        if (this.#revision >= revision) await this.#settle();
-        const room = revision - this.#revision;
-        if (room <= 0) return false;
-        const last = Math.min(batch.lastIndex, next + room - 1);
-        await this.#send(batch.slice(next, last));
-        next = last + 1;
-      }
+  /** See `StateBuilder`. */
+  async apply(batch: EntryBatch, revisionMax: number): Promise<number> {
+    if (batch.firstIndex !== this.#lastIndex + 1)
+      throw new BackupError(
+        `the log continues with entry ${batch.firstIndex}, but the state ends at ${this.#lastIndex}`,
+      );
+    while (this.#lastIndex < batch.lastIndex) {
+      // An entry raises the revision by at most one.
+      if (this.#revision >= revisionMax) await this.settle();
+      const room = revisionMax - this.#revision;
+      if (room <= 0) break;
+      await this.#send(batch.slice(this.#lastIndex + 1, Math.min(batch.lastIndex, this.#lastIndex + room)));
     }
-    return true;
+    return this.#lastIndex;
   }
 
   async #send(batch: EntryBatch): Promise<void> {
     this.#writer.entries(batch, new Uint32Array(batch.count), 0, batch.term);
     this.#sentBytes += this.#writer.length;
     if (this.#sentBytes > sentBytesMax) {
-      await this.#settle();
+      await this.settle();
       this.#sentBytes = this.#writer.length;
     }
     this.#toApply.send(this.#writer.bytes, this.#writer.length);
     this.#writer.trim();
     this.#lastIndex = batch.lastIndex;
-    // At most; `#settle` says how much it is.
+    // An upper bound, until the next `settle`.
     this.#revision += batch.count;
   }
 
-  async #settle(): Promise<void> {
+  /** Waits until everything sent has been applied, and returns the revision. */
+  async settle(): Promise<number> {
     this.#revision = await Promise.race([this.#thread.settled(), this.#failed]);
+    return this.#revision;
   }
 
-  /** Closes the database, and returns its revision. */
-  async end(): Promise<number> {
-    await this.#settle();
+  /** Closes the database. */
+  async end(): Promise<void> {
+    await this.settle();
     await Promise.race([this.#thread.handle({ type: "stop" }), this.#failed]);
     this.#toApply.close();
-    return this.#revision;
   }
 }

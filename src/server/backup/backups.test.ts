@@ -1,5 +1,8 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import type { MessagePort } from "node:worker_threads";
 import { test } from "node:test";
 import type { BackupState } from "../../backup/index.js";
@@ -31,12 +34,15 @@ test("a backup that lags behind is late, and said to be so once", async (t) => {
       return new Promise((resolve) => (end = resolve));
     },
   };
+  const directory = mkdtempSync(join(tmpdir(), "backups-"));
+  t.after(() => rmSync(directory, { recursive: true }));
   const raft = { isLeader: false, term: 3, commitIndex: 0, node: { termOf: () => 3 } };
   const backups = new Backups(
     {
       config: { backupTo: "/nowhere", backupInterval: 3_600_000, backupRetention: 7_200_000 },
       environment: {},
       memberId: 1n,
+      clusterId: 2n,
       jobs,
       snapshots: { openFile: () => Promise.reject(new Error("not asked for")) },
       progress: emptyProgress(),
@@ -44,7 +50,12 @@ test("a backup that lags behind is late, and said to be so once", async (t) => {
       logger,
     },
     // Nothing else of what a start has found is read.
-    { log: new ReplayedLog(), ready: { consistentIndex: 0, revision: 1 } as never },
+    {
+      dataDir: { paths: { backupLineage: join(directory, "lineage") } },
+      wal: { metadata: new Uint8Array() },
+      log: new ReplayedLog(),
+      ready: { consistentIndex: 0, revision: 1 },
+    } as never,
   );
   backups.begin(raft as unknown as RaftLoop);
   const late = (): string => /^etcd_backup_late (\d)$/m.exec(registry.text())![1]!;
@@ -59,10 +70,10 @@ test("a backup that lags behind is late, and said to be so once", async (t) => {
   raft.isLeader = true;
   pass(60);
   assert.deepEqual([started.length, late()], [1, "0"]);
-  await told({ restorableMs: null, snapshotMs: null, failure: "no space" });
+  await told({ restorableMs: null, snapshotMs: null, failure: "no space", conflict: null });
   pass(5);
   assert.equal(late(), "1");
-  await told({ restorableMs: Date.now(), snapshotMs: Date.now(), failure: null });
+  await told({ restorableMs: Date.now(), snapshotMs: Date.now(), failure: null, conflict: null });
   pass(1);
   assert.equal(late(), "0");
   assert.match(registry.text(), /^etcd_backup_restorable_timestamp_seconds 1\.797768185e\+09$/m);

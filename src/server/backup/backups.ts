@@ -1,11 +1,11 @@
 /**
- * Backups of the cluster, which its leader makes (--backup-to): a job does the work, this side gives it entries and
- * snapshots, and says when they are late.
+ * The member's side of continuous backup (--backup-to). On the leader it runs the backup job, gives it entries and
+ * snapshots, and reports its state in the log output and in metrics.
  * Thread: main.
  */
 import { MessageChannel, type MessagePort } from "node:worker_threads";
 import type { ApplyProgress } from "../../apply/index.js";
-import { openBackupStore, timeText, type BackupState, type Point } from "../../backup/index.js";
+import { openBackupStore, timeText, type BackupConflict, type BackupState, type Point } from "../../backup/index.js";
 import type { EntryBatch, Logger, Environment } from "../../base/index.js";
 import type { Config } from "../../config/index.js";
 import type { BackupQuestion, FromBackup, JobPool, SnapshotClient, ToBackup } from "../../jobs/index.js";
@@ -14,6 +14,7 @@ import type { Registry, Value } from "../../metrics/index.js";
 import type { OpenedStorage } from "../disk/storage.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import { CommittedEntries } from "./committed-entries.js";
+import { LineageFile } from "./lineage-file.js";
 import type { DestinationOptions } from "./store-options.js";
 
 const tickMs = 1000;
@@ -21,18 +22,19 @@ const tickMs = 1000;
 const lateMs = 60_000;
 /** A snapshot may take its time. */
 const snapshotLateMs = 30 * 60_000;
-/** Entries of a former run that are looked at, to go on where it has stopped. */
-const formerBytesMax = 1 << 20;
+/** Bytes of WAL entries from before this start that are buffered, so that the backup can resume where it stopped. */
+const previousBytesMax = 4 << 20;
 /** How long a stop waits for the last entries to be stored. */
 const stopMsMax = 500;
 
-const nothing: BackupState = { restorableMs: null, snapshotMs: null, failure: null };
+const nothing: BackupState = { restorableMs: null, snapshotMs: null, failure: null, conflict: null };
 
 export interface BackupsOptions {
   readonly config: Pick<Config, "backupTo" | "backupInterval" | "backupRetention">;
   readonly environment: Environment;
   readonly destination?: DestinationOptions;
   readonly memberId: bigint;
+  readonly clusterId: bigint;
   readonly jobs: Pick<JobPool, "backup">;
   readonly snapshots: Pick<SnapshotClient, "openFile">;
   readonly progress: Readonly<ApplyProgress>;
@@ -43,6 +45,8 @@ export interface BackupsOptions {
 export class Backups {
   readonly #options: BackupsOptions;
   readonly #entries = new CommittedEntries();
+  readonly #lineage: LineageFile;
+  readonly #conflict: Value;
   readonly #late: Value;
   readonly #restorable: Value;
   readonly #snapshotted: Value;
@@ -58,14 +62,18 @@ export class Backups {
   #progressed: () => void = () => {};
 
   /** Throws BackupError when there can be no such backup. */
-  constructor(options: BackupsOptions, storage: Pick<OpenedStorage, "log" | "ready">) {
+  constructor(options: BackupsOptions, storage: Pick<OpenedStorage, "dataDir" | "wal" | "log" | "ready">) {
     this.#options = options;
     openBackupStore(options.config.backupTo, options);
-    const { registry } = options;
+    const { registry, logger } = options;
+    this.#conflict = registry.gauge("etcd_backup_conflict");
     this.#late = registry.gauge("etcd_backup_late");
     this.#restorable = registry.gauge("etcd_backup_restorable_timestamp_seconds");
     this.#snapshotted = registry.gauge("etcd_backup_snapshot_timestamp_seconds");
-    this.#addFormer(storage);
+    const { dataDir, wal, log, ready } = storage;
+    this.#lineage = new LineageFile({ path: dataDir.paths.backupLineage, walMetadata: wal.metadata, logger });
+    this.#lineage.load(log, ready.consistentIndex);
+    this.#addPrevious(storage);
   }
 
   begin(raft: RaftLoop): void {
@@ -74,23 +82,24 @@ export class Backups {
   }
 
   /** The newest entries that were applied before this start. */
-  #addFormer({ log, ready: { consistentIndex, revision } }: Pick<OpenedStorage, "log" | "ready">): void {
+  #addPrevious({ log, ready: { consistentIndex, revision } }: Pick<OpenedStorage, "log" | "ready">): void {
     const applied = log.batches.filter(({ firstIndex }) => firstIndex <= consistentIndex);
     let bytes = 0;
-    const first = applied.findLastIndex((batch) => (bytes += batch.bytes.length) > formerBytesMax);
+    const first = applied.findLastIndex((batch) => (bytes += batch.bytes.length) > previousBytesMax);
     for (const batch of applied.slice(first + 1))
       this.#entries.add(batch.slice(batch.firstIndex, Math.min(batch.lastIndex, consistentIndex)), Date.now());
-    this.#entries.applied({ appliedIndex: consistentIndex, revision });
+    this.#entries.applied({ appliedIndex: consistentIndex, revision }, performance.now());
   }
 
   /** Entries go to apply. */
   committed(batch: EntryBatch): void {
     this.#entries.add(batch, Date.now());
+    this.#lineage.add(batch);
   }
 
   /** Apply has progressed. */
   applied(): void {
-    this.#entries.applied(this.#options.progress);
+    this.#entries.applied(this.#options.progress, performance.now());
     this.#progressed();
   }
 
@@ -104,11 +113,12 @@ export class Backups {
     const leads = this.#leads;
     if (leads && this.#port === null) this.#start();
     if (!leads) this.#post({ type: "stop" });
-    this.#judge(leads);
+    this.#report(leads);
+    void this.#lineage.saveIfChanged();
   }
 
   #start(): void {
-    const { config, environment, memberId, jobs, logger } = this.#options;
+    const { config, environment, memberId, clusterId, jobs, logger } = this.#options;
     const { port1, port2 } = new MessageChannel();
     this.#port = port1;
     this.#state = nothing;
@@ -119,6 +129,7 @@ export class Backups {
       environment: { ...environment },
       destination: this.#options.destination,
       member: memberIdText(memberId),
+      cluster: memberIdText(clusterId),
       intervalMs: config.backupInterval,
       retentionMs: config.backupRetention,
     };
@@ -149,6 +160,8 @@ export class Backups {
     switch (question.type) {
       case "entries":
         return this.#entries.from(question.index);
+      case "lineage":
+        return this.#lineage.segments;
       case "snapshot":
         return this.#openSnapshot();
       case "piece":
@@ -173,13 +186,28 @@ export class Backups {
       logger.warn("failed to back up; trying again", { "backup-to": config.backupTo, error: failure });
     if (state.snapshotMs !== null && state.snapshotMs !== this.#state.snapshotMs)
       logger.info("the backup has a snapshot", { "backup-to": config.backupTo, time: timeText(state.snapshotMs) });
+    if (conflictKey(state.conflict) !== conflictKey(this.#state.conflict)) this.#logConflict(state.conflict);
     this.#state = state;
   }
 
-  /** Says when a backup becomes late, and when it is not any more. */
-  #judge(leads: boolean): void {
+  #logConflict(conflict: BackupConflict | null): void {
+    const { logger, config } = this.#options;
+    const location = { "backup-to": config.backupTo };
+    if (conflict === null) return logger.info("the backup location no longer holds another history", location);
+    const fields = { ...location, "other-histories": conflict.histories.map(({ id, covers }) => `${id}: ${covers}`) };
+    if (conflict.isRefused) {
+      const remedy = "if this cluster lost its data, restore it from that backup; otherwise set another --backup-to";
+      logger.error("the backup location belongs to another history; not backing up", { ...fields, remedy });
+    } else {
+      const remedy = "move or delete their directories; until then they never expire, and a restore needs --history";
+      logger.warn("the backup location also holds other histories; leaving them untouched", { ...fields, remedy });
+    }
+  }
+
+  /** Updates the metrics, and logs when the backup becomes late or catches up. */
+  #report(leads: boolean): void {
     const { config, logger } = this.#options;
-    const { restorableMs, snapshotMs, failure } = leads ? this.#state : nothing;
+    const { restorableMs, snapshotMs, failure, conflict } = leads ? this.#state : nothing;
     const nowMs = Date.now();
     const isBehind = nowMs - Math.max(restorableMs ?? 0, this.#sinceMs) > lateMs;
     const isOld = snapshotMs !== null && nowMs - snapshotMs > config.backupInterval + snapshotLateMs;
@@ -193,6 +221,7 @@ export class Backups {
       if (isLate) logger.warn("the backup is late", { ...about, error: failure ?? "" });
       else if (leads) logger.info("the backup is up to date again", about);
     }
+    this.#conflict.set(conflict === null ? 0 : 1);
     this.#late.set(isLate ? 1 : 0);
     this.#restorable.set((restorableMs ?? 0) / 1000);
     this.#snapshotted.set((snapshotMs ?? 0) / 1000);
@@ -201,7 +230,11 @@ export class Backups {
   /** Ends the job, which stores all that was committed if that is quickly done. */
   async stop(): Promise<void> {
     clearInterval(this.#timer);
-    if (this.#port === null) return;
+    if (this.#port !== null) await this.#stopJob();
+    await this.#lineage.save();
+  }
+
+  async #stopJob(): Promise<void> {
     let timer: NodeJS.Timeout | undefined;
     const late = new Promise<void>((resolve) => (timer = setTimeout(resolve, stopMsMax)));
     await Promise.race([late, this.#allApplied()]);
@@ -220,6 +253,9 @@ export class Backups {
     });
   }
 }
+
+const conflictKey = (conflict: BackupConflict | null): string =>
+  conflict === null ? "" : [conflict.isRefused, ...conflict.histories.map(({ id }) => id)].join();
 
 /** Bytes that an answer gives away. */
 function buffersOf(value: unknown): ArrayBuffer[] {

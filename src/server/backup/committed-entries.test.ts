@@ -28,10 +28,10 @@ const read = (entries: CommittedEntries, index: number): unknown => {
 test("entries are given once apply has told the revision behind them, from any index on", () => {
   const entries = new CommittedEntries();
   entries.add(batchOf(5, 10), 1000);
-  entries.add(batchOf(15, 10), 990);
+  entries.add(batchOf(15, 10), 1000);
   assert.equal(entries.from(0), null);
-  entries.applied({ appliedIndex: 17, revision: 40 });
-  entries.applied({ appliedIndex: 17, revision: 40 });
+  entries.applied({ appliedIndex: 17, revision: 40 }, 0);
+  entries.applied({ appliedIndex: 17, revision: 40 }, 0);
   const whole = {
     first: 5,
     index: 17,
@@ -52,7 +52,7 @@ test("entries are given once apply has told the revision behind them, from any i
     ],
   });
   assert.equal(entries.from(18), null);
-  entries.applied({ appliedIndex: 24, revision: 45 });
+  entries.applied({ appliedIndex: 24, revision: 45 }, 0);
   assert.deepEqual(read(entries, 16), {
     first: 16,
     index: 24,
@@ -68,11 +68,11 @@ test("entries are given once apply has told the revision behind them, from any i
 test("behind a snapshot of another member there is nothing of before", () => {
   const entries = new CommittedEntries();
   entries.add(batchOf(1, 10), 1000);
-  entries.applied({ appliedIndex: 10, revision: 2 });
+  entries.applied({ appliedIndex: 10, revision: 2 }, 0);
   entries.add(batchOf(100, 10), 1000);
-  entries.applied({ appliedIndex: 99, revision: 80 });
+  entries.applied({ appliedIndex: 99, revision: 80 }, 0);
   assert.equal(entries.from(0), null);
-  entries.applied({ appliedIndex: 109, revision: 90 });
+  entries.applied({ appliedIndex: 109, revision: 90 }, 0);
   assert.equal(entries.from(0)?.firstIndex, 100);
 });
 
@@ -83,7 +83,7 @@ test("what is kept has a bound, and a lower one for what is old", () => {
   const add = (count: number, timeMs: number): void => {
     for (let i = 0; i < count; i++) {
       entries.add(batchOf(++index, 1, megabyte), timeMs);
-      entries.applied({ appliedIndex: index, revision: index });
+      entries.applied({ appliedIndex: index, revision: index }, timeMs);
     }
   };
   add(100, 1000);
@@ -97,8 +97,23 @@ test("who is near gets small parts, who is far behind large ones", () => {
   const entries = new CommittedEntries();
   for (let index = 1; index <= 3000; index++) {
     entries.add(batchOf(index, 1, 10_000), 1000);
-    entries.applied({ appliedIndex: index, revision: index });
+    entries.applied({ appliedIndex: index, revision: index }, 0);
   }
   const countFrom = (index: number): number => entries.from(index)!.index - index + 1;
   assert.deepEqual([countFrom(2900), countFrom(1)], [13, 102]);
+});
+
+test("entries keep the time of the clock when it goes back", () => {
+  const entries = new CommittedEntries();
+  entries.add(batchOf(1, 1), 9000);
+  entries.add(batchOf(2, 1), 1000);
+  entries.applied({ appliedIndex: 2, revision: 3 }, 0);
+  assert.equal(entries.from(0)?.timeMs, 1000);
+});
+
+test("entries are never labelled with the revision of a snapshot that overtook them", () => {
+  const entries = new CommittedEntries();
+  entries.add(batchOf(1, 10), 1000);
+  entries.applied({ appliedIndex: 99, revision: 80 }, 0);
+  assert.equal(entries.from(0), null);
 });

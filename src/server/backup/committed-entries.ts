@@ -1,9 +1,9 @@
 /**
- * The newest committed entries, by reference: what a backup of the log has yet to store, and where another member goes on
- * that begins to lead. What apply tells of its progress cuts them into stretches, behind each of which the revision is
- * known. Bounded: who comes too late finds a gap.
+ * The newest committed entries, by reference: those that the backup has yet to store, kept on every member so that a new
+ * leader can resume it. Apply's progress reports cut them into stretches, at the end of which the revision is known. The
+ * buffer is bounded, so a reader that falls too far behind finds a gap.
  *
- * Thread: main. Invariant: stretches follow each other without a gap, and times never go back.
+ * Thread: main. Invariant: stretches are consecutive.
  */
 import type { ApplyProgress } from "../../apply/index.js";
 import type { EntryBatch } from "../../base/index.js";
@@ -22,6 +22,8 @@ interface Stretch extends Point {
   readonly firstIndex: number;
   readonly batches: readonly TimedBatch[];
   readonly bytes: number;
+  /** By the monotonic clock. */
+  readonly appliedMs: number;
 }
 
 export class CommittedEntries {
@@ -30,14 +32,12 @@ export class CommittedEntries {
   /** On their way through apply. */
   #applying: TimedBatch[] = [];
   #lastIndex = 0;
-  #timeMs = 0;
 
-  add(batch: EntryBatch, nowMs: number): void {
+  add(batch: EntryBatch, timeMs: number): void {
     // Another member's snapshot has taken the place of what is missing.
     if (batch.firstIndex !== this.#lastIndex + 1) this.#clear();
     this.#lastIndex = batch.lastIndex;
-    this.#timeMs = Math.max(this.#timeMs, nowMs);
-    this.#applying.push({ batch, timeMs: this.#timeMs });
+    this.#applying.push({ batch, timeMs });
   }
 
   #clear(): void {
@@ -46,23 +46,26 @@ export class CommittedEntries {
     this.#bytes = 0;
   }
 
-  applied({ appliedIndex, revision }: Pick<ApplyProgress, "appliedIndex" | "revision">): void {
+  applied({ appliedIndex, revision }: Pick<ApplyProgress, "appliedIndex" | "revision">, appliedMs: number): void {
+    // A snapshot from a peer has been installed.
+    if (appliedIndex > this.#lastIndex) return this.#clear();
     const first = this.#applying[0];
     if (first === undefined || first.batch.firstIndex > appliedIndex) return;
     const batches = between(this.#applying, 0, appliedIndex);
     this.#applying = between(this.#applying, appliedIndex + 1, this.#lastIndex);
     const bytes = batches.reduce((sum, { batch }) => sum + batchBytes + batch.bytes.length, 0);
     const { timeMs } = batches.at(-1)!;
-    this.#stretches.push({ firstIndex: first.batch.firstIndex, index: appliedIndex, revision, timeMs, batches, bytes });
+    const { firstIndex } = first.batch;
+    this.#stretches.push({ firstIndex, index: appliedIndex, revision, timeMs, batches, bytes, appliedMs });
     this.#bytes += bytes;
-    this.#trim(timeMs);
+    this.#trim(appliedMs);
   }
 
   #trim(nowMs: number): void {
     let gone = 0;
     for (; gone < this.#stretches.length - 1; gone++) {
-      const { bytes, timeMs } = this.#stretches[gone]!;
-      if (this.#bytes <= (nowMs - timeMs > keptMs ? keptBytes : bytesMax)) break;
+      const { bytes, appliedMs } = this.#stretches[gone]!;
+      if (this.#bytes <= (nowMs - appliedMs > keptMs ? keptBytes : bytesMax)) break;
       this.#bytes -= bytes;
     }
     if (gone > 0) this.#stretches.splice(0, gone);

@@ -43,6 +43,8 @@ export interface MemberPaths {
   readonly lostMark: string;
   /** Exists while NOSPACE is raised because the disk is nearly full. */
   readonly shortageMark: string;
+  /** Summary of the Raft log, written only with --backup-to; see backup/lineage-file.ts. */
+  readonly backupLineage: string;
   /** Exists while the database and WAL are being replaced; see file-switch.ts. */
   readonly switchMark: string;
   /** Where --rejoin-after-loss moves the previous `member` directory. */
@@ -76,6 +78,7 @@ export function memberPaths(dataDir: string, walDir: string): MemberPaths {
     mendingMark: join(memberDir, "mending"),
     lostMark: join(memberDir, "lost"),
     shortageMark: join(memberDir, "shortage"),
+    backupLineage: join(memberDir, "backup-lineage"),
     switchMark: join(memberDir, "switch"),
     asideDir: join(dataDir, "member.lost"),
     rejoinMark: join(dataDir, "rejoin"),

@@ -161,9 +161,8 @@ export class EtcdServer {
     if (config.backupTo !== "") {
       const { environment = {} } = surroundings;
       const { progress } = apply;
-      const { memberId } = storage.identity;
       backups = new Backups(
-        { config, environment, destination, memberId, progress, jobs, snapshots, registry, logger },
+        { config, environment, destination, ...storage.identity, progress, jobs, snapshots, registry, logger },
         storage,
       );
     }

@@ -1,0 +1,66 @@
+/**
+ * The head file of a history: where its log ends, and what the names of the other files cannot express. The leader
+ * rewrites it after each log file. It is optional: early versions wrote none, and everything can be restored without it.
+ */
+import { BackupError } from "./backup-error.js";
+import { decodeCheckedJson, encodeCheckedJson } from "./checked-json.js";
+import type { EntryDigest, Segment } from "./lineage.js";
+
+/** A state of the cluster. */
+export interface Point {
+  /** Index of the last entry that was applied. */
+  readonly index: number;
+  readonly revision: number;
+  /** Unix time in milliseconds, by the leader's clock. It labels a state and never orders states. */
+  readonly timeMs: number;
+}
+
+/** The leader's clock went back from `fromMs` to `toMs` at an entry. Times in between occurred twice. */
+export interface ClockStep {
+  readonly index: number;
+  readonly fromMs: number;
+  readonly toMs: number;
+}
+
+/** Entries from `firstIndex` to `lastIndex` are not in the backup. */
+export interface Gap {
+  readonly firstIndex: number;
+  readonly lastIndex: number;
+}
+
+/** A lower bound of a snapshot's age, measured by the monotonic clocks of successive leaders. */
+export interface SnapshotAge {
+  readonly name: string;
+  readonly ageMs: number;
+}
+
+export interface Head {
+  /** Cluster ID in hex. */
+  readonly cluster: string;
+  /** The last entry that was stored. A restore that finds fewer files knows that the tail is missing. */
+  readonly end: Point;
+  /** The newest part of the log's lineage, up to `end`. */
+  readonly segments: readonly Segment[];
+  readonly lastRequest: EntryDigest | null;
+  /** Other directories that were proven to hold the same history. */
+  readonly merged: readonly string[];
+  readonly clockSteps: readonly ClockStep[];
+  /** Entries that the leader no longer had when the destination became writable again. */
+  readonly skipped: readonly Gap[];
+  /** Oldest first. */
+  readonly ages: readonly SnapshotAge[];
+}
+
+const format = 1;
+
+export const encodeHead = (head: Head): Uint8Array => encodeCheckedJson({ format, ...head });
+
+/** Returns null if the file is corrupt. Throws BackupError if a later version wrote it. */
+export function decodeHead(name: string, bytes: Uint8Array): Head | null {
+  // The checksum shows that `encodeHead` wrote it.
+  const content = decodeCheckedJson(bytes) as (Head & { readonly format: number }) | null;
+  if (content === null) return null;
+  const { format: found, ...head } = content;
+  if (found !== format) throw new BackupError(`${name} has format ${found}, which this version cannot read`);
+  return head;
+}

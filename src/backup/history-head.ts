@@ -1,0 +1,120 @@
+/** The head of the history that a leader is writing: what it must say, and whether the stored file says it. */
+import { readWhole, type BackupStore } from "./backup-store.js";
+import { endOf, headName, type History } from "./catalog.js";
+import { encodeHead, type ClockStep, type Gap, type Point } from "./head.js";
+import { Lineage, newestSegments, type EntryDigest, type Segment } from "./lineage.js";
+import type { TimedBatch } from "./log-file.js";
+import { lastRequestIn } from "./ownership.js";
+import type { SnapshotAges } from "./retention.js";
+
+/** Bounds of the lists in a head, which is rewritten every few seconds. */
+const segmentsMax = 32;
+const clockStepsMax = 64;
+const skippedMax = 64;
+
+export interface HistoryHeadOptions {
+  readonly store: BackupStore;
+  readonly id: string;
+  readonly cluster: string;
+  /** The histories that are continued; empty for a new one. */
+  readonly own: readonly History[];
+  readonly ages: SnapshotAges;
+}
+
+export class HistoryHead {
+  readonly #options: HistoryHeadOptions;
+  /** The last entry that is stored; null if there is none. */
+  #end: Point | null = null;
+  #lastRequest: EntryDigest | null;
+  #clockSteps: ClockStep[];
+  #skipped: Gap[];
+  /** The file as it was last read or written; null if there is none. */
+  #stored: Uint8Array | null;
+
+  constructor(options: HistoryHeadOptions) {
+    this.#options = options;
+    const { own } = options;
+    for (const end of own.map(endOf)) if (end !== null && end.index > this.endIndex) this.#end = end;
+    const head = own[0]?.head ?? null;
+    this.#lastRequest = head?.end.index === this.endIndex ? head.lastRequest : null;
+    this.#clockSteps = own.flatMap((history) => history.head?.clockSteps ?? []);
+    this.#skipped = own.flatMap((history) => history.head?.skipped ?? []);
+    this.#stored = head === null ? null : encodeHead(head);
+  }
+
+  get endIndex(): number {
+    return this.#end?.index ?? 0;
+  }
+
+  get endTimeMs(): number {
+    return this.#end?.timeMs ?? 0;
+  }
+
+  /** Records a log file that has been stored. */
+  addLog(batches: readonly TimedBatch[], end: Point): void {
+    const { firstIndex } = batches[0]!.batch;
+    if (this.#end !== null && firstIndex > this.endIndex + 1) {
+      const gap = { firstIndex: this.endIndex + 1, lastIndex: firstIndex - 1 };
+      this.#skipped = [...this.#skipped, gap].slice(-skippedMax);
+    }
+    let fromMs = this.endTimeMs;
+    for (const { batch, timeMs } of batches) {
+      if (batch.lastIndex <= this.endIndex) continue;
+      if (timeMs < fromMs) this.#addClockStep({ index: batch.firstIndex, fromMs, toMs: timeMs });
+      fromMs = timeMs;
+    }
+    this.#lastRequest = lastRequestIn(batches) ?? this.#lastRequest;
+    this.#end = { index: end.index, revision: end.revision, timeMs: end.timeMs };
+  }
+
+  #addClockStep(step: ClockStep): void {
+    this.#clockSteps.push(step);
+    if (this.#clockSteps.length <= clockStepsMax) return;
+    // Joining two steps can only make more times ambiguous, never fewer.
+    const [a, b] = this.#clockSteps.splice(0, 2) as [ClockStep, ClockStep];
+    this.#clockSteps.unshift({ index: b.index, fromMs: Math.max(a.fromMs, b.fromMs), toMs: Math.min(a.toMs, b.toMs) });
+  }
+
+  /** Forgets what concerns entries up to `index`, whose files have been deleted. */
+  forgetUpTo(index: number): void {
+    this.#clockSteps = this.#clockSteps.filter((step) => step.index > index);
+    this.#skipped = this.#skipped.filter(({ lastIndex }) => lastIndex > index);
+  }
+
+  /** Returns whether the stored head is the one last seen here. If not, something else has changed the location. */
+  async isUnchanged(): Promise<boolean> {
+    if (this.#stored === null) return false;
+    const found = await readWhole(this.#options.store, headName(this.#options.id)).catch(() => null);
+    return found !== null && Buffer.compare(found, this.#stored) === 0;
+  }
+
+  /** Stores the head. `segments` is the member's lineage. */
+  async write(segments: readonly Segment[]): Promise<void> {
+    const { store, id, cluster, own, ages } = this.#options;
+    if (this.#end === null) return;
+    const bytes = encodeHead({
+      cluster,
+      end: this.#end,
+      segments: newestSegments(new Lineage(segments).upTo(this.endIndex).segments, segmentsMax),
+      lastRequest: this.#lastRequest,
+      merged: own.flatMap(({ directories }) => directories).filter((directory) => directory !== id),
+      clockSteps: this.#clockSteps,
+      skipped: this.#skipped,
+      ages: ages.ages,
+    });
+    await store.write(headName(id), single(bytes));
+    this.#stored = bytes;
+  }
+
+  /** Keeps what `previous` recorded but failed to store. */
+  inherit(previous: HistoryHead): void {
+    if (previous.endIndex !== this.endIndex) return;
+    this.#lastRequest = previous.#lastRequest ?? this.#lastRequest;
+    this.#clockSteps = previous.#clockSteps;
+    this.#skipped = previous.#skipped;
+  }
+}
+
+async function* single(bytes: Uint8Array): AsyncGenerator<Uint8Array, void> {
+  yield bytes;
+}

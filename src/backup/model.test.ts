@@ -1,0 +1,163 @@
+/**
+ * The seeded model test of continuous backup, and mutations that show what it detects. `SEED=n` replays one seed, and
+ * `LONG=1` runs many.
+ */
+import assert from "node:assert/strict";
+import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { pathToFileURL } from "node:url";
+import { packageRoot } from "../base/index.js";
+import { runModel } from "./model-run.test-support.js";
+
+const given = Number(process.env["SEED"]);
+const seedCount = process.env["LONG"] === "1" ? 2000 : 32;
+const seeds = Number.isNaN(given) ? Array.from({ length: seedCount }, (_, i) => i + 1) : [given];
+
+test("every restore equals the source or fails, and retention keeps the window", async () => {
+  const totals = { restored: 0, refused: 0, deleted: 0, conflicts: 0 };
+  for (const seed of seeds) {
+    const counts = await runModel(seed).catch((error: Error) => {
+      throw new Error(`SEED=${seed}: ${error.message}`, { cause: error });
+    });
+    for (const name of Object.keys(totals) as (keyof typeof totals)[]) totals[name] += counts[name];
+  }
+  if (seeds.length > 1) for (const [name, count] of Object.entries(totals)) assert.ok(count > 0, `none ${name}`);
+});
+
+/** Replaces text that occurs exactly once in a compiled module of this directory. */
+type Edit = readonly [module: string, find: string, replace: string];
+
+interface Mutation {
+  readonly bug: string;
+  readonly edits: readonly Edit[];
+  readonly foundAs: RegExp;
+  /** The first seed that detected it. The search starts there, to save time. */
+  readonly firstSeed: number;
+}
+
+const mutations: readonly Mutation[] = [
+  {
+    bug: "retention prunes every history in the location",
+    edits: [
+      ["ownership", "isRefused: isTaken &&", "isRefused: false &&"],
+      [
+        "backup-job",
+        "const baseName = ages.base;",
+        `const baseName = ages.base;
+         for (const other of await readHistories(this.#options.store))
+           if (other.id !== id) await this.#delete(other.snapshots.map(({ name }) => name));`,
+      ],
+    ],
+    foundAs: /changed the backup of another history/,
+    firstSeed: 1,
+  },
+  {
+    bug: "the history with the latest start time hides the others",
+    edits: [
+      ["ownership", "isRefused: isTaken &&", "isRefused: false &&"],
+      [
+        "restore",
+        "if (matches.length === 1)",
+        "if (matches.length > 1) return matches.at(-1); if (matches.length === 1)",
+      ],
+    ],
+    foundAs: /one history hides another/,
+    firstSeed: 1,
+  },
+  {
+    bug: "cluster ID and index are taken for proof of the same history",
+    edits: [["ownership", "|| own.contradicts(tail.lineage))", ') return "foreign"; else return "own"; if (false)']],
+    foundAs: /changed the backup of another history/,
+    firstSeed: 1,
+  },
+  {
+    bug: "a restore stops at a gap",
+    edits: [["restore", "const end = endOf(history);", "const end = reachOf(history, history.snapshots.at(-1));"]],
+    foundAs: /returned an older one/,
+    firstSeed: 5,
+  },
+  {
+    bug: "files missing at the end go unnoticed",
+    edits: [["catalog", "return isTailMissing(history) ?", "return false ?"]],
+    foundAs: /returned an older one/,
+    firstSeed: 5,
+  },
+  {
+    bug: "a corrupt snapshot has no fallback",
+    edits: [["restore", "return usable.toReversed();", "return usable.slice(-1);"]],
+    foundAs: /failed although intact files/,
+    firstSeed: 1,
+  },
+  {
+    bug: "retention follows the wall clock",
+    edits: [
+      [
+        "backup-job",
+        "new SnapshotAges(history, retentionMs, monotonicMs)",
+        "new SnapshotAges(history, retentionMs, wallMs)",
+      ],
+    ],
+    foundAs: /retention removed a restorable state/,
+    firstSeed: 10,
+  },
+  {
+    bug: "retention relies on a corrupt snapshot",
+    edits: [["backup-job", "await checkSnapshot(base.name, this.#writer.read(base.name));", ""]],
+    foundAs: /retention removed a restorable state/,
+    firstSeed: 30,
+  },
+  {
+    bug: "a restore by time ignores that the clock went back",
+    edits: [["restore", "if (step !== undefined)", "if (false)"]],
+    foundAs: /omitted a write from before its time/,
+    firstSeed: 32,
+  },
+  {
+    bug: "a merge is repeated after a failed delete",
+    edits: [
+      ["backup-job", "const filesMergedMax = 60;", "const filesMergedMax = 5;"],
+      [
+        "backup-job",
+        "await this.#delete(recent.map(({ name }) => name));",
+        "this.#recent = recent; await this.#delete(recent.map(({ name }) => name)); this.#recent = [];",
+      ],
+    ],
+    foundAs: /uploaded again and again/,
+    firstSeed: 7,
+  },
+];
+
+/** Loads the model from a mutated copy of this directory. */
+async function mutatedModel(directory: string, edits: readonly Edit[]): Promise<typeof runModel> {
+  const here = new URL(".", import.meta.url);
+  mkdirSync(directory, { recursive: true });
+  for (const file of readdirSync(here).filter((name) => name.endsWith(".js") && !name.endsWith(".test.js"))) {
+    let code = readFileSync(new URL(file, here), "utf8").replaceAll('from "../', `from "${here.href}../`);
+    for (const [, find, replace] of edits.filter(([module]) => file === `${module}.js`)) {
+      assert.equal(code.split(find).length, 2, `${file} must contain exactly once: ${find}`);
+      code = code.replace(find, () => replace);
+    }
+    writeFileSync(join(directory, file), code);
+  }
+  const model = pathToFileURL(join(directory, "model-run.test-support.js"));
+  return ((await import(model.href)) as { readonly runModel: typeof runModel }).runModel;
+}
+
+const mutationSeedsMax = 200;
+
+for (const [i, { bug, edits, foundAs, firstSeed }] of mutations.entries()) {
+  test(`the model detects that ${bug}`, async (t) => {
+    const directory = join(packageRoot(), ".build", `backup-mutant-${process.pid}-${i}`);
+    t.after(() => rmSync(directory, { recursive: true, force: true }));
+    const run = await mutatedModel(directory, edits);
+    for (let seed = firstSeed; seed < firstSeed + mutationSeedsMax; seed++) {
+      const failure = await run(seed).then(
+        () => "",
+        (error: Error) => error.message,
+      );
+      if (foundAs.test(failure)) return t.diagnostic(`seed ${seed}`);
+    }
+    assert.fail(`not detected in ${mutationSeedsMax} seeds`);
+  });
+}

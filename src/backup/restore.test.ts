@@ -1,0 +1,155 @@
+/** Restore and verification of a backup that the real job has written. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { readHistories } from "./read-histories.js";
+import { MemoryStore, ModelClock, ModelCluster, restore } from "./model-cluster.test-support.js";
+import { verifyHistory } from "./verify.js";
+
+const hour = 3_600_000;
+
+async function write(cluster: ModelCluster, files: number): Promise<void> {
+  for (let i = 0; i < files; i++) {
+    cluster.put(2);
+    await cluster.poll(0);
+    await cluster.poll();
+  }
+}
+
+/** Snapshots at revisions 1 and 7, and log files that end at revisions 1, 3, 5, 7, 9, 11 and 13. */
+async function backedUp(): Promise<ModelCluster> {
+  const cluster = new ModelCluster(new ModelClock(), new MemoryStore(), { intervalMs: hour, retentionMs: 9 * hour });
+  await cluster.start().sync();
+  await write(cluster, 3);
+  await cluster.poll(hour);
+  await cluster.sync();
+  await write(cluster, 3);
+  return cluster;
+}
+
+const logEndingAt = (store: MemoryStore, revision: number): string =>
+  store.named(".log").find((name) => name.includes(`-${revision}-2026`))!;
+
+const errorsOf = async (store: MemoryStore): Promise<string> =>
+  (await verifyHistory(store, (await readHistories(store))[0]!)).errors.join("\n");
+
+test("restores every revision, and refuses one that the backup does not cover", async () => {
+  const { store, log } = await backedUp();
+  store.files.set("lost+found/x", new Uint8Array()).set("8e9e05c52164694d.db.partial", new Uint8Array());
+  for (let revision = 1; revision <= 13; revision++) {
+    const { state } = await restore(store, { revision });
+    assert.deepEqual([state.revision, state], [revision, log[state.index - 1]!.state]);
+  }
+  await assert.rejects(restore(store, { revision: 14 }), /cannot restore revision 14: .* revisions 1 \(.*\) to 13 \(/);
+  assert.equal(await errorsOf(store), "");
+});
+
+test("restores the last write at or before a time, and reports that write", async () => {
+  const { store, log } = await backedUp();
+  const { state, timeMs } = log.find((entry) => entry.state.revision === 11)!;
+  assert.deepEqual((await restore(store, { timeMs: timeMs + 4999 })).point, {
+    index: state.index,
+    revision: 11,
+    timeMs,
+  });
+  assert.equal((await restore(store, { timeMs: timeMs - 1 })).point.revision, 9);
+  assert.equal((await restore(store, { timeMs: timeMs + 5000 })).point.revision, 13);
+  for (const outside of [timeMs + 5001, log[0]!.timeMs - 1])
+    await assert.rejects(restore(store, { timeMs: outside }), /the backup covers/);
+});
+
+test("refuses a time that occurred twice, even within one log file", async () => {
+  const cluster = await backedUp();
+  const twiceMs = cluster.clock.wallMs + 500;
+  cluster.clock.advance(1000);
+  cluster.put();
+  cluster.clock.wallMs -= 1000;
+  cluster.put();
+  cluster.clock.advance(2000);
+  await write(cluster, 1);
+  await assert.rejects(restore(cluster.store, { timeMs: twiceMs }), /ambiguous, because the leader's clock went back/);
+  assert.equal((await restore(cluster.store, { timeMs: twiceMs + 500 })).point.revision, 15);
+});
+
+test("a gap fails the restore of everything that needs the missing entries", async () => {
+  const { store, log } = await backedUp();
+  store.files.delete(logEndingAt(store, 11));
+  await assert.rejects(restore(store), /up to revision 13 .* some are missing; .* revisions 1 .* to 9 /);
+  await assert.rejects(restore(store, { revision: 13 }), /the backup covers/);
+  await assert.rejects(restore(store, { timeMs: log.at(-1)!.timeMs - 1 }), /the backup covers/);
+  assert.equal((await restore(store, { revision: 9 })).state.revision, 9);
+  assert.match(await errorsOf(store), /entries 12 to 13 are missing/);
+});
+
+test("detects a missing last file", async () => {
+  const { store } = await backedUp();
+  store.files.delete(logEndingAt(store, 13));
+  await assert.rejects(restore(store), /up to revision 13 .* some are missing/);
+  assert.match(await errorsOf(store), /entries 14 to 15 are missing/);
+});
+
+test("detects a truncated listing, whether or not it includes the head", async (t) => {
+  const { store } = await backedUp();
+  const names = await store.list();
+  for (const first of [0, 1]) {
+    t.mock.method(store, "list", async () => names.slice(first, -1));
+    await assert.rejects(restore(store), /some are missing/);
+  }
+});
+
+test("detects a log file that was cut between two batches", async () => {
+  const { store } = await backedUp();
+  const name = logEndingAt(store, 13);
+  const bytes = store.files.get(name)!;
+  store.files.set(name, bytes.subarray(0, bytes.length / 2));
+  await assert.rejects(restore(store), /unusable after revision 11: .* does not hold entries 14 to 15/);
+  assert.match(await errorsOf(store), /does not hold entries 14 to 15/);
+});
+
+test("falls back to an older snapshot, and fails if none is intact", async () => {
+  const { store, last } = await backedUp();
+  const [older = "", newer = ""] = store.named(".db");
+  store.flipByte(newer);
+  const { state, unusable } = await restore(store);
+  assert.deepEqual([state, unusable], [last, [newer]]);
+  assert.equal(await errorsOf(store), `${newer} is corrupt: its SHA-256 does not match`);
+  store.flipByte(older);
+  await assert.rejects(restore(store), /no usable snapshot/);
+});
+
+test("verification reports a missing snapshot and a corrupt head, which a restore survives", async () => {
+  const { store, last } = await backedUp();
+  const [older = ""] = store.named(".db");
+  store.files.delete(older);
+  assert.equal(await errorsOf(store), `${older} is missing`);
+  store.flipByte(store.named(".json")[0]!, 60);
+  assert.match(await errorsOf(store), /0-head.json is corrupt/);
+  assert.deepEqual((await restore(store)).state, last);
+});
+
+test("rejects a log file that a clone wrote into the same directory", async () => {
+  const cluster = await backedUp();
+  const clone = cluster.copy(new MemoryStore(new Map(cluster.store.files)));
+  for (const each of [cluster, clone]) await write(each.elect(), 1);
+  const [own, foreign] = [cluster, clone].map(({ store }) => logEndingAt(store, 15)) as [string, string];
+  cluster.store.files.set(own, clone.store.files.get(foreign)!);
+  await assert.rejects(restore(cluster.store), /belongs to another history/);
+});
+
+test("restore and verification follow files that the leader merges during them", async () => {
+  const cluster = await backedUp();
+  const [before, { revision }] = [new Map(cluster.store.files), cluster.last];
+  await write(cluster, 60);
+  assert.ok(!cluster.store.files.has(logEndingAt(new MemoryStore(before), 13)));
+  const racing = (): MemoryStore => {
+    const store = new MemoryStore(new Map(before));
+    store.before = (_, name) => {
+      if (!name.endsWith(".log")) return;
+      store.files.clear();
+      for (const [merged, bytes] of cluster.store.files) store.files.set(merged, bytes);
+    };
+    return store;
+  };
+  const { state, unusable } = await restore(racing(), { revision });
+  assert.deepEqual([state.revision, unusable], [revision, []]);
+  assert.equal(await errorsOf(racing()), "");
+});

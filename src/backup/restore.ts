@@ -1,0 +1,188 @@
+/** Rebuilds exactly the requested state from a history, or fails. It may run while a leader is writing that history. */
+import type { EntryBatch } from "../base/index.js";
+import { BackupError } from "./backup-error.js";
+import { readWhole, type BackupStore } from "./backup-store.js";
+import {
+  coverageText,
+  endOf,
+  pointText,
+  reachOf,
+  timeText,
+  type History,
+  type StoredLog,
+  type StoredSnapshot,
+} from "./catalog.js";
+import { readHistories } from "./read-histories.js";
+import type { ClockStep, Point } from "./head.js";
+import { Lineage } from "./lineage.js";
+import { decodeLog, type TimedBatch } from "./log-file.js";
+import { digestChecked } from "./snapshot-digest.js";
+
+/** The state to restore. With neither field it is the newest. */
+export interface RestoreTarget {
+  readonly revision?: number | undefined;
+  readonly timeMs?: number | undefined;
+}
+
+/** The state machine that a restore drives. */
+export interface StateBuilder {
+  /** Replaces the state with a snapshot file. The chunks throw at their end if the file is corrupt. */
+  load(snapshot: Point, chunks: AsyncIterable<Uint8Array>): Promise<void>;
+  /** Applies entries until the revision reaches `revisionMax`. Returns the index of the last entry applied so far. */
+  apply(batch: EntryBatch, revisionMax: number): Promise<number>;
+  /** Returns the revision after all entries applied so far. */
+  revision(): Promise<number>;
+}
+
+export interface RestoreOptions {
+  readonly store: BackupStore;
+  readonly history: History;
+  readonly target: RestoreTarget;
+  readonly builder: StateBuilder;
+  /** Reports a file that could not be used. The restore continues if other files replace it. */
+  readonly onUnusable: (name: string, error: Error) => void;
+  readonly onProgress?: (entries: number, total: number) => void;
+}
+
+/** Returns the only history of a location, or the one named `id`. Throws BackupError; it never guesses. */
+export function chooseHistory(histories: readonly History[], id: string | undefined): History {
+  const matches = histories.filter(({ directories }) => id === undefined || directories.includes(id));
+  if (matches.length === 1) return matches[0]!;
+  if (histories.length === 0) throw new BackupError("the location holds no backup");
+  const problem = id === undefined ? `${histories.length} histories` : `no history ${JSON.stringify(id)}`;
+  const choices = histories.map((history) => `\n  --history ${history.id} covers ${coverageText(history)}`);
+  throw new BackupError(`the location holds ${problem}; choose one:${choices.join("")}`);
+}
+
+/** Builds the target state in `builder`, and returns which state that is. Throws BackupError. */
+export async function restoreState(options: RestoreOptions): Promise<Point> {
+  const { store, history, target, builder, onUnusable } = options;
+  let failure: Error | undefined;
+  for (const snapshot of usableSnapshots(history, target)) {
+    try {
+      await builder.load(snapshot, digestChecked(snapshot.name, store.read(snapshot.name)));
+    } catch (error) {
+      failure ??= error as Error;
+      onUnusable(snapshot.name, error as Error);
+      continue;
+    }
+    return replayLog(options, snapshot);
+  }
+  throw new BackupError(`cannot restore ${targetText(target)}: no usable snapshot leads to it: ${failure!.message}`);
+}
+
+function targetText({ revision, timeMs }: RestoreTarget): string {
+  if (revision !== undefined) return `revision ${revision}`;
+  return timeMs === undefined ? "the newest state" : `the state at ${timeText(timeMs)}`;
+}
+
+/** Returns the snapshots from which the listed log files lead to the target, newest first. Throws if there are none. */
+function usableSnapshots(history: History, target: RestoreTarget): StoredSnapshot[] {
+  const { revision = Infinity, timeMs = Infinity } = target;
+  const fail = (reason: string): BackupError => new BackupError(`cannot restore ${targetText(target)}: ${reason}`);
+  const step = clockStepsOf(history).find(({ fromMs, toMs }) => toMs <= timeMs && timeMs < fromMs);
+  if (step !== undefined) {
+    const stepText = `the leader's clock went back from ${timeText(step.fromMs)} to ${timeText(step.toMs)}`;
+    throw fail(`that time is ambiguous, because ${stepText}; use --to-revision`);
+  }
+  const usable = history.snapshots
+    .filter((snapshot) => snapshot.revision <= revision && snapshot.timeMs <= timeMs)
+    .filter((snapshot) => isReached(history, target, reachOf(history, snapshot)));
+  if (usable.length > 0) return usable.toReversed();
+  const covers = `the backup covers ${coverageText(history)}`;
+  if (history.snapshots.length === 0) throw fail("the backup has no snapshot");
+  if (target.revision !== undefined || target.timeMs !== undefined) throw fail(covers);
+  const missing = `files up to revision ${pointText(endOf(history)!)} were stored, but some are missing`;
+  throw fail(`${missing}; ${covers}; choose one with --to-revision`);
+}
+
+/** Returns the clock steps that the head records, and those that only the names of the log files reveal. */
+function clockStepsOf({ head, logs }: History): ClockStep[] {
+  const sorted = logs.toSorted((a, b) => a.index - b.index);
+  const named = sorted.slice(1).map(({ index, timeMs }, i) => ({ index, fromMs: sorted[i]!.timeMs, toMs: timeMs }));
+  return [...(head?.clockSteps ?? []), ...named.filter(({ fromMs, toMs }) => toMs < fromMs)];
+}
+
+/** Returns whether no entry after `point` belongs to the target state. */
+function isReached(history: History, { revision, timeMs }: RestoreTarget, point: Point): boolean {
+  if (revision !== undefined) return point.revision >= revision;
+  const end = endOf(history)!;
+  if (timeMs === undefined) return point.index >= end.index;
+  const isAtEnd = point.index >= end.index && Math.max(point.timeMs, end.timeMs) >= timeMs;
+  return isAtEnd || point.timeMs > timeMs;
+}
+
+async function replayLog(options: RestoreOptions, snapshot: StoredSnapshot): Promise<Point> {
+  const { history, target, builder, onProgress } = options;
+  const { revision = Infinity, timeMs = Infinity } = target;
+  const reader = new LogReader(options);
+  const total = reachOf(history, snapshot).index - snapshot.index;
+  let at: Point = { index: snapshot.index, revision: snapshot.revision, timeMs: snapshot.timeMs };
+  while (!isReached(history, target, at)) {
+    const { log, batches } = await reader.after(at.index);
+    for (const { batch, timeMs: committedMs } of batches) {
+      if (batch.lastIndex <= at.index) continue;
+      if (committedMs > timeMs) return { ...at, revision: await builder.revision() };
+      const rest = batch.slice(Math.max(batch.firstIndex, at.index + 1), batch.lastIndex);
+      const index = await builder.apply(rest, revision);
+      if (index > at.index) at = { ...at, index, timeMs: committedMs };
+      if (index < batch.lastIndex) return { ...at, revision: await builder.revision() };
+    }
+    await checkRevision(builder, log);
+    at = { ...at, revision: log.revision };
+    onProgress?.(Math.min(at.index - snapshot.index, total), total);
+  }
+  return at;
+}
+
+async function checkRevision(builder: StateBuilder, file: StoredLog): Promise<void> {
+  const revision = await builder.revision();
+  if (revision !== file.revision)
+    throw new BackupError(`${file.name} leads to revision ${revision}, but the cluster was at ${file.revision}`);
+}
+
+/** Returns the batches of a log file. Throws BackupError if it is corrupt or does not belong to the history. */
+export async function readLog(store: BackupStore, { head }: History, log: StoredLog): Promise<TimedBatch[]> {
+  const batches = decodeLog(log, await readWhole(store, log.name));
+  const lineage = new Lineage();
+  for (const { batch } of batches) lineage.add(batch);
+  if (lineage.contradicts(new Lineage(head?.segments))) throw new BackupError(`${log.name} belongs to another history`);
+  return batches;
+}
+
+/** Finds log files that continue from an index. Where files overlap, an intact one replaces a corrupt one. */
+class LogReader {
+  readonly #options: RestoreOptions;
+  readonly #unusable = new Set<string>();
+  #logs: readonly StoredLog[];
+
+  constructor(options: RestoreOptions) {
+    this.#options = options;
+    this.#logs = options.history.logs;
+  }
+
+  async after(last: number): Promise<{ readonly log: StoredLog; readonly batches: readonly TimedBatch[] }> {
+    const { store, history, target, onUnusable } = this.#options;
+    let reason = `entry ${last + 1} is missing`;
+    for (let log = this.#find(last); log !== undefined; log = this.#find(last)) {
+      try {
+        return { log, batches: await readLog(store, history, log) };
+      } catch (error) {
+        this.#unusable.add(log.name);
+        reason = (error as Error).message;
+        // The leader may have merged the file into another.
+        const listed = (await readHistories(store)).find(({ directories }) => directories.includes(history.id));
+        this.#logs = listed?.logs ?? [];
+        if (this.#logs.some(({ name }) => name === log!.name)) onUnusable(log.name, error as Error);
+      }
+    }
+    const reached = `revision ${await this.#options.builder.revision()}`;
+    throw new BackupError(`cannot restore ${targetText(target)}: the log is unusable after ${reached}: ${reason}`);
+  }
+
+  #find(last: number): StoredLog | undefined {
+    return this.#logs.find(
+      ({ name, firstIndex, index }) => firstIndex <= last + 1 && index > last && !this.#unusable.has(name),
+    );
+  }
+}

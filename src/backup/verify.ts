@@ -1,0 +1,71 @@
+/** Checks every file of a history without restoring it. It may run while a leader is writing that history. */
+import type { BackupStore } from "./backup-store.js";
+import { gapsOf, headName, type History, type StoredSnapshot } from "./catalog.js";
+import { readHistories } from "./read-histories.js";
+import type { Gap } from "./head.js";
+import { readLog } from "./restore.js";
+import { checkSnapshot } from "./snapshot-digest.js";
+
+export interface Verification {
+  /** The history without its unusable files. */
+  readonly intact: History;
+  /** Files that are corrupt or missing. */
+  readonly errors: readonly string[];
+  /** Entries that were never stored because the destination was unavailable, and limits of the check. */
+  readonly warnings: readonly string[];
+}
+
+/** Maximum number of listings. Files that the leader merges or prunes during the check make another one necessary. */
+const roundsMax = 5;
+
+export async function verifyHistory(store: BackupStore, first: History): Promise<Verification> {
+  /** By file name; null for an intact file. */
+  const results = new Map<string, string | null>();
+  let history = first;
+  for (let round = 1; ; round++) {
+    await checkFiles(store, history, results);
+    const failed = filesOf(history).filter(({ name }) => results.get(name) !== null);
+    if (failed.length === 0 || round === roundsMax) break;
+    const current = (await readHistories(store)).find(({ directories }) => directories.includes(first.id));
+    const listed = new Set(current === undefined ? [] : filesOf(current).map(({ name }) => name));
+    if (current === undefined || failed.every(({ name }) => listed.has(name))) break;
+    history = current;
+  }
+  return report(history, results);
+}
+
+const filesOf = ({ snapshots, logs }: History): StoredSnapshot[] => [...snapshots, ...logs];
+
+async function checkFiles(store: BackupStore, history: History, results: Map<string, string | null>): Promise<void> {
+  const check = async (name: string, read: () => Promise<unknown>): Promise<void> => {
+    if (results.has(name)) return;
+    const describe = ({ message }: Error): string => (message.includes(name) ? message : `${name}: ${message}`);
+    results.set(name, await read().then(() => null, describe));
+  };
+  for (const { name } of history.snapshots) await check(name, () => checkSnapshot(name, store.read(name)));
+  for (const log of history.logs) await check(log.name, () => readLog(store, history, log));
+}
+
+function report(history: History, results: ReadonlyMap<string, string | null>): Verification {
+  const { id, head, isHeadCorrupt, snapshots, logs } = history;
+  const isIntact = ({ name }: StoredSnapshot): boolean => results.get(name) === null;
+  const errors = filesOf(history).flatMap(({ name }) => results.get(name) ?? []);
+  const warnings: string[] = [];
+  if (isHeadCorrupt) errors.push(`${headName(id)} is corrupt`);
+  else if (head === null) warnings.push(`${headName(id)} does not exist, so files missing at the end go unnoticed`);
+  if (snapshots.length === 0) errors.push(`${id} has no snapshot`);
+  for (const { name } of head?.ages ?? [])
+    if (!snapshots.some((snapshot) => snapshot.name === name)) errors.push(`${name} is missing`);
+  for (const gap of gapsOf(history)) {
+    const entries = `entries ${gap.firstIndex} to ${gap.lastIndex}`;
+    const isKnown = head?.skipped.some((skipped) => contains(skipped, gap)) ?? false;
+    const isClosed = snapshots.some(({ index }) => index >= gap.lastIndex);
+    if (isKnown && isClosed) warnings.push(`${id}: ${entries} were never stored; the backup resumed with a snapshot`);
+    else errors.push(`${id}: ${entries} are missing`);
+  }
+  const intact = { ...history, snapshots: snapshots.filter(isIntact), logs: logs.filter(isIntact) };
+  return { intact, errors, warnings };
+}
+
+const contains = (outer: Gap, inner: Gap): boolean =>
+  outer.firstIndex <= inner.firstIndex && inner.lastIndex <= outer.lastIndex;

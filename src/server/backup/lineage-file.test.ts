@@ -1,0 +1,60 @@
+import assert from "node:assert/strict";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import { Lineage } from "../../backup/index.js";
+import { EntryBatch, EntryType, silentLogger } from "../../base/index.js";
+import { emptyConfState } from "../../proto/index.js";
+import { LineageFile } from "./lineage-file.js";
+
+const directory = mkdtempSync(join(tmpdir(), "lineage-"));
+after(() => rmSync(directory, { recursive: true }));
+const path = join(directory, "backup-lineage");
+
+const entry = (index: number, term = 2, type: EntryType = EntryType.Normal): EntryBatch =>
+  EntryBatch.single({ term, index, type, data: Buffer.from(`request ${index}`) });
+
+function lineageOf(last: number): Lineage {
+  const lineage = new Lineage();
+  for (let index = 1; index <= last; index++) lineage.add(entry(index));
+  return lineage;
+}
+
+/** Saves the lineage of a member with WAL 1, which has applied ten entries. */
+async function save(): Promise<void> {
+  const file = new LineageFile({ path, walMetadata: Uint8Array.of(1), logger: silentLogger });
+  for (let index = 1; index <= 10; index++) file.add(entry(index));
+  await file.saveIfChanged();
+}
+
+/** Restarts with a WAL that begins after `markIndex`. */
+function restart(wal: number, markIndex: number, batches: EntryBatch[] = []): Lineage {
+  const file = new LineageFile({ path, walMetadata: Uint8Array.of(wal), logger: silentLogger });
+  const mark = { index: markIndex, term: 2, confState: emptyConfState };
+  file.load({ mark, batches }, batches.at(-1)?.lastIndex ?? markIndex);
+  return new Lineage(file.segments);
+}
+
+test("proves a backup after a crash, although the WAL no longer has its entries", async () => {
+  await save();
+  assert.ok(restart(1, 5000, [entry(5001, 3)]).continues(lineageOf(100), 0));
+});
+
+test("proves nothing beyond the state of the data directory", async () => {
+  await save();
+  assert.equal(restart(1, 4).lastIndex, 4);
+});
+
+test("ignores a file that belongs to another WAL or is corrupt", async () => {
+  await save();
+  assert.ok(!restart(2, 5000).continues(lineageOf(100), 0));
+  writeFileSync(path, "{");
+  assert.ok(!restart(1, 5000).continues(lineageOf(100), 0));
+});
+
+test("--force-new-cluster contradicts a backup that has later entries of the same term", async () => {
+  await save();
+  const forced = restart(1, 10, [entry(11, 2, EntryType.ConfChange)]);
+  assert.deepEqual([forced.contradicts(lineageOf(11)), forced.contradicts(lineageOf(10))], [true, false]);
+});

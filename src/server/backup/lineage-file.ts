@@ -1,0 +1,95 @@
+/**
+ * The member's lineage (backup/lineage.ts), kept in its data directory so that it outlives WAL truncation and restarts.
+ *
+ * Thread: main. The file is a hint: it is written in the background, about once per term, and the WAL supplies whatever a
+ * crash kept out of it. If it is lost, the member may be unable to prove that a backup is its own, but never proves a
+ * wrong one.
+ */
+import { readFileSync } from "node:fs";
+import { rename, writeFile } from "node:fs/promises";
+import { decodeCheckedJson, encodeCheckedJson, Lineage, type Segment } from "../../backup/index.js";
+import type { EntryBatch, Logger } from "../../base/index.js";
+import type { ReplayedLog } from "../disk/bootstrap.js";
+
+export interface LineageFileOptions {
+  readonly path: string;
+  /** Unique to one WAL. A file that was written for another WAL describes another log. */
+  readonly walMetadata: Uint8Array;
+  readonly logger: Logger;
+}
+
+interface Content {
+  readonly wal: string;
+  readonly segments: readonly Segment[];
+}
+
+export class LineageFile {
+  readonly #path: string;
+  readonly #wal: string;
+  readonly #logger: Logger;
+  #lineage = new Lineage();
+  #isChanged = false;
+  /** Writes happen one after another. */
+  #saved: Promise<void> = Promise.resolve();
+
+  constructor({ path, walMetadata, logger }: LineageFileOptions) {
+    this.#path = path;
+    this.#wal = Buffer.from(walMetadata).toString("hex");
+    this.#logger = logger;
+  }
+
+  get segments(): readonly Segment[] {
+    return this.#lineage.segments;
+  }
+
+  /** Reads the file and completes it from the WAL, up to `appliedIndex`. Later entries will be committed again. */
+  load({ mark, batches }: Pick<ReplayedLog, "mark" | "batches">, appliedIndex: number): void {
+    const lineage = new Lineage(this.#read()).upTo(Math.max(appliedIndex, mark.index));
+    lineage.mark(mark.index, mark.term);
+    for (const batch of batches)
+      if (batch.firstIndex <= appliedIndex)
+        lineage.add(batch.slice(batch.firstIndex, Math.min(batch.lastIndex, appliedIndex)));
+    this.#lineage = lineage;
+    this.#isChanged = true;
+  }
+
+  #read(): readonly Segment[] {
+    try {
+      // The checksum shows that `#write` wrote it.
+      const content = decodeCheckedJson(readFileSync(this.#path)) as Content | null;
+      if (content === null) throw new Error("the file is corrupt");
+      return content.wal === this.#wal ? content.segments : [];
+    } catch (error) {
+      const { code, message } = error as NodeJS.ErrnoException;
+      if (code !== "ENOENT")
+        this.#logger.warn("ignoring the backup lineage file", { path: this.#path, error: message });
+      return [];
+    }
+  }
+
+  add(batch: EntryBatch): void {
+    if (this.#lineage.add(batch)) this.#isChanged = true;
+  }
+
+  /** Saves the lineage if it has gained a segment. */
+  async saveIfChanged(): Promise<void> {
+    if (this.#isChanged) await this.save();
+  }
+
+  /** Never rejects. */
+  save(): Promise<void> {
+    this.#isChanged = false;
+    this.#saved = this.#saved
+      .then(() => this.#write())
+      .catch(({ message }: Error) =>
+        this.#logger.warn("failed to write the backup lineage file", { path: this.#path, error: message }),
+      );
+    return this.#saved;
+  }
+
+  async #write(): Promise<void> {
+    const content: Content = { wal: this.#wal, segments: this.segments };
+    await writeFile(`${this.#path}.tmp`, encodeCheckedJson(content), { mode: 0o600, flush: true });
+    await rename(`${this.#path}.tmp`, this.#path);
+  }
+}

@@ -1,0 +1,102 @@
+/**
+ * etcdutl on a backup that commit e226809 wrote. The location has two histories: a cluster that put a and b, deleted a
+ * and put c; and the same member after it restarted empty. The hashes are what that build's server reported.
+ */
+import assert from "node:assert/strict";
+import { cpSync, existsSync, mkdirSync, readdirSync, rmSync, truncateSync } from "node:fs";
+import { join } from "node:path";
+import { after, before, test } from "node:test";
+import { packageRoot, temporaryFolder } from "../support/index.js";
+import { runProgram } from "./pair.js";
+
+const fixture = join(packageRoot, "test", "fixtures", "backup-e226809");
+const history = "20261226T101527.817Z-359e470c83316e87";
+const hashes: Readonly<Record<number, number>> = { 2: 2587454935, 3: 1827592406, 4: 1562576432, 5: 878850413 };
+
+let scratch: Awaited<ReturnType<typeof temporaryFolder>>;
+let paths = 0;
+before(async () => void (scratch = await temporaryFolder()));
+after(() => scratch.remove());
+
+const newPath = (): string => join(scratch.path, String(paths++));
+const etcdutl = (...args: string[]): ReturnType<typeof runProgram> =>
+  runProgram(join(packageRoot, "dist", "bin", "etcdutl"), args, {});
+
+/** Copies the first history into a location of its own. Returns the location and its files: log, db, log, db. */
+function copyOfHistory(): { readonly location: string; readonly files: readonly string[] } {
+  const location = newPath();
+  const directory = join(location, history);
+  cpSync(join(fixture, history), directory, { recursive: true });
+  const names = readdirSync(directory).toSorted();
+  return { location, files: names.map((name) => join(directory, name)) };
+}
+
+async function assertRestores(revision: number, ...args: string[]): Promise<{ stdout: string; stderr: string }> {
+  const dataDir = newPath();
+  const result = await etcdutl("snapshot", "restore", ...args, "--data-dir", dataDir);
+  assert.equal(result.code, 0, result.stderr);
+  const { stdout } = await etcdutl("hashkv", dataDir, "-w", "json");
+  assert.match(stdout, new RegExp(`"hash":${hashes[revision]},"hashRevision":${revision},`));
+  return result;
+}
+
+async function assertFails(cause: RegExp, ...args: string[]): Promise<void> {
+  const dataDir = newPath();
+  const { code, stdout, stderr } = await etcdutl("snapshot", "restore", ...args, "--data-dir", dataDir);
+  assert.match(stderr, cause);
+  assert.deepEqual([code !== 0, stdout, existsSync(dataDir)], [true, "", false]);
+}
+
+test("restores the newest state, a revision and a time, and prints what it restored", async () => {
+  const { location } = copyOfHistory();
+  const { stdout } = await assertRestores(5, location);
+  assert.equal(stdout, "Restored revision 5, time 2026-12-26T10:15:36.566Z, 2 keys\n");
+  const json = await assertRestores(4, location, "--to-revision", "4", "-w", "json");
+  assert.match(json.stdout, /^\{"revision":4,"time":"2026-12-26T10:15:36\.\d+Z","keys":1,"history":/);
+  await assertRestores(3, location, "--to-time", "2026-12-26 11:15:30+01:00");
+});
+
+test("requires --history where a location has several", async () => {
+  await assertFails(new RegExp(`holds 2 histories; choose one:\n  --history ${history} covers revisions 1 `), fixture);
+  await assertRestores(2, fixture, "--history", history, "--to-revision", "2");
+  const { code, stdout } = await etcdutl("snapshot", "verify", fixture, "-w", "json");
+  assert.equal(code, 0);
+  assert.match(stdout, /"toRevision":5,.*"toRevision":2,/);
+});
+
+test("a corrupt snapshot fails verification, and a restore falls back to the older one", async () => {
+  const { location, files } = copyOfHistory();
+  truncateSync(files[3]!, 9000);
+  const { code, stderr } = await etcdutl("snapshot", "verify", location);
+  assert.equal(code, 1);
+  assert.match(stderr, /failed verification:\n.*\.db is corrupt/);
+  assert.match((await assertRestores(5, location)).stderr, /"warn".*cannot use a backup file/);
+  rmSync(files[0]!);
+  await assertFails(/no usable snapshot/, location);
+});
+
+test("a corrupt log file fails the restore", async () => {
+  const { location, files } = copyOfHistory();
+  truncateSync(files[2]!, 250);
+  await assertFails(/the log is unusable after revision 3/, location);
+});
+
+test("rejects an empty or impossible target", async () => {
+  await assertFails(/invalid --to-time "": it is empty/, fixture, "--to-time", "");
+  await assertFails(/2026-02-30 does not exist/, fixture, "--to-time", "2026-02-30T00:00:00Z");
+  await assertFails(/--to-revision must be at least 1/, fixture, "--to-revision", "0");
+  await assertFails(/holds no history ""/, fixture, "--history", "");
+});
+
+test("a missing or empty location is an error", async () => {
+  const empty = newPath();
+  mkdirSync(empty);
+  await assertFails(/no backup found/, empty);
+  await assertFails(/unexpanded ~/, "~/backup");
+  for (const command of ["list", "verify"]) {
+    for (const location of [empty, newPath()]) {
+      const { code, stderr } = await etcdutl("snapshot", command, location);
+      assert.deepEqual([code, /no backup found/.test(stderr)], [1, true], stderr);
+    }
+  }
+});
