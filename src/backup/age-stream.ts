@@ -5,11 +5,6 @@ import { BackupKeyError, CorruptFileError } from "./store-errors.js";
 /** Every age file starts with this line. */
 const signature = Buffer.from("age-encryption.org/v1\n");
 
-/** Number of leading bytes that `isEncrypted` needs. */
-export const signatureBytes = signature.length;
-
-export const isEncrypted = (head: Uint8Array): boolean => signature.equals(head.subarray(0, signatureBytes));
-
 /** Encrypts to every key, so that any one of them decrypts the result. */
 export async function* encrypt(
   chunks: AsyncIterable<Uint8Array>,
@@ -42,7 +37,7 @@ export async function* plaintextOf(
 ): AsyncGenerator<Uint8Array, void> {
   const source = new PeekableSource(chunks);
   try {
-    if (isEncrypted(await source.peek(signatureBytes))) yield* decrypt(source, options);
+    if (signature.equals(await source.peek(signature.length))) yield* decrypt(source, options);
     else for (let next = await source.next(); next.done !== true; next = await source.next()) yield next.value;
   } finally {
     await source.close();

@@ -1,24 +1,25 @@
-/** Where backups are: files by name, in a folder or an S3-compatible store. */
+/** A backup location as a set of named files, in a directory or an S3 bucket. */
 import type { Environment } from "../base/index.js";
 import { BackupError } from "./backup-error.js";
+import { DirectoryStore } from "./directory-store.js";
 import { EncryptedStore } from "./encrypted-store.js";
-import { FolderStore } from "./folder-store.js";
 import type { BackupKey } from "./key-file.js";
 import { S3Store } from "./s3-store.js";
 
 export interface BackupStore {
-  /** Names of all files, with / between folder and file. */
+  /** Returns the names of all files, as `directory/file`. A listing is complete, or it rejects. */
   list(): Promise<string[]>;
+  /** Throws an error with the code ENOENT if the file does not exist. */
   read(name: string): AsyncIterable<Uint8Array>;
-  /** Resolves once the file is there as a whole; it takes the place of one with its name. */
-  write(name: string, pieces: AsyncIterable<Uint8Array>): Promise<void>;
-  /** Nothing happens when there is none. */
+  /** Creates or replaces a file atomically. Resolves once it is durable. */
+  write(name: string, chunks: AsyncIterable<Uint8Array>): Promise<void>;
+  /** Succeeds if the file does not exist. */
   remove(name: string): Promise<void>;
 }
 
 export interface StoreOptions {
   readonly environment: Environment;
-  /** Who writes, as a part of a file's name; readers need none. */
+  /** The member's ID, which names its temporary files. Readers do not need it. */
   readonly writer?: string;
   /** New files are encrypted to all of these keys. Default: no encryption. */
   readonly keys?: readonly BackupKey[];
@@ -36,12 +37,12 @@ function openPlainStore(place: string, options: StoreOptions): BackupStore {
   if (place.startsWith("s3://")) return new S3Store(place, options);
   if (place.includes("://"))
     throw new BackupError(`${place} is neither a directory nor of the form s3://bucket/prefix`);
-  return new FolderStore(place, options.writer ?? "reader");
+  return new DirectoryStore(place, options.writer ?? "reader");
 }
 
-/** A file that is small enough for memory. */
+/** Reads a whole file into memory. */
 export async function readWhole(store: BackupStore, name: string): Promise<Uint8Array> {
-  const pieces: Uint8Array[] = [];
-  for await (const piece of store.read(name)) pieces.push(piece);
-  return Buffer.concat(pieces);
+  const chunks: Uint8Array[] = [];
+  for await (const chunk of store.read(name)) chunks.push(chunk);
+  return Buffer.concat(chunks);
 }

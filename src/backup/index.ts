@@ -27,7 +27,7 @@ export { readHistories } from "./read-histories.js";
 export { decodeCheckedJson, encodeCheckedJson } from "./checked-json.js";
 export type { Point } from "./head.js";
 export { IsolatedStore } from "./isolated-store.js";
-export { isEncrypted, plaintextOf, signatureBytes } from "./age-stream.js";
+export { plaintextOf } from "./age-stream.js";
 export { readKeyFile, type BackupKey } from "./key-file.js";
 export { BackupKeyError } from "./store-errors.js";
 export { Lineage, type Segment } from "./lineage.js";

@@ -17,6 +17,7 @@ import {
 import { parseTime, TimeError } from "../base/index.js";
 import { command, CommandError, ExitCode, log, print, text, unsigned, type Call, type Flags } from "../cli/index.js";
 import { BackupStateBuilder } from "../server/index.js";
+import { keyFlag, keysOf } from "./encryption.js";
 import { toldPlainly } from "./failure.js";
 import { Progress } from "./progress.js";
 import { globalFlags, show } from "./show.js";
@@ -74,7 +75,7 @@ interface Location {
 }
 
 async function openLocation(place: string, call: Call<Flags>): Promise<Location> {
-  const store = openBackupStore(place, { environment: call.environment });
+  const store = openBackupStore(place, { environment: call.environment, keys: await keysOf(call) });
   if (!isBackup(place)) throw new BackupError(`no backup found at ${place}: no such directory`);
   const histories = await readHistories(store);
   if (histories.length === 0) throw new BackupError(`no backup found at ${place}`);
@@ -148,6 +149,7 @@ export const listCommand = command({
   use: "list <directory or s3://bucket/prefix>",
   short: "Lists the revisions and times that a continuous backup can restore",
   isHidden: true,
+  flags: keyFlag,
   run: (call) => toldPlainly(async () => showRanges(call, (await openLocation(placeOf(call, "list"), call)).histories)),
 });
 
@@ -155,7 +157,7 @@ export const verifyCommand = command({
   use: "verify <directory or s3://bucket/prefix>",
   short: "Reads every file of a continuous backup, and fails if any is corrupt or missing",
   isHidden: true,
-  flags: historyFlag,
+  flags: { ...historyFlag, ...keyFlag },
   run: (call) =>
     toldPlainly(async () => {
       const { store, histories } = await openLocation(placeOf(call, "verify"), call);

@@ -1,23 +1,30 @@
 /**
  * Turns the file that a user passes as a snapshot into a plain bbolt file. It is recognized by its content: a snapshot, a
- * copy of `member/snap/db` from etcd or etcd-ts, or one of these in a gzip or zip file.
+ * copy of `member/snap/db` from etcd or etcd-ts, or one of these in a gzip, zip or age file.
  */
 import { createReadStream, createWriteStream, mkdirSync, mkdtempSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { createGunzip } from "node:zlib";
+import type { BackupKey } from "../backup/index.js";
 import { CommandError, ExitCode } from "../cli/index.js";
 import { boltCopyOf } from "../server/index.js";
 import { fileFormatOf } from "../storage/snap/index.js";
 import { refuseMissing } from "./database.js";
+import { decryptFile } from "./encryption.js";
 import { Progress } from "./progress.js";
 
 /** Returns the bbolt file: `path` itself, which is never changed, or one in `scratchDir`. The caller removes `scratchDir`. */
-export async function readSnapshotInput(path: string, scratchDir: string): Promise<string> {
+export async function readSnapshotInput(
+  path: string,
+  scratchDir: string,
+  keys: readonly BackupKey[] = [],
+): Promise<string> {
   refuseMissing(path);
   if (!statSync(path).isFile()) throw new CommandError(ExitCode.Error, `${path} is not a regular file`);
-  const plain = await decompressed(path, scratchDir);
+  const decrypted = fileFormatOf(path) === "age" ? await decryptFile(path, scratchDir, keys) : path;
+  const plain = await decompressed(decrypted, scratchDir);
   const format = fileFormatOf(plain);
   const name = plain === path ? path : `the content of ${path}`;
   if (format === "placeholder")
@@ -39,12 +46,16 @@ export async function readSnapshotInput(path: string, scratchDir: string): Promi
 }
 
 /** Calls `use` with the bbolt file. Unless `path` is one, it is written below $TMPDIR and removed afterwards. */
-export async function withSnapshotInput<T>(path: string, use: (boltPath: string) => T | Promise<T>): Promise<T> {
+export async function withSnapshotInput<T>(
+  path: string,
+  use: (boltPath: string) => T | Promise<T>,
+  keys: readonly BackupKey[] = [],
+): Promise<T> {
   if (fileFormatOf(path) === "bbolt") return use(path);
   refuseMissing(path);
   const scratchDir = mkdtempSync(join(tmpdir(), "etcdutl-"));
   try {
-    return await use(await readSnapshotInput(path, scratchDir));
+    return await use(await readSnapshotInput(path, scratchDir, keys));
   } finally {
     rmSync(scratchDir, { recursive: true, force: true });
   }

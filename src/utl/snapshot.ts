@@ -1,4 +1,5 @@
 /** etcdutl snapshot: what is in a file, and a member's data made from it. */
+import type { BackupKey } from "../backup/index.js";
 import { bytesText, quoteText } from "../base/index.js";
 import type { BoltFile } from "../bolt/index.js";
 import { command, CommandError, ExitCode, log, text, truth, unsigned } from "../cli/index.js";
@@ -18,6 +19,7 @@ import {
   verifyCommand,
 } from "./backup.js";
 import { checkDigest, databaseBytes, openChecked, refuseMissing } from "./database.js";
+import { keyFlag, keysOf } from "./encryption.js";
 import { failureOf, toldPlainly } from "./failure.js";
 import { Progress } from "./progress.js";
 import { show } from "./show.js";
@@ -62,6 +64,7 @@ export const statusCommand = command({
   long: `When --write-out is set to simple, this command prints out comma-separated status lists for each endpoint.
 The items in the lists are hash, revision, total keys, total size.
 `,
+  unlistedFlags: keyFlag,
   run: (call) =>
     toldPlainly(async () => {
       const [path] = call.args;
@@ -77,6 +80,7 @@ The items in the lists are hash, revision, total keys, total size.
             file.close();
           }
         },
+        await keysOf(call),
       );
       const row = [hash.toString(16), String(revision), String(totalKey), bytesText(totalSize), version];
       show(call, {
@@ -95,8 +99,13 @@ The items in the lists are hash, revision, total keys, total size.
 const tokenOf = (state: string, history: string): string => `${history} ${readSnapshotPosition(state).index}`;
 
 /** Returns the path of the snapshot as a plain bbolt file. */
-async function verifiedSnapshot(path: string, scratchDir: string, skipsHashCheck: boolean): Promise<string> {
-  const boltPath = await readSnapshotInput(path, scratchDir);
+async function verifiedSnapshot(
+  path: string,
+  scratchDir: string,
+  skipsHashCheck: boolean,
+  keys: readonly BackupKey[],
+): Promise<string> {
+  const boltPath = await readSnapshotInput(path, scratchDir, keys);
   if (!skipsHashCheck) checkDigest(boltPath);
   else if (!hasDigest(boltPath))
     log("warn", "restoring a database file: writes that were only in its member's WAL are not included", { path });
@@ -132,7 +141,7 @@ export const restoreCommand = command({
       "Mark the latest revision after restore as the point of scheduled compaction (required if --bump-revision > 0, disallowed otherwise)",
     ),
   },
-  unlistedFlags: targetFlags,
+  unlistedFlags: { ...targetFlags, ...keyFlag },
   run: async (call) => {
     const { args, flags } = call;
     const [path] = args;
@@ -178,7 +187,7 @@ export const restoreCommand = command({
         const built = await buildState(path, call, target, folder);
         return open(built.path, built);
       }
-      await open(await verifiedSnapshot(databaseFileAt(path), folder, flags["skip-hash-check"]));
+      await open(await verifiedSnapshot(databaseFileAt(path), folder, flags["skip-hash-check"], await keysOf(call)));
     };
     log("info", "restoring snapshot", about);
     try {

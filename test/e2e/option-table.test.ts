@@ -203,9 +203,13 @@ const rows: Readonly<Record<OptionName, Row>> = {
   "backup-to": ["has no such option", "test/e2e/backup.test.ts", "/mnt/backup/etcd"],
   "backup-interval": ["has no such option", "src/backup/backup-job.test.ts", "intervalMs"],
   "backup-retention": ["has no such option", "src/backup/backup-job.test.ts", "retentionMs"],
-  "backup-encryption-key-file": ["has no such option", "src/backup/encrypted-store.test.ts", "readKeyFile"],
-  "backup-s3-sse": ["has no such option", "src/backup/s3-store.test.ts", "sse:"],
-  "backup-s3-sse-kms-key-id": ["has no such option", "src/backup/s3-store.test.ts", "sseKmsKeyId"],
+  "backup-encryption-key-file": [
+    "has no such option",
+    "test/e2e/backup-storage.test.ts",
+    "--backup-encryption-key-file",
+  ],
+  "backup-s3-sse": ["has no such option", "test/e2e/backup-storage.test.ts", "--backup-s3-sse="],
+  "backup-s3-sse-kms-key-id": ["has no such option", "test/e2e/backup-storage.test.ts", "--backup-s3-sse-kms-key-id"],
   "corrupt-check-time": ["compares the members' data", "test/e2e/corruption-check.test.ts", "--corrupt-check-time"],
   "compact-hash-check-time": [
     "compares hashes of compactions",

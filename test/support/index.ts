@@ -20,6 +20,7 @@ export { extendedTest, requireExtendedTier, runsTier, test } from "../../src/bas
 export { etcdTest, testWithBoth } from "./etcd-test.js";
 export { callAt, callOn, putWithLease } from "./call.js";
 export { Cluster, ClusterMember, steady } from "./cluster.js";
+export { condaPackage } from "./conda-cache.js";
 export { serveDns } from "./dns-server.js";
 export { FaultyNetwork } from "./faulty-network.js";
 export { frame, GrpcClient, unframe, type GrpcReply, type RawCall } from "./grpc.js";

@@ -15,6 +15,7 @@ const signatures = {
   bbolt: [16, "\xed\xda\x0c\xed"],
   lmdb: [24, "\xde\xc0\xef\xbe"],
   placeholder: [0, placeholderContent],
+  age: [0, "age-encryption.org/v1\n"],
   gzip: [0, "\x1f\x8b\x08"],
   zip: [0, "PK\x03\x04"],
   zstd: [0, "\x28\xb5\x2f\xfd"],

@@ -1,6 +1,6 @@
 /**
- * Backups in a folder, which may be another machine's. Files pass through the system's cache piece by piece and do not
- * stay there: the database's pages do, and what is read back comes from the disk.
+ * Backups in a directory, usually on a network file system. Files are evicted from the page cache as they are written
+ * and read, so they do not displace the database, and a read-back verifies the disk rather than the cache.
  */
 import { mkdir, open, readdir, rename, rmdir, stat } from "node:fs/promises";
 import { dirname, extname, join } from "node:path";
@@ -8,43 +8,43 @@ import { removeLargeFile, writeThrough } from "../native/index.js";
 import type { BackupStore } from "./backup-store.js";
 import { seriesForm } from "./catalog.js";
 
-/** Flushed together: where `writeThrough` does nothing, a longer flush would hold up others of the same disk. */
+/** Bytes between two flushes. Where `writeThrough` has no effect, a larger flush would delay a WAL on the same disk. */
 const flushBytes = 32 << 20;
-/** Written through together: little, but where each time takes long, enough for 100 MB/s. */
+/** Bytes between two calls of `writeThrough`. The amount grows with a call's latency, to sustain 100 MB/s. */
 const throughBytes = { min: 128 << 10, perMs: 100_000, max: 2 << 20 };
 const readBytes = 256 << 10;
 
-/** What cannot be listed for one of these reasons holds nothing. */
-const noneFor =
+/** Returns an error handler that treats these error codes as an empty listing. */
+const emptyOn =
   (...codes: readonly string[]) =>
   (error: NodeJS.ErrnoException): never[] => {
     if (codes.includes(error.code ?? "")) return [];
     throw error;
   };
 
-export class FolderStore implements BackupStore {
-  readonly #folder: string;
+export class DirectoryStore implements BackupStore {
+  readonly #directory: string;
   readonly #writer: string;
 
-  constructor(folder: string, writer: string) {
-    this.#folder = folder;
+  constructor(directory: string, writer: string) {
+    this.#directory = directory;
     this.#writer = writer;
   }
 
   async list(): Promise<string[]> {
-    const entries = await readdir(this.#folder).catch(noneFor("ENOENT"));
+    const entries = await readdir(this.#directory).catch(emptyOn("ENOENT"));
     const names = entries.map(async (entry) => {
-      // A volume has closed folders of its own, such as lost+found; but backups that are closed are not "none".
-      const closed = seriesForm.test(entry) ? [] : ["EACCES"];
-      // Another writer may clear a folder away meanwhile.
-      const inner = await readdir(join(this.#folder, entry)).catch(noneFor("ENOENT", "ENOTDIR", ...closed));
+      // An unreadable lost+found is normal, but an unreadable history must not look empty.
+      const ignored = seriesForm.test(entry) ? [] : ["EACCES"];
+      // The leader may delete a directory during the listing.
+      const inner = await readdir(join(this.#directory, entry)).catch(emptyOn("ENOENT", "ENOTDIR", ...ignored));
       return inner.map((name) => `${entry}/${name}`);
     });
     return (await Promise.all(names)).flat();
   }
 
   async *read(name: string): AsyncGenerator<Uint8Array, void> {
-    const file = await open(join(this.#folder, name), "r");
+    const file = await open(join(this.#directory, name), "r");
     try {
       for (let [bytes, dropped] = [0, 0]; ;) {
         const { buffer, bytesRead } = await file.read(Buffer.allocUnsafeSlow(readBytes));
@@ -58,27 +58,37 @@ export class FolderStore implements BackupStore {
     }
   }
 
-  async write(name: string, pieces: AsyncIterable<Uint8Array>): Promise<void> {
-    const path = join(this.#folder, name);
+  async write(name: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
+    const path = join(this.#directory, name);
     await mkdir(dirname(path), { recursive: true, mode: 0o700 });
-    // One for each kind of file and member: what a killed process leaves is written over.
-    const partial = join(this.#folder, `${this.#writer}${extname(name)}.partial`);
+    const partial = await this.#partialPath(name);
     try {
-      await writeFlushed(partial, pieces);
+      await writeFlushed(partial, chunks);
       await rename(partial, path);
     } catch (error) {
       await removeFile(partial).catch(() => {});
       throw error;
     }
     await syncDirectory(dirname(path));
-    await syncDirectory(this.#folder);
+    await syncDirectory(this.#directory);
   }
 
   async remove(name: string): Promise<void> {
-    const path = join(this.#folder, name);
+    const path = join(this.#directory, name);
     await removeFile(path);
-    // The last file takes its folder along.
+    // This succeeds only if the directory is now empty.
     await rmdir(dirname(path)).catch(() => {});
+  }
+
+  /**
+   * Returns the temporary path for a file whose directory exists. There is one per member and kind of file, so the next
+   * write replaces what a killed process left. Members of different histories can have the same ID, so in a location
+   * with several histories the name includes the history.
+   */
+  async #partialPath(name: string): Promise<string> {
+    const history = dirname(name);
+    const isShared = (await readdir(this.#directory)).some((entry) => entry !== history && seriesForm.test(entry));
+    return join(this.#directory, `${this.#writer}${isShared ? `-${history}` : ""}${extname(name)}.partial`);
   }
 }
 
@@ -97,13 +107,13 @@ async function removeFile(path: string): Promise<void> {
   await removeLargeFile(path);
 }
 
-async function writeFlushed(path: string, pieces: AsyncIterable<Uint8Array>): Promise<void> {
+async function writeFlushed(path: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
   const file = await open(path, "w", 0o600);
   try {
     let [bytes, throughAt, flushAt] = [0, throughBytes.min, flushBytes];
-    for await (const piece of pieces) {
-      await file.writeFile(piece);
-      bytes += piece.length;
+    for await (const chunk of chunks) {
+      await file.writeFile(chunk);
+      bytes += chunk.length;
       if (bytes < throughAt) continue;
       const began = performance.now();
       await writeThrough(file.fd, bytes);

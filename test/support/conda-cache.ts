@@ -1,0 +1,40 @@
+/** Installs a program from conda-forge once, into ${XDG_CACHE_HOME:-~/.cache}/etcd-ts/. */
+import { execFile, spawnSync } from "node:child_process";
+import { existsSync } from "node:fs";
+import { mkdir, mkdtemp, rename, rm } from "node:fs/promises";
+import { join } from "node:path";
+import { promisify } from "node:util";
+import { requireExtendedTier } from "../../src/base/test-tier.test-support.js";
+import { cacheRoot } from "./etcd-cache.js";
+
+const installMsMax = 900_000;
+
+/** The directory with the package's programs, or why the tests that need them cannot run. */
+export type CondaResult =
+  | { readonly kind: "ready"; readonly bin: string }
+  | { readonly kind: "skipped"; readonly reason: string };
+
+/** The environment is renamed into place, so the package must be relocatable, as Go programs are. */
+export async function condaPackage(name: string, version: string): Promise<CondaResult> {
+  requireExtendedTier(name);
+  const target = join(cacheRoot(), `${name}-${version}`);
+  const ready = { kind: "ready", bin: join(target, "bin") } as const;
+  if (existsSync(target)) return ready;
+  const installer = ["micromamba", "mamba", "conda"].find((each) => spawnSync(each, ["--version"]).status === 0);
+  if (installer === undefined)
+    return { kind: "skipped", reason: `skipped: installing ${name} needs micromamba or conda` };
+  await mkdir(cacheRoot(), { recursive: true });
+  const work = await mkdtemp(join(cacheRoot(), `${name}-build-`));
+  try {
+    const prefix = join(work, "environment");
+    const args = ["create", "--yes", "--prefix", prefix, "--override-channels", "--channel", "conda-forge"];
+    await promisify(execFile)(installer, [...args, `${name}=${version}`], { timeout: installMsMax });
+    // A concurrent run may have installed it first.
+    await rename(prefix, target).catch((error: unknown) => {
+      if (!existsSync(target)) throw error;
+    });
+  } finally {
+    await rm(work, { recursive: true, force: true });
+  }
+  return ready;
+}
