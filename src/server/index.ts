@@ -13,6 +13,7 @@ export { refuseUnfinished } from "./disk/directory-contents.js";
 export { refuseOverwrittenLegacy } from "./disk/legacy-layout.js";
 export { locateDatabase, memberPaths, type DataFolders, type MemberPaths } from "./disk/member-paths.js";
 export { RestoreError } from "./disk/new-folder.js";
+export { prepareDataDir } from "./disk/prepare-data-dir.js";
 export { restoreMember, type RestoreOptions, type SnapshotSource } from "./disk/restore.js";
 export { holdMember, readMemberLog, type MemberLog } from "./disk/stopped-member.js";
 export { boltCopyOf } from "./disk/to-etcd.js";

@@ -7,10 +7,12 @@ import {
   alertsProgram,
   apiserverTests,
   etcdBinaries,
+  etcdRelease,
   etcdTests,
-  formerEtcdVersion,
+  etcdVersions,
   nodeFolder,
   nodeVersions,
+  previousServer,
 } from "../support/index.js";
 
 async function prepareEtcd(): Promise<void> {
@@ -24,9 +26,10 @@ async function preparePrograms(): Promise<void> {
   })();
   // One after the other, as they share much that is compiled; in the order in which tests need them.
   for (const name of ["e2e", "common"] as const) await etcdTests(name);
-  await etcdBinaries(formerEtcdVersion);
+  for (const version of etcdVersions) await etcdRelease(version);
   for (const part of ["storage", "factory"] as const) await apiserverTests(part);
   await alertsProgram();
+  await previousServer();
   await fetched;
 }
 

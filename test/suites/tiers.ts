@@ -13,7 +13,8 @@ export const extendedFiles: readonly string[] = [
   ...inDirectory("test/conformance", ["auth", "cluster", "compaction", "conformance", "lease", "membership", "watch"]),
   ...inDirectory("test/fuzz", ["json", "proto", "txn"]),
   ...inDirectory("test/gateway", ["node-http", "side-by-side"]),
-  ...inDirectory("test/e2e/cluster", ["migrate-page", "migration", "mixed"]),
+  ...inDirectory("test/e2e/cluster", ["migrate-page", "migration", "mixed", "switch-binaries"]),
+  "test/e2e/data-dir/with-etcd",
   ...inDirectory("test/e2e", [
     "bolt",
     "clientv3",

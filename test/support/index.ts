@@ -73,3 +73,11 @@ export { readStatus, waitForStorageVersion } from "./status.js";
 export { SmallDisk, StandingDisk } from "./small-disk.js";
 export { hasStrace, TracedMember, type SystemCall } from "./strace.js";
 export { hangMs, patience, until } from "./until.js";
+export {
+  etcd34Version,
+  etcd35Version,
+  etcdRelease,
+  etcdVersions,
+  previousRelease,
+  previousServer,
+} from "./releases.js";

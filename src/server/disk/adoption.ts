@@ -24,7 +24,7 @@ import { makeMember, RestoreError } from "./new-folder.js";
 import { writeNewCluster } from "./restore.js";
 import { boltCopyOf } from "./to-etcd.js";
 
-type AdoptionConfig = Pick<
+export type AdoptionConfig = Pick<
   Config,
   "adoptEtcdDataDir" | "forceNewCluster" | "name" | "initialCluster" | "initialClusterToken"
 >;

@@ -16,6 +16,13 @@ export function makeDirDurably(path: string): void {
   for (let made = resolve(path); made.length >= resolve(first).length; made = dirname(made)) syncPath(dirname(made));
 }
 
+/** Creates a directory inside an existing one, with the same owner. Leaves it alone if it exists. */
+export function makeSubdirectory(path: string): void {
+  if (existsSync(path)) return;
+  makeDirDurably(path);
+  inheritOwner(path);
+}
+
 /** Gives a new file the owner of its directory, so that a tool run by root leaves files that the server can open. */
 export function inheritOwner(path: string): void {
   keepOwner(dirname(path), path);

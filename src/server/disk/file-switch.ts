@@ -20,7 +20,7 @@ import { dirname, join, resolve } from "node:path";
 import { assert, keepOwner, syncPath } from "../../base/index.js";
 import { environmentLockPath } from "../../storage/backend/index.js";
 import { DataDirError, filesIn } from "./data-access.js";
-import { inheritOwner, makeDirDurably, writeDurably } from "./durable-files.js";
+import { makeSubdirectory, writeDurably } from "./durable-files.js";
 import { memberPaths, type DataFolders, type MemberPaths } from "./member-paths.js";
 
 const places = ["snapDir", "walDir"] as const;
@@ -62,8 +62,7 @@ export async function switchFiles<T>(
   build: (staging: DataFolders) => Promise<T>,
 ): Promise<T> {
   const staging = stagingPrefix + randomBytes(4).toString("hex");
-  makeDirDurably(paths.walDir);
-  inheritOwner(paths.walDir);
+  makeSubdirectory(paths.walDir);
   try {
     const result = await build(stagingFolders(paths, staging));
     const staged = stagedPaths(paths, staging);
@@ -133,7 +132,8 @@ function commit(paths: MemberPaths, { staging, keepAs, added }: SwitchPlan): voi
     syncPath(paths[place]);
   }
   if (keepAs !== null) {
-    const keepDir = makeKeepDir(paths.snapDir, keepAs);
+    const keepDir = join(paths.snapDir, keepAs);
+    makeSubdirectory(keepDir);
     linkSync(paths.dbPath, join(keepDir, "db"));
     syncPath(keepDir);
   }
@@ -172,16 +172,10 @@ function moveToKeep(paths: MemberPaths, names: FileNames, keepAs: string): void 
   for (const place of places) {
     const present = names[place].filter((name) => existsSync(join(paths[place], name)));
     if (present.length === 0) continue;
-    const keepDir = makeKeepDir(paths[place], keepAs);
+    const keepDir = join(paths[place], keepAs);
+    makeSubdirectory(keepDir);
     for (const name of present) renameSync(join(paths[place], name), join(keepDir, name));
     syncPath(keepDir);
     syncPath(paths[place]);
   }
-}
-
-function makeKeepDir(parent: string, keepAs: string): string {
-  const keepDir = join(parent, keepAs);
-  makeDirDurably(keepDir);
-  inheritOwner(keepDir);
-  return keepDir;
 }

@@ -5,7 +5,7 @@
 import { existsSync, linkSync, lstatSync, readdirSync, renameSync, rmdirSync, rmSync, statSync } from "node:fs";
 import { syncPath, type Logger } from "../../base/index.js";
 import { DataDirError, filesIn } from "./data-access.js";
-import { inheritOwner, makeDirDurably } from "./durable-files.js";
+import { makeSubdirectory } from "./durable-files.js";
 import { locateDatabase, type MemberPaths } from "./member-paths.js";
 
 /** The caller holds the directory's lock. Throws DataDirError. */
@@ -27,8 +27,7 @@ function removeLegacyDir(directory: string): void {
 }
 
 function moveDatabase(legacy: MemberPaths, paths: MemberPaths): void {
-  makeDirDurably(paths.snapDir);
-  inheritOwner(paths.snapDir);
+  makeSubdirectory(paths.snapDir);
   if (statSync(paths.legacyDbDir).dev !== statSync(paths.snapDir).dev) {
     throw new DataDirError(
       `the database must move from ${paths.legacyDbDir} to ${paths.snapDir}, which is on another file system. Move ` +

@@ -29,12 +29,13 @@ export const quotaFor = (fileBytes: number): number => Math.max(quotaBytesMin, f
 
 /**
  * Has `build` write a member's files into staging directories, and moves them to `folders`. Throws RestoreError if
- * these are in use. After any error, what this call created is removed.
+ * these are in use. After any error the directories are as they were.
  */
 export async function makeFolders<T>(folders: DataFolders, build: (staging: DataFolders) => Promise<T>): Promise<T> {
   const paths = memberPaths(folders.dataDir, folders.walDir);
   refuseUsed(paths);
   const created = [paths.walDir, paths.dataDir].filter((path) => !existsSync(path));
+  const isRepeated = isUnfinished(paths);
   if (!existsSync(paths.memberDir)) writePlaceholder(paths);
   const held = holdDataDir(folders, silentLogger);
   try {
@@ -44,7 +45,7 @@ export async function makeFolders<T>(folders: DataFolders, build: (staging: Data
     noteWalDir(paths);
     return await switchFiles(paths, null, build);
   } catch (error) {
-    if (isUnfinished(paths)) removeUnfinished(paths, created);
+    if (!isRepeated && isUnfinished(paths)) removeUnfinished(paths, created);
     throw error;
   } finally {
     held.release();

@@ -13,13 +13,13 @@ import { beginCheck, StoreDamagedError } from "../../storage/backend/index.js";
 import { snapshotPath } from "../../storage/snap/index.js";
 import { Wal, WalCorruptError, type WalOptions } from "../../storage/wal/index.js";
 import { ApplyClient, type ApplyEvent, type ApplyReady } from "../requests/apply-client.js";
-import { adoptDataDir } from "./adoption.js";
 import { decodeLogMetadata, encodeLogMetadata, firstEntries, ReplayedLog, type MemberIdentity } from "./bootstrap.js";
 import { LogLossError } from "./data-access.js";
 import { forceNewCluster } from "./force-new-cluster.js";
 import { checkHalvesFit } from "./halves.js";
 import { planMember } from "./join.js";
 import { othersOf, takeState, type TakenState } from "./mend.js";
+import { prepareDataDir } from "./prepare-data-dir.js";
 import {
   beginBootstrap,
   beginMending,
@@ -27,11 +27,8 @@ import {
   endBootstrap,
   endMending,
   guardWal,
-  holdDataDir,
-  needsBootstrap,
   noteWalDir,
   pairIdBytes,
-  recoverDataDir,
   refuseLost,
   setAside,
   writePairId,
@@ -73,11 +70,8 @@ type OpenedFiles = Omit<OpenedStorage, "isNew">;
 /** Opens or makes everything. Throws DataDirError, WalCorruptError, BootstrapError, or what the backend says. */
 export async function openStorage(surroundings: Surroundings, hooks: StorageHooks): Promise<OpenedStorage> {
   const { config, logger } = surroundings;
-  const dataDir = holdDataDir(config, logger);
+  const { held: dataDir, isNew } = await prepareDataDir(config, logger);
   try {
-    recoverDataDir(dataDir, logger);
-    await adoptDataDir(dataDir, config, logger);
-    const isNew = needsBootstrap(dataDir.paths);
     return { ...(await (isNew ? create : reopen)(surroundings, hooks, dataDir)), isNew };
   } catch (error) {
     dataDir.release();

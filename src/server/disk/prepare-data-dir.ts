@@ -1,0 +1,27 @@
+/** The first step of a start: brings the data directory into a state that the member can open. Thread: main. */
+import type { Logger } from "../../base/index.js";
+import { adoptDataDir, type AdoptionConfig } from "./adoption.js";
+import { holdDataDir, needsBootstrap, recoverDataDir, type HeldDataDir } from "./data-dir.js";
+import { refuseUnfinished } from "./directory-contents.js";
+import { memberPaths, type DataFolders } from "./member-paths.js";
+
+export interface PreparedDataDir {
+  readonly held: HeldDataDir;
+  /** Whether the directory holds no member yet. */
+  readonly isNew: boolean;
+}
+
+/** Locks the directory, recovers from interrupted operations, and migrates or adopts it. Throws DataDirError. */
+export async function prepareDataDir(config: DataFolders & AdoptionConfig, logger: Logger): Promise<PreparedDataDir> {
+  // Before the lock, whose directories would make the restore refuse to run again.
+  refuseUnfinished(memberPaths(config.dataDir, config.walDir));
+  const held = holdDataDir(config, logger);
+  try {
+    recoverDataDir(held, logger);
+    await adoptDataDir(held, config, logger);
+    return { held, isNew: needsBootstrap(held.paths) };
+  } catch (error) {
+    held.release();
+    throw error;
+  }
+}

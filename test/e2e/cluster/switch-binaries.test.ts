@@ -1,0 +1,88 @@
+/**
+ * "Stop, replace the binary, start" on each member of a cluster, while clients write, read and watch. No acknowledged
+ * write may be lost, and every member keeps its ID.
+ */
+import assert from "node:assert/strict";
+import { test, type TestContext } from "node:test";
+import {
+  chooseSeed,
+  Cluster,
+  etcd35Version,
+  etcdRelease,
+  etcdVersion,
+  formerEtcdVersion,
+  ourCommand,
+  previousRelease,
+  previousServer,
+  Prng,
+  type ClusterMember,
+} from "../../support/index.js";
+import { etcdutl, succeed } from "../data-dir/rig.js";
+import { Proof } from "./proof.js";
+
+type Command = readonly string[];
+
+const ours = ourCommand();
+/** Short enough that a stopped member falls behind the log, and catches up by a snapshot from either kind of leader. */
+const shortLog = ["--snapshot-count=50", "--snapshot-catchup-entries=20"];
+
+interface Round {
+  readonly command: Command;
+  /** Runs while the member is stopped. */
+  readonly prepare?: (member: ClusterMember) => Promise<unknown>;
+}
+
+async function rollUnderLoad(
+  t: TestContext,
+  first: Command,
+  rounds: readonly Round[],
+  flags: readonly string[],
+): Promise<void> {
+  const seed = chooseSeed();
+  t.diagnostic(`SEED=${seed}`);
+  const prng = new Prng(seed);
+  const cluster = await Cluster.start([first, first, first], flags);
+  t.after(() => cluster.stop());
+  const initialCluster = cluster.members.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join();
+  const proof = new Proof(cluster, { seed, workers: 6, pauseMsMax: 20 });
+  for (const { command, prepare } of rounds) {
+    for (const member of cluster.members) {
+      await proof.load.progress(60, "before a member is stopped");
+      const id = await member.id();
+      await (prng.oneIn(2) ? member.member!.kill() : member.member!.stop());
+      await proof.load.progress(prng.pick([1, 120]), "while a member is stopped");
+      await prepare?.(member);
+      await member.launch(command, initialCluster).ready();
+      assert.equal(await member.id(), id);
+      await proof.compareHashes();
+    }
+  }
+  await proof.load.progress(60, "after the last start");
+  t.diagnostic(JSON.stringify(await proof.finish()));
+}
+
+test(`a cluster of etcd ${etcdVersion} is switched to etcd-ts in place, and back`, async (t) => {
+  const release = await etcdRelease(etcdVersion);
+  if (release.kind !== "ready") return t.skip(release.reason);
+  const etcd = [release.binaries.etcd];
+  const back = {
+    command: etcd,
+    prepare: ({ dataDir }: ClusterMember) => succeed(etcdutl, "convert", "--to", "etcd", "--data-dir", dataDir),
+  };
+  await rollUnderLoad(t, etcd, [{ command: ours }, back], shortLog);
+});
+
+for (const version of [formerEtcdVersion, etcd35Version]) {
+  test(`a cluster of etcd ${version} is switched to etcd-ts in place`, async (t) => {
+    const release = await etcdRelease(version);
+    if (release.kind !== "ready") return t.skip(release.reason);
+    const flags = version === etcd35Version ? ["--snapshot-count=50"] : shortLog;
+    await rollUnderLoad(t, [release.binaries.etcd], [{ command: ours }], flags);
+  });
+}
+
+test(`a cluster of ${previousRelease} is upgraded one member at a time`, async (t) => {
+  const previous = await previousServer();
+  if (previous === null) return t.skip(`this clone lacks commit ${previousRelease}`);
+  await rollUnderLoad(t, [previous], [{ command: ours }], shortLog);
+});
