@@ -76,8 +76,12 @@ for (const version of [formerEtcdVersion, etcd35Version]) {
   test(`a cluster of etcd ${version} is switched to etcd-ts in place`, async (t) => {
     const release = await etcdRelease(version);
     if (release.kind !== "ready") return t.skip(release.reason);
-    const flags = version === etcd35Version ? ["--snapshot-count=50"] : shortLog;
-    await rollUnderLoad(t, [release.binaries.etcd], [{ command: ours }], flags);
+    const [count = "", catchUp = ""] = shortLog;
+    const etcd = [
+      release.binaries.etcd,
+      version === etcd35Version ? catchUp.replace("--", "--experimental-") : catchUp,
+    ];
+    await rollUnderLoad(t, etcd, [{ command: [...ours, catchUp] }], [count]);
   });
 }
 
