@@ -27,7 +27,7 @@ after(() => folder.remove());
 const at = (name: string): string => join(folder.path, name);
 
 /** As docs/migrate.md has them: to a folder of ours, and back. */
-const [toOurs = "", toEtcd = ""] = (await blocksOf("migrate.md", "sh", "A data folder")).flatMap((block) =>
+const [toOurs = "", toEtcd = ""] = (await blocksOf("migrate.md", "sh", "Convert a copy")).flatMap((block) =>
   block.split("\n").filter((line) => line.startsWith("etcdutl convert ")),
 );
 

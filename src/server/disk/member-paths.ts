@@ -1,6 +1,6 @@
 /**
- * The layout of a data directory. It follows etcd's, because scripts depend on it. docs/data-directory.md has the same
- * table for operators.
+ * The layout of a data directory. It follows etcd's, because scripts depend on it. docs/operation.md describes it
+ * for operators.
  */
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";

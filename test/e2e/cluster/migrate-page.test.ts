@@ -6,6 +6,7 @@ import assert from "node:assert/strict";
 import { dirname } from "node:path";
 import { test } from "node:test";
 import { etcdBinaries, ourCommand, temporaryFolder, until } from "../../support/index.js";
+import { etcdutl } from "../data-dir/rig.js";
 import { blocksOf, hosts, Operator, type Host } from "./operator.js";
 
 /** The variables of one host's turn: as the page says, its name and address, and the other two as endpoints. */
@@ -16,7 +17,7 @@ const variablesFor = (host: Host, variables: string): string => {
     .replace(/(ETCDCTL_ENDPOINTS=).*/, `$1${others.join()}`);
 };
 
-test("the page's commands take a cluster of etcd's to ours, and back", async (t) => {
+test("the page's commands switch a cluster to etcd-ts and back, in place and by replacing members", async (t) => {
   const cache = await etcdBinaries();
   if (cache.kind !== "ready") return t.skip("no Go, no etcd");
   if (process.platform !== "linux") return t.skip("needs more addresses than one");
@@ -27,16 +28,36 @@ test("the page's commands take a cluster of etcd's to ours, and back", async (t)
     await operator.end();
     await folder.remove();
   });
-  const commands = await blocksOf("migrate.md", "sh");
-  // The last two convert a data folder: convert.test.ts has them.
-  assert.equal(commands.length, 10);
-  const [before = "", variables = "", remove = "", putAway = "", add = "", start = "", promote = "", compare = ""] =
-    commands;
+  const section = (heading: string): Promise<readonly string[]> => blocksOf("migrate.md", "sh", heading);
+  const [before = ""] = await section("Before you start");
+  const [compare = ""] = await section("Switch in place");
+  const [convert = ""] = await section("Switch back");
+  const [variables = "", remove = "", putAway = "", add = "", start = "", promote = ""] =
+    await section("Replace members instead");
+  // convert.test.ts runs the one remaining block.
+  assert.equal((await blocksOf("migrate.md", "sh")).length, 10);
   const first = (host: Host): Promise<void> =>
     operator.serve(host, binaries.etcd, variablesFor(host, variables), start.replace("existing", "new"));
   await Promise.all(hosts.map((host) => operator.type(host, "mkdir -p /var/lib/").then(() => first(host))));
   await operator.type(1, before, "etcdctl put kept value");
-  for (const server of [ourCommand().join(" "), binaries.etcd]) {
+  const agree = async (host: Host): Promise<void> => {
+    const hashes = async (): Promise<string[]> => {
+      // A new member may not have learned yet that it was promoted.
+      const table = await operator.type(host, variablesFor(host, variables), compare).catch(() => "");
+      return [...table.matchAll(/^│ http\S+ +│ +(\d+) │ +(\d+) │/gm)].map(([, hash, at]) => `${hash} at ${at}`);
+    };
+    await until(async () => (await hashes()).length === 3 && new Set(await hashes()).size === 1, "equal hashes");
+  };
+  const servers = [ourCommand().join(" "), binaries.etcd];
+  for (const server of servers) {
+    for (const host of hosts) {
+      await operator.serving.get(host)!.stop();
+      if (server === binaries.etcd) await operator.type(host, convert.replace("etcdutl", etcdutl));
+      await operator.serve(host, server, variablesFor(host, variables), start);
+      await agree(host);
+    }
+  }
+  for (const server of servers) {
     for (const host of hosts) {
       const here = variablesFor(host, variables);
       await operator.repeat(host, here, remove);
@@ -45,12 +66,7 @@ test("the page's commands take a cluster of etcd's to ours, and back", async (t)
       await operator.repeat(host, here, add);
       await operator.serve(host, server, here, start);
       await operator.type(host, here, promote, "etcdctl put last $name");
-      const hashes = async (): Promise<string[]> => {
-        // The new member may not have heard yet that it is no learner any more.
-        const table = await operator.type(host, here, compare).catch(() => "");
-        return [...table.matchAll(/^│ http\S+ +│ +(\d+) │ +(\d+) │/gm)].map(([, hash, at]) => `${hash} at ${at}`);
-      };
-      await until(async () => (await hashes()).length === 3 && new Set(await hashes()).size === 1, "equal hashes");
+      await agree(host);
     }
   }
   assert.match(await operator.type(1, variables, "etcdctl get kept"), /^kept\nvalue\n$/);

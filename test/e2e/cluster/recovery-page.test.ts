@@ -1,0 +1,104 @@
+/** Runs the commands of docs/recovery.md, exactly as they are written, on three hosts. */
+import assert from "node:assert/strict";
+import { dirname } from "node:path";
+import { test, type TestContext } from "node:test";
+import { ourCommand, temporaryFolder } from "../../support/index.js";
+import { etcdctl, Site } from "../data-dir/rig.js";
+import { blocksOf, hosts, Operator, type Host } from "./operator.js";
+
+const section = (heading: string): Promise<readonly string[]> => blocksOf("recovery.md", "sh", heading);
+const [variables = "", preserve = ""] = await section("Prepare");
+const [check = "", force = ""] = await section("Continue from one member");
+const [status = "", fromDatabase = ""] = await section("Start from a database file");
+const [restore = "", start = ""] = await section("Restore from a snapshot");
+const [add = "", startAdded = "", promote = ""] = await section("Grow the cluster");
+const [verify = ""] = await section("Verify");
+const [fromOverwritten = ""] = await section("If etcd has overwritten an old etcd-ts directory");
+const skip = process.platform !== "linux" && "needs several loopback addresses";
+
+const on = (host: Host): string =>
+  variables.replace("name=n1 address=10.0.0.1", `name=n${host} address=10.0.0.${host}`);
+
+class Runbook {
+  readonly operator: Operator;
+
+  private constructor(root: string) {
+    this.operator = new Operator(root, dirname(etcdctl));
+  }
+
+  static async open(t: TestContext): Promise<Runbook> {
+    const folder = await temporaryFolder();
+    const runbook = new Runbook(folder.path);
+    t.after(() => runbook.operator.end().then(folder.remove));
+    for (const host of hosts) await runbook.type(host, "mkdir -p /var/lib/");
+    return runbook;
+  }
+
+  type(host: Host, ...commands: readonly string[]): Promise<string> {
+    return this.operator.type(host, on(host), ...commands);
+  }
+
+  serve(host: Host, commands: string): Promise<void> {
+    return this.operator.serve(host, ourCommand().join(" "), on(host), commands.replace(/^etcd /m, "dist/bin/etcd "));
+  }
+
+  /** Stops all members gracefully, so that each database has every write. */
+  async stop(): Promise<void> {
+    for (const member of this.operator.serving.values()) await member.stop();
+    await this.type(1, preserve);
+  }
+
+  async grow(): Promise<void> {
+    for (const host of [2, 3] as const) {
+      await this.operator.repeat(host, on(host), add);
+      await this.serve(host, startAdded);
+      await this.type(host, promote);
+    }
+  }
+
+  async assertRecovered(keys: readonly string[]): Promise<void> {
+    const healthy = `until etcdctl endpoint health --cluster; do sleep 0.1; done`;
+    const table = await this.type(1, healthy, verify);
+    const hashes = Array.from(table.matchAll(/^│ http\S+ +│ +(\d+) │/gm), ([, hash]) => hash);
+    assert.deepEqual([hashes.length, new Set(hashes).size], [3, 1], table);
+    assert.deepEqual((await this.type(3, "etcdctl get --prefix '' --keys-only")).split("\n").filter(Boolean), keys);
+  }
+}
+
+test("every command block of the page is run here", async () => {
+  assert.equal((await blocksOf("recovery.md", "sh")).length, 13);
+});
+
+test("a cluster recovers from one member, from a database file, and from a snapshot", { skip }, async (t) => {
+  const runbook = await Runbook.open(t);
+  await Promise.all(hosts.map((host) => runbook.serve(host, start)));
+  await runbook.type(1, "etcdctl put a 1", "etcdctl snapshot save /var/lib/saved", "etcdctl put b 2");
+
+  await runbook.stop();
+  assert.match(await runbook.type(1, check), /committed up to \d+/);
+  await runbook.serve(1, force);
+  await runbook.grow();
+  await runbook.assertRecovered(["a", "b"]);
+
+  await runbook.type(1, "etcdctl put c 3");
+  await runbook.stop();
+  assert.match(await runbook.type(1, status), /TOTAL KEYS/);
+  await runbook.serve(1, fromDatabase);
+  await runbook.grow();
+  await runbook.assertRecovered(["a", "b", "c"]);
+
+  await runbook.stop();
+  const saved = await runbook.type(1, "gzip -c /var/lib/saved | base64");
+  for (const host of hosts) await runbook.type(host, `echo '${saved}' | base64 -d > /var/lib/snapshot.db`, restore);
+  await Promise.all(hosts.map((host) => runbook.serve(host, start)));
+  await runbook.assertRecovered(["a"]);
+});
+
+test("the surviving database of a directory in the old layout starts a cluster", { skip }, async (t) => {
+  const runbook = await Runbook.open(t);
+  const site = await Site.create(t);
+  site.unpack("289535d");
+  await runbook.type(1, `cp -a ${site.dataDir} /var/lib/etcd`, "rm -r /var/lib/etcd/member/wal");
+  await runbook.serve(1, fromOverwritten);
+  assert.equal(await runbook.type(1, "etcdctl get k1 --print-value-only"), "v5\n");
+});
