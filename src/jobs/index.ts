@@ -1,6 +1,6 @@
 /**
  * What is long and rare, done by a pool of threads: snapshots, rebuilds of the store, checks of
- * files. The backup job has a separate thread.
+ * files. The backup job and each rebuild have a separate thread.
  * The pool is made at the first job, and a thread ends when it has been idle for a while.
  *
  * Thread: main has the pool; apply asks it for rebuilds. A job talks with whoever asked through a port of its own.

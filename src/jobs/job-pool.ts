@@ -1,6 +1,7 @@
 /** The pool, which piscina keeps. Thread: main. */
+import { once } from "node:events";
 import { fileURLToPath } from "node:url";
-import type { MessagePort } from "node:worker_threads";
+import { Worker, type MessagePort } from "node:worker_threads";
 import type { Piscina } from "piscina";
 import { heapLimits, threadFile, type Logger } from "../base/index.js";
 import type { StartRebuild } from "../storage/backend/index.js";
@@ -9,11 +10,8 @@ import { rebuildOver } from "./rebuild-client.js";
 import type { BackupInit } from "./backup-messages.js";
 import type { RebuildInit } from "./rebuild-messages.js";
 
-/**
- * Jobs at a time: all snapshots, which take turns in one, since each waits for its client again and again; a rebuild,
- * which must not wait for them; and two that are short, passwords one at a time.
- */
-const threadsMax = 4;
+/** Threads of the pool: one that all snapshots share, and two for short jobs, such as one password at a time. */
+const threadsMax = 3;
 /** Jobs that wait for a thread; all that may be asked for at a time are fewer. */
 const waitingMax = 16;
 const defaultIdleMs = 10_000;
@@ -22,8 +20,13 @@ const defaultIdleMs = 10_000;
 export type Job =
   /** The folder of the LMDB environment, which the apply thread has open. */
   | { readonly kind: "snapshots"; readonly dbPath: string; readonly port: MessagePort }
-  | { readonly kind: "rebuild"; readonly init: RebuildInit; readonly port: MessagePort }
   | { readonly kind: "check"; readonly file: string; readonly position: SnapshotPosition };
+
+/** The data of `rebuild.worker.ts`. */
+export interface RebuildTask {
+  readonly init: RebuildInit;
+  readonly port: MessagePort;
+}
 
 /** What a worker is given that loads `password.worker.ts`. */
 export type PasswordJob =
@@ -42,9 +45,6 @@ const files: Readonly<Partial<Record<string, string>>> = {
   hash: "jobs/password.worker.js",
   fits: "jobs/password.worker.js",
 };
-
-/** Jobs that ask for a part of the store. */
-type StoreJob = Extract<Job, { readonly port: MessagePort }>;
 
 export interface JobPoolOptions {
   readonly logger: Logger;
@@ -72,12 +72,20 @@ export class JobPool {
 
   /** Makes snapshots as `port` asks for them, until it says "stop". */
   snapshots(dbPath: string, port: MessagePort): void {
-    void this.#withStore({ kind: "snapshots", dbPath, port });
+    void this.#withStore("snapshots", this.#run({ kind: "snapshots", dbPath, port }, port));
   }
 
-  /** Rebuilds the store as `port` says. */
+  /**
+   * Rebuilds the store as `port` directs, on a plain worker. Loading the pool would add a third to the CPU time of a small
+   * defragmentation, which has only etcdctl's 5 s on a busy host.
+   */
   rebuild(init: RebuildInit, port: MessagePort): void {
-    void this.#withStore({ kind: "rebuild", init, port });
+    const workerData: RebuildTask = { init, port };
+    const run = async (): Promise<unknown> => {
+      const options = { workerData, transferList: [port], resourceLimits: heapLimits };
+      return once(new Worker(threadFile("jobs/rebuild.worker.js"), options), "exit");
+    };
+    void this.#withStore("rebuild", this.#track(run()));
   }
 
   /** For a backend on this thread. */
@@ -115,21 +123,26 @@ export class JobPool {
     await (await this.#backupPool)?.destroy();
   }
 
-  async #withStore(job: StoreJob): Promise<void> {
+  async #withStore(kind: string, running: Promise<unknown>): Promise<void> {
     try {
-      await this.#run(job, job.port);
+      await running;
     } catch (error) {
       const { message, stack } = error as Error;
-      this.#options.fatal(`a job on the store failed: ${job.kind}`, { error: message, stack });
+      this.#options.fatal(`a job on the store failed: ${kind}`, { error: message, stack });
     }
   }
 
   #run(job: Job | PasswordJob, ...transferList: MessagePort[]): Promise<unknown> {
     this.#pool ??= this.#start(threadsMax);
     const filename = fileOf(files[job.kind] ?? "jobs/job.worker.js");
-    const running = this.#pool
-      .then((pool) => pool.run(job, { filename, name: "work", transferList }) as Promise<unknown>)
-      .finally(() => this.#running.delete(running));
+    return this.#track(
+      this.#pool.then((pool) => pool.run(job, { filename, name: "work", transferList }) as Promise<unknown>),
+    );
+  }
+
+  /** Makes `close` wait for the job. */
+  #track(job: Promise<unknown>): Promise<unknown> {
+    const running = job.finally(() => this.#running.delete(running));
     this.#running.add(running);
     return running;
   }

@@ -1,6 +1,7 @@
-/** The name and priority of the pool's threads. */
+/** What the job threads share: their name, their priority and their message loop. */
 import { constants, getPriority, setPriority } from "node:os";
 import { platform } from "node:process";
+import type { MessagePort } from "node:worker_threads";
 import { nameThread } from "../base/index.js";
 
 /**
@@ -9,10 +10,23 @@ import { nameThread } from "../base/index.js";
  */
 export const Niceness = { Normal: 0, Long: 6 } as const;
 
-/** Called by each file that a thread of the pool loads. The priority cannot be raised again. */
+/** Called by the entry file of each job thread. The priority cannot be raised again. */
 export function enterJobThread(niceness: number): void {
   nameThread("job");
   // On Linux 0 is the calling thread.
   if (platform === "linux" && niceness > 0)
     setPriority(0, Math.min(getPriority(0) + niceness, constants.priority.PRIORITY_LOW));
+}
+
+/** Passes the port's messages to the job until one of them ends it. */
+export function serve<M>(port: MessagePort, job: { handle(message: M): Promise<boolean> }): Promise<void> {
+  return new Promise((resolve, reject) => {
+    port.on("message", (message: M) => {
+      job.handle(message).then((hasEnded) => {
+        if (!hasEnded) return;
+        port.close();
+        resolve();
+      }, reject);
+    });
+  });
 }
