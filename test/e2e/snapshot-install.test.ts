@@ -3,7 +3,7 @@
  * however often it is killed in the midst of that; without the file it says what is missing and changes nothing.
  */
 import assert from "node:assert/strict";
-import { mkdirSync, readdirSync, renameSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { BoltFile } from "../../src/bolt/index.js";
@@ -167,7 +167,7 @@ test("the installation is repeated at the start, until it is done", async () => 
   assert.equal(old["count"], undefined);
   await callAt(installed.port, "KV/Put", { key: base64("new"), value: base64("y") });
   // It is removed beside everything else.
-  await until(() => readdirSync(snapDir).length === 0, "the file's removal");
+  await until(() => !existsSync(snapshotPath(snapDir, mark.index)), "the file's removal");
   const after = await hashKv(installed);
   await installed.kill();
   const again = await start("target");
