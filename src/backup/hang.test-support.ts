@@ -30,24 +30,31 @@ export function blockReader(fifo: string): Promise<number> {
   });
 }
 
-/** Returns the parent of a running process, or undefined if the process has exited. */
-function parentOf(pid: number): number | undefined {
+/** Returns the state and parent of a process or thread, or undefined if it is gone. */
+function statusOf(id: number): { readonly state: string; readonly parent: number } | undefined {
   try {
-    const [state, parent] = readFileSync(`/proc/${pid}/stat`, "latin1")
+    const [state = "", parent] = readFileSync(`/proc/${id}/stat`, "latin1")
       .replace(/^.*\) /s, "")
       .split(" ");
-    return state === "Z" ? undefined : Number(parent);
+    return { state, parent: Number(parent) };
   } catch {
     return undefined;
   }
 }
 
-export const isRunning = (pid: number): boolean => parentOf(pid) !== undefined;
+const isRunning = (pid: number): boolean => (statusOf(pid)?.state ?? "Z") !== "Z";
 
+/** Returns whether a thread of libuv's pool, or any other but the main thread, is in uninterruptible sleep. */
+export const isBlockedInKernel = (pid: number): boolean =>
+  readdirSync(`/proc/${pid}/task`)
+    .map(Number)
+    .some((thread) => thread !== pid && statusOf(thread)?.state === "D");
+
+/** Includes a killed child that cannot be reaped because one of its threads is blocked. */
 export const childrenOf = (parent: number): number[] =>
   readdirSync("/proc")
     .map(Number)
-    .filter((pid) => pid > 0 && parentOf(pid) === parent);
+    .filter((pid) => pid > 0 && statusOf(pid)?.parent === parent);
 
 export const exitOf = (pid: number): Promise<true> =>
   eventually(`process ${pid} to exit`, () => (isRunning(pid) ? undefined : true));

@@ -35,7 +35,8 @@ class StoreProcess {
 
   constructor(place: string, options: StoreOptions) {
     const child = fork(threadFile("backup/store.worker.js"), [], {
-      env: options.environment,
+      // Standard error is kept to explain a crash, which the SDK's notice would obscure.
+      env: { ...options.environment, AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED: "true" },
       execArgv: [],
       serialization: "advanced",
       stdio: ["ignore", "ignore", "pipe", "ipc"],

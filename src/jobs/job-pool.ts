@@ -65,6 +65,7 @@ export class JobPool {
   #pool: Promise<Piscina> | null = null;
   /** The backup has its own thread, so that storage jobs and shutdown never wait for it. */
   #backupPool: Promise<Piscina> | null = null;
+  #isClosed = false;
 
   constructor(options: JobPoolOptions) {
     this.#options = options;
@@ -104,7 +105,12 @@ export class JobPool {
   async backup(init: BackupInit, port: MessagePort): Promise<void> {
     const pool = await (this.#backupPool ??= this.#start(1));
     const task: BackupTask = { kind: "backup", init, port };
-    await pool.run(task, { filename: fileOf("jobs/backup.worker.js"), name: "work", transferList: [port] });
+    try {
+      await pool.run(task, { filename: fileOf("jobs/backup.worker.js"), name: "work", transferList: [port] });
+    } catch (error) {
+      // Closing terminates a job that is still waiting for its destination.
+      if (!this.#isClosed) throw error;
+    }
   }
 
   /** A password's hash, as etcd stores it. */
@@ -118,6 +124,7 @@ export class JobPool {
 
   /** Ends the threads once the jobs that are under way have ended, as they were told to. */
   async close(): Promise<void> {
+    this.#isClosed = true;
     await Promise.allSettled(this.#running);
     await (await this.#pool)?.destroy();
     await (await this.#backupPool)?.destroy();

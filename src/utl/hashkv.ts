@@ -1,7 +1,9 @@
 /** etcdutl hashkv: the hash of a stopped member's history, which members with the same data share. */
 import { statSync } from "node:fs";
+import type { BackupKey } from "../backup/index.js";
 import { command, CommandError, ExitCode, FlagError, integer } from "../cli/index.js";
 import { RevisionStatus } from "../storage/mvcc/index.js";
+import { keyFlag, keysOf } from "./encryption.js";
 import { toldPlainly } from "./failure.js";
 import { openHistory } from "./history.js";
 import { globalFlags, show } from "./show.js";
@@ -17,12 +19,13 @@ export const hashKvCommand = command({
   use: "hashkv <filename>",
   short: "Prints the KV history hash of a given file",
   flags: { rev: integer("maximum revision to hash (default: latest revision)") },
+  unlistedFlags: keyFlag,
   run: (call) =>
-    toldPlainly(() => {
+    toldPlainly(async () => {
       const { args, flags, set } = call;
       const [path] = args;
       if (path === undefined || args.length !== 1) throw new FlagError(`accepts 1 arg(s), received ${args.length}`);
-      return withDatabase(path, set.values(globalFlags).timeout, async (database) => {
+      return withDatabase(path, set.values(globalFlags).timeout, await keysOf(call), async (database) => {
         const history = await openHistory(database);
         const { status, hash, revision, compactRevision } = await history.hashKv(flags.rev);
         const fault = faults[status];
@@ -41,6 +44,7 @@ export const hashKvCommand = command({
 async function withDatabase(
   path: string,
   timeoutMs: number,
+  keys: readonly BackupKey[],
   use: (database: StoredDatabase) => Promise<void>,
 ): Promise<void> {
   const useAndClose = async (database: StoredDatabase): Promise<void> => {
@@ -52,5 +56,5 @@ async function withDatabase(
   };
   const dataDir = statSync(path, { throwIfNoEntry: false })?.isDirectory() === true ? path : dataDirOf(path);
   if (dataDir !== null) return useAndClose(await openStored(storedMember({ dataDir, walDir: "" }), timeoutMs));
-  return withSnapshotInput(path, async (boltPath) => useAndClose(await openBolt(boltPath, timeoutMs)));
+  return withSnapshotInput(path, async (boltPath) => useAndClose(await openBolt(boltPath, timeoutMs)), keys);
 }

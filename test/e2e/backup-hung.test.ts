@@ -4,7 +4,7 @@ import { closeSync, mkdirSync, mkdtempSync, readdirSync, readlinkSync, rmSync } 
 import { join } from "node:path";
 import { after, test, type TestContext } from "node:test";
 import { Bucket, hermeticAws } from "../../src/backup/bucket.test-support.js";
-import { blockReader, childrenOf, exitOf, makeFifo } from "../../src/backup/hang.test-support.js";
+import { blockReader, childrenOf, exitOf, isBlockedInKernel, makeFifo } from "../../src/backup/hang.test-support.js";
 import {
   base64,
   callAt,
@@ -14,6 +14,7 @@ import {
   optionsAlike,
   ourCommand,
   readMetric,
+  StandingDisk,
   temporaryFolder,
   until,
   type ClusterMember,
@@ -80,6 +81,32 @@ test(
     await member.waitForLog("the backup has a snapshot");
   },
 );
+
+test("a store process that cannot be killed is not replaced, and does not block a shutdown", { skip }, async (t) => {
+  const mount = mkdtempSync(join(root.path, "disk-"));
+  const disk = StandingDisk.mount(mount, `${mount}.image`, 100);
+  if (typeof disk === "string") return t.skip(disk);
+  t.after(() => disk.unmount());
+  // A call on a frozen file system ignores SIGKILL.
+  disk.stand();
+  const cluster = await Cluster.start([[...ourCommand(), `--backup-to=${join(mount, "backup")}`], ourCommand()]);
+  t.after(() => cluster.stop());
+  const [hung, other] = cluster.members as [ClusterMember, ClusterMember];
+  const member = hung.member!;
+  await cluster.moveLeader(hung);
+  // Other waits in the kernel, such as a page fault, do not last for many polls.
+  let polls = 0;
+  await until(() => (polls = childrenOf(member.pid).some(isBlockedInKernel) ? polls + 1 : 0) === 25, "a write blocks");
+  const [child] = childrenOf(member.pid);
+  await cluster.moveLeader(other);
+  await exitOf(child!);
+  await cluster.moveLeader(hung);
+  // Backup jobs start once a second, and the backend commits at most ten times a second.
+  for (let i = 0; i < 25; i++) await assertCommits(hung.clientPort);
+  assert.deepEqual(childrenOf(member.pid), [child]);
+  await member.stopWhole();
+  assert.ok(!member.log.some((line) => line.includes("thread has failed")));
+});
 
 /** Variables that name a file which the store process reads. glibc reads the first during a DNS lookup. */
 const hangs = ["RESOLV_HOST_CONF", "AWS_SHARED_CREDENTIALS_FILE", "AWS_CA_BUNDLE"] as const;

@@ -103,6 +103,7 @@ class Site {
     const target = join(this.directory, `restored-${this.#restores++}`);
     const { code, stderr } = await this.snapshot("restore", source, `--data-dir=${target}`, ...flags);
     assert.equal(code, 0, stderr);
+    assert.doesNotMatch(stderr, /Warning:/);
     return (JSON.parse((await this.etcdutl("hashkv", target, "-w=json")).stdout) as JsonObject)["hash"];
   }
 
@@ -128,6 +129,7 @@ test("an encrypted backup needs its key to be listed, verified or restored, and 
   assert.equal(await site.restore(site.place, key), hash);
   assert.equal((await site.snapshot("verify", site.place, key)).code, 0);
   assert.equal((await site.snapshot("status", site.path(".db"), key)).code, 0);
+  assert.equal((await site.etcdutl("hashkv", site.path(".db"), key)).code, 0);
   await site.restore(site.path(".db"), key);
 
   const never = `--data-dir=${join(site.directory, "never")}`;
@@ -204,6 +206,7 @@ test("the server-side encryption flags apply to every upload", async (t) => {
   const uploads = bucket.requests.filter(({ method }) => method === "PUT");
   const seen = uploads.map(({ headers }) => [headers[header], headers[`${header}-aws-kms-key-id`]].join());
   assert.deepEqual([...new Set(seen)], ["aws:kms:dsse,alias/etcd"]);
+  await site.restore(site.place);
 });
 
 extendedTest("keys from age-keygen work, and a backup that age has decrypted restores without a key", async (t) => {
