@@ -3,6 +3,7 @@ import { describe, test } from "node:test";
 import { rangesOf } from "./catalog.js";
 import { readHistories } from "./read-histories.js";
 import { MemoryStore, ModelClock, ModelCluster, restore, type ModelState } from "./model-cluster.test-support.js";
+import { BackupKeyError, CorruptFileError } from "./store-errors.js";
 import { verifyHistory } from "./verify.js";
 
 const hour = 3_600_000;
@@ -150,6 +151,16 @@ describe("another history", () => {
     });
   }
 
+  test("is recognized by a lower term at a higher index, without a record of earlier entries", async () => {
+    const cluster = await backedUp();
+    await write(cluster.elect(1).elect(2), 1);
+    const stranger = sibling(cluster).start();
+    stranger.put(100);
+    stranger.replace(1);
+    await stranger.elect(1).sync();
+    assert.equal(stranger.state.conflict?.isRefused, true);
+  });
+
   test("starts its backup once the location has been emptied", async () => {
     const stranger = sibling(await backedUp()).start();
     await stranger.sync();
@@ -249,6 +260,22 @@ describe("store faults", () => {
     assert.equal(names.size, 1);
     assert.match(cluster.failures[0]!, /was not read back as it was written/);
     cluster.store.after = () => {};
+    await cluster.sync();
+    await assertCurrent(cluster);
+  });
+
+  test("a head that fails decryption is replaced, unless the key is at fault", async () => {
+    const cluster = await backedUp();
+    const { store } = cluster;
+    const before = new Map(store.files);
+    const [head = ""] = store.named(".json");
+    let error: Error = new BackupKeyError("wrong key");
+    store.before = (call, name) => {
+      if (call === "read" && name === head && store.files.get(head) === before.get(head)) throw error;
+    };
+    await write(cluster.elect(1), 2);
+    assert.deepEqual(store.files, before);
+    error = new CorruptFileError("decryption failed");
     await cluster.sync();
     await assertCurrent(cluster);
   });

@@ -13,7 +13,7 @@ import { readHistories } from "./read-histories.js";
 import type { Point } from "./head.js";
 import { HistoryHead } from "./history-head.js";
 import { readBatches, type EntriesPart } from "./log-file.js";
-import { OwnershipCheck, type MemberLog } from "./ownership.js";
+import { OwnershipCheck, type MemberLog, type Ownership } from "./ownership.js";
 import { expiredFiles, SnapshotAges } from "./retention.js";
 import { checkSnapshot } from "./snapshot-digest.js";
 import { VerifiedWriter } from "./verified-writer.js";
@@ -32,6 +32,8 @@ const surveyMs = { writing: 5 * 60_000, refused: 10_000 };
 const retryMs = 5000;
 /** The delay after a failed snapshot doubles from `min` to `max`, because each attempt may upload the whole database. */
 const snapshotRetryMs = { min: 10_000, max: 30 * 60_000 };
+/** A snapshot is abandoned if the stored log has not reached it after this many polls. */
+const catchUpPollsMax = 100;
 /** A round of deletions is abandoned after this many failures. */
 const failedDeletesMax = 100;
 
@@ -190,25 +192,26 @@ export class BackupJob {
   /** Reads the location, and decides whether and where to write. */
   async #survey(): Promise<void> {
     const { store, monotonicMs } = this.#options;
-    const { own, others, isRefused } = await this.#ownership.run(await readHistories(store), this.#claim?.id ?? null);
+    const ownership = await this.#ownership.run(await readHistories(store), this.#claim?.id ?? null);
+    const { others, isRefused } = ownership;
     const histories = others.map((history) => ({ id: history.id, covers: coverageText(history) }));
     this.#conflict = others.length === 0 ? null : { isRefused, histories };
     this.#surveyAtMs = monotonicMs() + (isRefused ? surveyMs.refused : surveyMs.writing);
-    if (!isRefused) return this.#resume(own, others);
+    if (!isRefused) return this.#resume(ownership);
     this.#claim = this.#snapshot = null;
     this.#pending = [];
     this.#recent = [];
   }
 
   /** Continues the first of `own`, or starts a history if there is none. */
-  #resume(own: readonly History[], others: readonly History[]): void {
+  #resume({ own, clockSteps, others }: Ownership): void {
     const { store, cluster, retentionMs, wallMs, monotonicMs, randomId } = this.#options;
     const [history] = own;
     const previous = others.some(({ directories }) => directories.includes(this.#claim?.id ?? "")) ? null : this.#claim;
     const id = history?.id ?? previous?.id ?? historyName(wallMs(), randomId());
     const isSame = previous?.id === id && history !== undefined;
     const ages = isSame ? previous.ages : new SnapshotAges(history, retentionMs, monotonicMs);
-    const head = new HistoryHead({ store, id, cluster, own, ages });
+    const head = new HistoryHead({ store, id, cluster, own, clockSteps, ages });
     if (isSame) head.inherit(previous.head);
     else this.#recent = [];
     this.#claim = { id, head, ages };
@@ -365,7 +368,8 @@ export class BackupJob {
       hash.update(chunk);
       yield chunk;
     }
-    while ((await this.#flush(history)).head.endIndex < index);
+    for (let polls = 0; (await this.#flush(history)).head.endIndex < index; polls++)
+      if (polls === catchUpPollsMax) throw new BackupError(`the log did not reach the snapshot at entry ${index}`);
     yield hash.digest();
   }
 

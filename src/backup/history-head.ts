@@ -4,8 +4,8 @@ import { endOf, headName, type History } from "./catalog.js";
 import { encodeHead, type ClockStep, type Gap, type Point } from "./head.js";
 import { Lineage, newestSegments, type EntryDigest, type Segment } from "./lineage.js";
 import type { TimedBatch } from "./log-file.js";
-import { lastRequestIn } from "./ownership.js";
 import type { SnapshotAges } from "./retention.js";
+import { clockStepsIn, lastRequestIn } from "./tail.js";
 
 /** Bounds of the lists in a head, which is rewritten every few seconds. */
 const segmentsMax = 32;
@@ -18,6 +18,8 @@ export interface HistoryHeadOptions {
   readonly cluster: string;
   /** The histories that are continued; empty for a new one. */
   readonly own: readonly History[];
+  /** Clock steps in those histories that their heads do not record. */
+  readonly clockSteps: readonly ClockStep[];
   readonly ages: SnapshotAges;
 }
 
@@ -34,10 +36,11 @@ export class HistoryHead {
   constructor(options: HistoryHeadOptions) {
     this.#options = options;
     const { own } = options;
-    for (const end of own.map(endOf)) if (end !== null && end.index > this.endIndex) this.#end = end;
+    for (const end of own.map(endOf)) if (end !== null && end.index > this.endIndex) this.#end = pointOf(end);
     const head = own[0]?.head ?? null;
     this.#lastRequest = head?.end.index === this.endIndex ? head.lastRequest : null;
     this.#clockSteps = own.flatMap((history) => history.head?.clockSteps ?? []);
+    for (const step of options.clockSteps) this.#addClockStep(step);
     this.#skipped = own.flatMap((history) => history.head?.skipped ?? []);
     this.#stored = head === null ? null : encodeHead(head);
   }
@@ -57,14 +60,9 @@ export class HistoryHead {
       const gap = { firstIndex: this.endIndex + 1, lastIndex: firstIndex - 1 };
       this.#skipped = [...this.#skipped, gap].slice(-skippedMax);
     }
-    let fromMs = this.endTimeMs;
-    for (const { batch, timeMs } of batches) {
-      if (batch.lastIndex <= this.endIndex) continue;
-      if (timeMs < fromMs) this.#addClockStep({ index: batch.firstIndex, fromMs, toMs: timeMs });
-      fromMs = timeMs;
-    }
+    for (const step of clockStepsIn(batches, this.#end)) this.#addClockStep(step);
     this.#lastRequest = lastRequestIn(batches) ?? this.#lastRequest;
-    this.#end = { index: end.index, revision: end.revision, timeMs: end.timeMs };
+    this.#end = pointOf(end);
   }
 
   #addClockStep(step: ClockStep): void {
@@ -114,6 +112,8 @@ export class HistoryHead {
     this.#skipped = previous.#skipped;
   }
 }
+
+const pointOf = ({ index, revision, timeMs }: Point): Point => ({ index, revision, timeMs });
 
 async function* single(bytes: Uint8Array): AsyncGenerator<Uint8Array, void> {
   yield bytes;

@@ -121,9 +121,10 @@ export class Lineage {
   }
 }
 
-/** Returns whether `b` begins within `a` with an entry that `a` cannot have there. */
+/** Returns whether `b` begins within or after `a` with an entry that cannot be there in the log of `a`. */
 function excludes(a: Segment, b: Segment): boolean {
-  if (b.firstIndex < a.firstIndex || b.firstIndex > a.lastIndex) return false;
+  if (b.firstIndex < a.firstIndex) return false;
+  if (b.firstIndex > a.lastIndex) return b.term < a.term;
   if (a.term !== b.term) return true;
   if (a.kind === "mark" || b.kind === "mark") return false;
   if (a.firstIndex === b.firstIndex) return a.digest !== b.digest;

@@ -187,9 +187,9 @@ export class ModelCluster implements BackupSource {
 
   async sleep(): Promise<void> {}
 
-  /** All members drop their buffered entries. */
+  /** All members drop their buffered entries, except the newest. */
   overflow(): void {
-    for (const member of this.members) member.bufferedFrom = this.log.length + 1;
+    for (const member of this.members) member.bufferedFrom = this.log.length;
   }
 
   /** A member loses its disk, and rejoins through a snapshot. */

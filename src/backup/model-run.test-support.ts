@@ -192,6 +192,8 @@ class ModelRun {
   #afterCall(cluster: ModelCluster, call: StoreCall, name: string): void {
     const directory = directoryOf(name);
     this.#corrupt.delete(name);
+    // The map is kept in the order of the last change.
+    this.#writers.delete(directory);
     this.#writers.set(directory, cluster);
     if (call === "remove") this.counts.deleted++;
     else if (name.endsWith(".json")) this.#confirmed.set(directory, this.#lastListed(directory));

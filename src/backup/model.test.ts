@@ -12,7 +12,11 @@ import { runModel } from "./model-run.test-support.js";
 
 const given = Number(process.env["SEED"]);
 const seedCount = process.env["LONG"] === "1" ? 2000 : 32;
-const seeds = Number.isNaN(given) ? Array.from({ length: seedCount }, (_, i) => i + 1) : [given];
+/** 1570: the clock goes back within a log file that no head records. */
+const regressionSeeds = [1570];
+const seeds = Number.isNaN(given)
+  ? [...Array.from({ length: seedCount }, (_, i) => i + 1), ...regressionSeeds]
+  : [given];
 
 test("every restore equals the source or fails, and retention keeps the window", async () => {
   const totals = { restored: 0, refused: 0, deleted: 0, conflicts: 0 };
@@ -109,7 +113,7 @@ const mutations: readonly Mutation[] = [
   },
   {
     bug: "a restore by time ignores that the clock went back",
-    edits: [["restore", "if (step !== undefined)", "if (false)"]],
+    edits: [["restore", "if (step === undefined)", "if (true)"]],
     foundAs: /omitted a write from before its time/,
     firstSeed: 32,
   },

@@ -17,6 +17,7 @@ import type { ClockStep, Point } from "./head.js";
 import { Lineage } from "./lineage.js";
 import { decodeLog, type TimedBatch } from "./log-file.js";
 import { digestChecked } from "./snapshot-digest.js";
+import { readTail } from "./tail.js";
 
 /** The state to restore. With neither field it is the newest. */
 export interface RestoreTarget {
@@ -57,6 +58,7 @@ export function chooseHistory(histories: readonly History[], id: string | undefi
 /** Builds the target state in `builder`, and returns which state that is. Throws BackupError. */
 export async function restoreState(options: RestoreOptions): Promise<Point> {
   const { store, history, target, builder, onUnusable } = options;
+  if (target.timeMs !== undefined) await refuseAmbiguous(store, history, target.timeMs);
   let failure: Error | undefined;
   for (const snapshot of usableSnapshots(history, target)) {
     try {
@@ -80,11 +82,6 @@ function targetText({ revision, timeMs }: RestoreTarget): string {
 function usableSnapshots(history: History, target: RestoreTarget): StoredSnapshot[] {
   const { revision = Infinity, timeMs = Infinity } = target;
   const fail = (reason: string): BackupError => new BackupError(`cannot restore ${targetText(target)}: ${reason}`);
-  const step = clockStepsOf(history).find(({ fromMs, toMs }) => toMs <= timeMs && timeMs < fromMs);
-  if (step !== undefined) {
-    const stepText = `the leader's clock went back from ${timeText(step.fromMs)} to ${timeText(step.toMs)}`;
-    throw fail(`that time is ambiguous, because ${stepText}; use --to-revision`);
-  }
   const usable = history.snapshots
     .filter((snapshot) => snapshot.revision <= revision && snapshot.timeMs <= timeMs)
     .filter((snapshot) => isReached(history, target, reachOf(history, snapshot)));
@@ -94,6 +91,16 @@ function usableSnapshots(history: History, target: RestoreTarget): StoredSnapsho
   if (target.revision !== undefined || target.timeMs !== undefined) throw fail(covers);
   const missing = `files up to revision ${pointText(endOf(history)!)} were stored, but some are missing`;
   throw fail(`${missing}; ${covers}; choose one with --to-revision`);
+}
+
+async function refuseAmbiguous(store: BackupStore, history: History, timeMs: number): Promise<void> {
+  const steps = [...clockStepsOf(history), ...(await readTail(store, history)).clockSteps];
+  const step = steps.find(({ fromMs, toMs }) => toMs <= timeMs && timeMs < fromMs);
+  if (step === undefined) return;
+  const cause = `the leader's clock went back from ${timeText(step.fromMs)} to ${timeText(step.toMs)}`;
+  throw new BackupError(
+    `cannot restore ${targetText({ timeMs })}: that time is ambiguous, because ${cause}; use --to-revision`,
+  );
 }
 
 /** Returns the clock steps that the head records, and those that only the names of the log files reveal. */

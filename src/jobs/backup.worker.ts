@@ -19,7 +19,7 @@ import { enterJobThread, Niceness } from "./job-thread.js";
 enterJobThread(Niceness.Long);
 
 /** After a stop the last entries have so long to be stored. */
-const stopMsMax = 500;
+const stopMsMax = 2000;
 
 interface Waiting {
   readonly resolve: (value: unknown) => void;

@@ -77,6 +77,7 @@ test("a corrupt snapshot fails verification, and a restore falls back to the old
 
 test("a corrupt log file fails the restore", async () => {
   const { location, files } = copyOfHistory();
+  rmSync(files[3]!);
   truncateSync(files[2]!, 250);
   await assertFails(/the log is unusable after revision 3/, location);
 });

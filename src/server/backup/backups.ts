@@ -18,16 +18,16 @@ import { LineageFile } from "./lineage-file.js";
 import type { DestinationOptions } from "./store-options.js";
 
 const tickMs = 1000;
-/** What was committed so long ago should be in the backup. */
+/** The backup is late if it lacks an entry that was committed this long ago. */
 const lateMs = 60_000;
-/** A snapshot may take its time. */
+/** The backup is late if a snapshot is overdue by this much. */
 const snapshotLateMs = 30 * 60_000;
 /** Bytes of WAL entries from before this start that are buffered, so that the backup can resume where it stopped. */
 const previousBytesMax = 4 << 20;
-/** How long a stop waits for the last entries to be stored. */
-const stopMsMax = 500;
+/** Maximum time that a shutdown waits for the last entries to be stored. */
+const stopMsMax = 2000;
 
-const nothing: BackupState = { restorableMs: null, snapshotMs: null, failure: null, conflict: null };
+const idle: BackupState = { restorableMs: null, snapshotMs: null, failure: null, conflict: null };
 
 export interface BackupsOptions {
   readonly config: Pick<Config, "backupTo" | "backupInterval" | "backupRetention">;
@@ -50,18 +50,18 @@ export class Backups {
   readonly #late: Value;
   readonly #restorable: Value;
   readonly #snapshotted: Value;
-  /** Of the job; null: there is none. */
+  /** Port to the backup job; null if none is running. */
   #port: MessagePort | null = null;
   #ended: Promise<void> = Promise.resolve();
   #pieces: AsyncGenerator<Uint8Array, void> | null = null;
-  #state = nothing;
+  #state = idle;
   #sinceMs = 0;
   #raft: RaftLoop | null = null;
   #timer: NodeJS.Timeout | undefined;
   /** Called when apply has progressed. */
   #progressed: () => void = () => {};
 
-  /** Throws BackupError when there can be no such backup. */
+  /** Throws BackupError if the location is invalid. */
   constructor(options: BackupsOptions, storage: Pick<OpenedStorage, "dataDir" | "wal" | "log" | "ready">) {
     this.#options = options;
     openBackupStore(options.config.backupTo, options);
@@ -81,7 +81,7 @@ export class Backups {
     this.#timer = setInterval(() => this.#tick(), tickMs);
   }
 
-  /** The newest entries that were applied before this start. */
+  /** Buffers the newest entries that were applied before this start. */
   #addPrevious({ log, ready: { consistentIndex, revision } }: Pick<OpenedStorage, "log" | "ready">): void {
     const applied = log.batches.filter(({ firstIndex }) => firstIndex <= consistentIndex);
     let bytes = 0;
@@ -91,19 +91,19 @@ export class Backups {
     this.#entries.applied({ appliedIndex: consistentIndex, revision }, performance.now());
   }
 
-  /** Entries go to apply. */
+  /** Called with each batch that is sent to apply. */
   committed(batch: EntryBatch): void {
     this.#entries.add(batch, Date.now());
     this.#lineage.add(batch);
   }
 
-  /** Apply has progressed. */
+  /** Called when apply reports progress. */
   applied(): void {
     this.#entries.applied(this.#options.progress, performance.now());
     this.#progressed();
   }
 
-  /** This member leads, and has applied all that was committed before. */
+  /** Whether this member is the leader and has applied everything from earlier terms. */
   get #leads(): boolean {
     const raft = this.#raft!;
     return raft.isLeader && raft.node.termOf(this.#options.progress.appliedIndex) === raft.term;
@@ -121,7 +121,7 @@ export class Backups {
     const { config, environment, memberId, clusterId, jobs, logger } = this.#options;
     const { port1, port2 } = new MessageChannel();
     this.#port = port1;
-    this.#state = nothing;
+    this.#state = idle;
     this.#sinceMs = Date.now();
     port1.on("message", (message: FromBackup) => this.#onMessage(message));
     const init = {
@@ -207,7 +207,7 @@ export class Backups {
   /** Updates the metrics, and logs when the backup becomes late or catches up. */
   #report(leads: boolean): void {
     const { config, logger } = this.#options;
-    const { restorableMs, snapshotMs, failure, conflict } = leads ? this.#state : nothing;
+    const { restorableMs, snapshotMs, failure, conflict } = leads ? this.#state : idle;
     const nowMs = Date.now();
     const isBehind = nowMs - Math.max(restorableMs ?? 0, this.#sinceMs) > lateMs;
     const isOld = snapshotMs !== null && nowMs - snapshotMs > config.backupInterval + snapshotLateMs;
@@ -227,7 +227,7 @@ export class Backups {
     this.#snapshotted.set((snapshotMs ?? 0) / 1000);
   }
 
-  /** Ends the job, which stores all that was committed if that is quickly done. */
+  /** Stops the job, which first stores all committed entries if it can do so quickly. */
   async stop(): Promise<void> {
     clearInterval(this.#timer);
     if (this.#port !== null) await this.#stopJob();
@@ -257,7 +257,7 @@ export class Backups {
 const conflictKey = (conflict: BackupConflict | null): string =>
   conflict === null ? "" : [conflict.isRefused, ...conflict.histories.map(({ id }) => id)].join();
 
-/** Bytes that an answer gives away. */
+/** Returns the buffers of a response, to be transferred instead of copied. */
 function buffersOf(value: unknown): ArrayBuffer[] {
   const bytes = value instanceof Uint8Array ? value : (value as { readonly bytes?: Uint8Array } | null)?.bytes;
   return bytes === undefined ? [] : [bytes.buffer as ArrayBuffer];

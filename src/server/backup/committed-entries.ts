@@ -10,12 +10,12 @@ import type { EntryBatch } from "../../base/index.js";
 import { encodeBatches, type EntriesPart, type Point, type TimedBatch } from "../../backup/index.js";
 
 const bytesMax = 64 << 20;
-/** Older ones go when there are more than so many bytes. */
+/** Entries older than `keptMs` are dropped while the buffer holds more than `keptBytes`. */
 const keptMs = 60_000;
 const keptBytes = 1 << 20;
-/** What an object costs, about. */
+/** Approximate memory overhead of a batch. */
 const batchBytes = 300;
-/** Copied at a time, for which puts wait: about 0.1 ms. For who is far behind it is a share of all that is there for it. */
+/** Bytes copied per call, which blocks puts for about 0.1 ms. A reader that is far behind gets a share of its backlog. */
 const partBytes = { min: 128 << 10, share: 1 / 16, max: 1 << 20 };
 
 interface Stretch extends Point {
@@ -29,12 +29,12 @@ interface Stretch extends Point {
 export class CommittedEntries {
   readonly #stretches: Stretch[] = [];
   #bytes = 0;
-  /** On their way through apply. */
+  /** Batches that apply has not yet reported as applied. */
   #applying: TimedBatch[] = [];
   #lastIndex = 0;
 
   add(batch: EntryBatch, timeMs: number): void {
-    // Another member's snapshot has taken the place of what is missing.
+    // A snapshot from a peer has replaced the missing entries.
     if (batch.firstIndex !== this.#lastIndex + 1) this.#clear();
     this.#lastIndex = batch.lastIndex;
     this.#applying.push({ batch, timeMs });
@@ -71,7 +71,7 @@ export class CommittedEntries {
     if (gone > 0) this.#stretches.splice(0, gone);
   }
 
-  /** Applied entries from `index` on, or from the oldest that are there; null: there are none. */
+  /** Returns applied entries from `index` on, or from the oldest that is buffered; null if there are none. */
   from(index: number): EntriesPart | null {
     const found = this.#stretches.findLastIndex(({ firstIndex }) => firstIndex <= index);
     let last = this.#stretches[Math.max(found, 0)];

@@ -1,0 +1,60 @@
+/** The end of a history's log. The head lags behind it after a crash or a lost response, or may be missing. */
+import { readWhole, type BackupStore } from "./backup-store.js";
+import type { History, StoredLog } from "./catalog.js";
+import type { ClockStep, Point } from "./head.js";
+import { digestOf, kindOf, Lineage, type EntryDigest } from "./lineage.js";
+import { decodeLog, type TimedBatch } from "./log-file.js";
+import { CorruptFileError } from "./store-errors.js";
+
+export interface Tail {
+  readonly lineage: Lineage;
+  readonly lastRequest: EntryDigest | null;
+  /** Clock steps after the end of the head. */
+  readonly clockSteps: readonly ClockStep[];
+}
+
+/** Maximum number of log files that are read. */
+const tailFilesMax = 8;
+
+/** Reads the files that the head does not cover. Without a head, it reads back to the last request. */
+export async function readTail(store: BackupStore, { head, logs }: History): Promise<Tail> {
+  const lineage = new Lineage(head?.segments);
+  const unrecorded = logs.filter(({ index }) => index > lineage.lastIndex).toSorted((a, b) => b.index - a.index);
+  let batches: TimedBatch[] = [];
+  for (const log of unrecorded.slice(0, tailFilesMax)) {
+    batches = [...(await intactBatches(store, log)), ...batches];
+    if (head === null && lastRequestIn(batches) !== null) break;
+  }
+  for (const { batch } of batches) lineage.add(batch);
+  const lastRequest = lastRequestIn(batches) ?? head?.lastRequest ?? null;
+  return { lineage, lastRequest, clockSteps: clockStepsIn(batches, head?.end ?? null) };
+}
+
+/** A corrupt file proves nothing either way. */
+async function intactBatches(store: BackupStore, log: StoredLog): Promise<TimedBatch[]> {
+  try {
+    return decodeLog(log, await readWhole(store, log.name));
+  } catch (error) {
+    if (error instanceof CorruptFileError) return [];
+    throw error;
+  }
+}
+
+export function lastRequestIn(batches: readonly TimedBatch[]): EntryDigest | null {
+  for (const { batch } of batches.toReversed())
+    for (let index = batch.lastIndex; index >= batch.firstIndex; index--)
+      if (kindOf(batch, index) === "request") return { index, digest: digestOf(batch, index) };
+  return null;
+}
+
+/** Returns where the clock went back in the entries that follow `after`. */
+export function clockStepsIn(batches: readonly TimedBatch[], after: Point | null): ClockStep[] {
+  const steps: ClockStep[] = [];
+  let [lastIndex, fromMs] = [after?.index ?? 0, after?.timeMs ?? 0];
+  for (const { batch, timeMs } of batches) {
+    if (batch.lastIndex <= lastIndex) continue;
+    if (timeMs < fromMs) steps.push({ index: batch.firstIndex, fromMs, toMs: timeMs });
+    [lastIndex, fromMs] = [batch.lastIndex, timeMs];
+  }
+  return steps;
+}
