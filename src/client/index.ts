@@ -26,3 +26,4 @@ export { GrpcClient } from "./grpc-client.js";
 export { LeaseSession, renewals } from "./lease-session.js";
 export { srvEndpoints, type SrvEndpoint } from "./srv.js";
 export { Watch, type WatchOptions } from "./watch.js";
+export { isNoSuchRecord, lookupSrv } from "./srv-lookup.js";

@@ -1,4 +1,5 @@
 /** A cluster's endpoints for clients, as a domain's SRV records name them (etcd's client/pkg/srv). */
+import { lookupSrv } from "./srv-lookup.js";
 
 export interface SrvEndpoint {
   /** "https://host:port" or "http://host:port" */
@@ -10,8 +11,7 @@ export interface SrvEndpoint {
 }
 
 async function lookUp(service: string, scheme: string, domain: string): Promise<SrvEndpoint[]> {
-  const { resolveSrv } = process.getBuiltinModule("node:dns/promises");
-  const records = await resolveSrv(`_${service}._tcp.${domain}`);
+  const records = await lookupSrv(`_${service}._tcp.${domain}`);
   return records.map(({ name, port, priority, weight }) => {
     const host = name.replace(/\.$/, "");
     return { url: `${scheme}://${host}:${port}`, host, port, priority, weight };

@@ -118,3 +118,4 @@ export {
   WalLockedError,
   walErrorOf,
 } from "./wal-errors.js";
+export { resolveHost } from "./names.js";

@@ -11,6 +11,9 @@ const bytesMin = 4 << 10;
 const bytesKept = 1 << 20;
 const [carriageReturn, lineFeed] = [0x0d, 0x0a];
 
+/** Returns the data of a chunk from `take`, without its HTTP/1.1 framing. */
+export const chunkData = (chunk: Uint8Array): Uint8Array => chunk.subarray(headBytes, chunk.length - tailBytes);
+
 export class ChunkBuffer {
   #bytes: Buffer = Buffer.allocUnsafeSlow(bytesMin);
   #length = headBytes;

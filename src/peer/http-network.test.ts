@@ -3,10 +3,11 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer as createHttpServer, request, type IncomingMessage } from "node:http";
 import { mkdtempSync, rmSync } from "node:fs";
-import { createServer, type AddressInfo } from "node:net";
+import { connect, createServer, type AddressInfo, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join, relative } from "node:path";
 import { after, describe, test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import { EntryBatch, EntryType, silentLogger } from "../base/index.js";
 import { ErrCompacted, ErrUnhealthy } from "../errors/index.js";
 import type { Member } from "../membership/index.js";
@@ -146,6 +147,38 @@ const append = (a: TestMember, b: TestMember, index: number, text: string): Mess
   const entries = [EntryBatch.single(entry)];
   return message({ type: MessageType.App, from: a.memberId, to: b.memberId, term: 1, logTerm: 1, index, entries });
 };
+
+/** A TCP proxy in front of a peer port. `rewrite` changes the first bytes of each connection. */
+async function proxyTo(port: number, rewrite = (head: string): string => head) {
+  const sockets: Socket[] = [];
+  const server = createServer((client) => {
+    const upstream = connect(port, host);
+    sockets.push(client, upstream);
+    for (const socket of [client, upstream]) socket.on("error", () => {});
+    client.once("data", (head: Buffer) => {
+      upstream.write(rewrite(head.toString("latin1")), "latin1");
+      client.pipe(upstream).pipe(client);
+    });
+  }).listen(0, host);
+  await once(server, "listening");
+  const disconnect = (): void => sockets.forEach((socket) => socket.destroy());
+  return {
+    url: `http://${host}:${(server.address() as AddressInfo).port}`,
+    accepted: () => sockets.length / 2,
+    disconnect,
+    close: () => (server.close(), disconnect()),
+  };
+}
+
+/** A member without data: it listens, but is not attached. `at` lists it as a member. */
+async function startLost(id: bigint, at: TestMember): Promise<TestMember> {
+  const lost = new TestMember(id);
+  started.push(lost.network);
+  lost.port = await lost.network.listen({ host, port: 0 });
+  at.answers.members = { value: { clusterId, members: [at.member, lost.member] } };
+  return lost;
+}
+
 const isAppend = ({ type }: Message): boolean => type === MessageType.App;
 
 /** As etcd says who it is. */
@@ -191,10 +224,54 @@ describe("members on real sockets", () => {
     clearInterval(sending);
   });
 
+  test("a peer whose port refuses has not exited while the streams that it dialled are open", async () => {
+    const [a, b] = [await start(1n), await start(2n)];
+    const proxy = await proxyTo(b.port);
+    a.network.setMembers([{ ...b.member, peerURLs: [proxy.url] }]);
+    b.network.setMembers([a.member]);
+    await connected(a, b);
+    proxy.close();
+    await a.lines.until(() => a.lines.count("peer deactivated again") >= 4);
+    assert.deepEqual(a.ends.all, []);
+    await b.network.close();
+    await a.ends.until((all) => all.length > 0);
+  });
+
+  test("streams work through a proxy that speaks HTTP/1.0", async (t) => {
+    const [a, b] = [await start(1n), await start(2n)];
+    const proxy = await proxyTo(a.port, (head) => head.replace("HTTP/1.1", "HTTP/1.0"));
+    t.after(proxy.close);
+    a.network.setMembers([b.member]);
+    b.network.setMembers([{ ...a.member, peerURLs: [proxy.url] }]);
+    await connected(a, b);
+    a.network.send([append(a, b, 0, "through the proxy"), heartbeat(a, b, 9)]);
+    await b.received.until((all) => all.length >= 3);
+    assert.equal(b.lines.count("peer deactivated again"), 0);
+  });
+
+  test("requests reuse a connection, and survive its closing", async (t) => {
+    const [a, b] = [await start(1n), await start(2n)];
+    const proxy = await proxyTo(a.port);
+    t.after(proxy.close);
+    a.answers = { renewLease: { value: 9 } };
+    const renew = (): Promise<PeerAnswer<"renewLease">> =>
+      new Promise((resolve) =>
+        b.network.ask({ ...a.member, peerURLs: [proxy.url] }, { topic: "renewLease", id: 1n }, resolve),
+      );
+    for (let i = 0; i < 5; i++) {
+      assert.deepEqual(await renew(), { value: 9 });
+      await setImmediate();
+    }
+    assert.equal(proxy.accepted(), 1);
+    proxy.disconnect();
+    assert.deepEqual(await renew(), { value: 9 });
+  });
+
   test("a member whose port refuses, and that is heard all the same, has ended once", async () => {
     const [a, b] = await pair();
     await connected(a, b);
     await b.network.close();
+    await a.ends.until((all) => all.length > 0);
     // It listens nowhere, so that it has no streams.
     const again = new TestMember(2n, b.port);
     started.push(again.network);
@@ -202,7 +279,6 @@ describe("members on real sockets", () => {
     again.network.setMembers([a.member]);
     again.network.send([heartbeat(again, a, 7)]);
     await a.received.until((all) => all.some(({ commit }) => commit === 7));
-    await a.ends.until((all) => all.length > 0);
     const refusals = a.lines.count("peer deactivated again");
     await a.lines.until(() => a.lines.count("peer deactivated again") >= refusals + 6);
     assert.deepEqual(a.ends.all, [2n]);
@@ -321,11 +397,12 @@ describe("members on real sockets", () => {
     assert.deepEqual(await ask({ topic: "leaseTimeToLive", id: 5n, withKeys: true }), b.answers.leaseTimeToLive);
     assert.deepEqual(await ask({ topic: "promote", id: 7n }), b.answers.promote);
     assert.deepEqual(await ask({ topic: "downgradeEnabled" }), { value: false });
-    assert.deepEqual(b.asked.slice(2, 6), [
+    assert.deepEqual(b.asked.slice(2, 7), [
       { topic: "hashKv", revision: 12 },
       { topic: "renewLease", id: 2n ** 63n + 1n },
       { topic: "leaseTimeToLive", id: 5n, withKeys: true },
-      { topic: "promote", id: 7n },
+      { topic: "members" },
+      { topic: "promote", id: 7n, token: undefined, needsAdmin: true },
     ]);
     b.answers = { hashKv: { error: new ErrCompacted() } };
     const refused = await ask({ topic: "hashKv", revision: 1 });
@@ -379,11 +456,10 @@ describe("members on real sockets", () => {
 
 test("who has lost its store gets that of another member, whole or not at all", async () => {
   const a = await start(1n);
-  const asker = new TestMember(2n);
-  started.push(asker.network);
+  const asker = await startLost(2n, a);
   const fetched = async (): Promise<number> => {
     let length = 0;
-    for await (const piece of (await asker.network.fetchStore(a.member))!) length += piece.length;
+    for await (const piece of (await asker.network.fetchStore(a.member, 2n))!) length += piece.length;
     return length;
   };
   assert.equal(await fetched(), 300_000);
@@ -418,15 +494,36 @@ test("who is asked for a hash has longer to answer than who is asked for what it
 
 test("a member is replaced by who is asked, or its refusal comes back as the error that it was", async () => {
   const a = await start(1n);
-  const asker = new TestMember(2n);
-  started.push(asker.network);
-  const peerURLs = ["http://lost:2380"];
+  const asker = await startLost(2n, a);
+  const { peerURLs } = asker.member;
   const replace = (): Promise<PeerAnswer<"replaceMember">> =>
     new Promise((resolve) => asker.network.ask(a.member, { topic: "replaceMember", peerURLs }, resolve));
-  a.answers = { replaceMember: { value: 0xfedc_ba98_7654_3210n } };
-  assert.deepEqual(await replace(), { value: 0xfedc_ba98_7654_3210n });
-  assert.deepEqual(a.asked, [{ topic: "replaceMember", peerURLs }]);
-  a.answers = { replaceMember: { error: new ErrUnhealthy() } };
+  a.answers.replaceMember = { error: new ErrUnhealthy() };
   const refused = await replace();
   assert.ok(refused !== null && "error" in refused && refused.error instanceof ErrUnhealthy);
+  // The first attempt removed the member, and failed to add its successor.
+  a.answers = {
+    members: { value: { clusterId, members: [a.member] } },
+    replaceMember: { value: 0xfedc_ba98_7654_3210n },
+  };
+  assert.deepEqual(await replace(), { value: 0xfedc_ba98_7654_3210n });
+  assert.deepEqual(a.asked.at(-1), { topic: "replaceMember", peerURLs });
+  assert.equal(await replace(), null, "once it is complete, only a listed member may repeat it");
+});
+
+test("a caller that is not the member it claims to be gets no store and replaces no member", async () => {
+  const a = await start(1n);
+  const impostor = await startLost(3n, a);
+  const member = await startLost(2n, a);
+  a.answers.replaceMember = { value: 4n };
+  a.openStore = () => assert.fail("the store was opened");
+  for (const id of [1n, 2n, 3n]) assert.equal(await impostor.network.fetchStore(a.member, id), null);
+  const [own, other] = [impostor.member.peerURLs, member.member.peerURLs];
+  for (const peerURLs of [own, other, [...other, ...own], []]) {
+    const answer = await new Promise((resolve) =>
+      impostor.network.ask(a.member, { topic: "replaceMember", peerURLs }, resolve),
+    );
+    assert.equal(answer, null, peerURLs.join());
+  }
+  assert.deepEqual(new Set(a.asked.map(({ topic }) => topic)), new Set(["members"]));
 });

@@ -8,15 +8,17 @@ import { memberIdText, type Member } from "../membership/index.js";
 import type { Registry } from "../metrics/index.js";
 import type { Message } from "../raft/index.js";
 import type { TlsFiles } from "../tls/index.js";
+import { CallerCheck } from "./caller-check.js";
+import { OwnRequests } from "./caller-proof.js";
 import { EncodedEntries } from "./entry-codec.js";
 import { PeerMetrics } from "./metrics.js";
 import type { PeerHandler, PeerNetwork, SnapshotBytes } from "./network.js";
 import { identityHeaders, ownHeaders, type LocalMember } from "./peer-client.js";
 import type { PeerAddress } from "./peer-address.js";
-import { PeerDialer } from "./peer-dialer.js";
+import { PeerAgent, PeerDialer } from "./peer-dialer.js";
 import { PeerServer, type PeerStreams } from "./peer-server.js";
 import { PeerTls } from "./peer-tls.js";
-import { askPeer, fetchStore, type AskOptions } from "./questions-client.js";
+import { askPeer, confirmAt, fetchStore, type AskOptions } from "./questions-client.js";
 import type { PeerAnswerDone, PeerQuestion, PeerTopic } from "./questions.js";
 import { RemotePeer } from "./remote-peer.js";
 import type { StreamKind } from "./stream-codec.js";
@@ -39,6 +41,8 @@ export interface HttpNetworkOptions {
 
 /** Strangers that are kept in mind: members to be, whom a leader must reach before this member has heard of them. */
 const strangersMax = 16;
+/** Maximum number of connections to one peer for requests other than Raft messages. */
+const requestConnectionsMax = 128;
 
 export class HttpNetwork implements PeerNetwork, PeerStreams {
   readonly #options: HttpNetworkOptions;
@@ -46,6 +50,8 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
   readonly #server: PeerServer;
   readonly #tls: PeerTls;
   readonly #dialer: PeerDialer;
+  readonly #agent: PeerAgent;
+  readonly #ownRequests = new OwnRequests();
   readonly #encoded = new EncodedEntries();
   readonly #peers = new Map<bigint, RemotePeer>();
   #member: PeerHandler | null = null;
@@ -59,7 +65,18 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
     this.#metrics = new PeerMetrics(registry);
     this.#tls = new PeerTls(tls, logger);
     this.#dialer = new PeerDialer(this.#tls, localAddress);
-    this.#server = new PeerServer({ streams: this, logger, metrics: this.#metrics, silenceMs, tls: this.#tls });
+    // Idle connections time out, because one to a host that has vanished would never be closed.
+    this.#agent = new PeerAgent({ keepAlive: true, maxSockets: requestConnectionsMax, timeout: silenceMs });
+    const callers = new CallerCheck((peerUrls, claim) => confirmAt(peerUrls, claim, this.#askOptions), logger);
+    this.#server = new PeerServer({
+      streams: this,
+      logger,
+      metrics: this.#metrics,
+      silenceMs,
+      tls: this.#tls,
+      ownRequests: this.#ownRequests,
+      callers,
+    });
   }
 
   /** Resolves with the port; rejects with the system's error. */
@@ -101,8 +118,9 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
     void whenKnown(askPeer(peerURLs, question, this.#askOptions), done);
   }
 
-  fetchStore({ peerURLs }: Member): Promise<SnapshotBytes | null> {
-    return fetchStore(peerURLs, this.#askOptions);
+  fetchStore({ peerURLs }: Member, localId: bigint): Promise<SnapshotBytes | null> {
+    const headers = { ...ownHeaders, "X-Server-From": memberIdText(localId) };
+    return fetchStore(peerURLs, { ...this.#askOptions, headers });
   }
 
   requireTenants(isRequired: boolean): void {
@@ -122,6 +140,7 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
   async close(): Promise<void> {
     for (const peer of this.#peers.values()) peer.stop();
     this.#peers.clear();
+    this.#agent.destroy();
     await this.#server.close();
     this.#tls.close();
   }
@@ -140,7 +159,14 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
   get #askOptions(): AskOptions {
     const headers = this.#local === null ? ownHeaders : identityHeaders(this.#local);
     const { timeoutMs, workTimeoutMs } = this.#options;
-    return { timeoutMs, workTimeoutMs, headers, dialer: this.#dialer };
+    return {
+      timeoutMs,
+      workTimeoutMs,
+      headers,
+      dialer: this.#dialer,
+      agent: this.#agent,
+      ownRequests: this.#ownRequests,
+    };
   }
 
   /** null: the other member has taken both. */
@@ -181,6 +207,7 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
       handler: this.#member!,
       encoded: this.#encoded,
       dialer: this.#dialer,
+      agent: this.#agent,
       logger,
       metrics: this.#metrics,
       silenceMs,

@@ -28,7 +28,7 @@ export interface PeerNetwork {
   /** Asks a member by its peer URLs; its ID may not be known yet. */
   ask<T extends PeerTopic>(member: Member, question: PeerQuestion<T>, done: PeerAnswerDone<T>): void;
   /** The store of `from` as it is now, for a member that has lost its own. null: it gives none, as etcd's members. */
-  fetchStore(from: Member): Promise<SnapshotBytes | null>;
+  fetchStore(from: Member, localId: bigint): Promise<SnapshotBytes | null>;
   /** Whether this member deals only with those that know tenants' settings, of which etcd's know nothing. */
   requireTenants(isRequired: boolean): void;
   /** Whether `id`, with whom there is a connection, takes LMDB's file as a snapshot. Members of etcd do not. */

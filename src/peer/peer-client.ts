@@ -123,6 +123,13 @@ export class PeerUrls {
   }
 }
 
+export const pathOf = (request: IncomingMessage): string => (request.url ?? "").split("?", 1)[0]!;
+
+/** Parses a member ID in hex; returns null if the text is not one. */
+export function idOf(text: string | string[] | undefined): bigint | null {
+  return typeof text === "string" && /^[0-9a-f]{1,16}$/i.test(text) ? BigInt(`0x${text}`) : null;
+}
+
 /** An answer of at most `bytesMax`, as a whole; rejects when it is cut short or longer. */
 export async function wholeBody(answer: IncomingMessage, bytesMax: number): Promise<Buffer> {
   const pieces: Buffer[] = [];

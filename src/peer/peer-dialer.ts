@@ -1,11 +1,22 @@
 /** Connections to other members, by TLS where a URL says so. */
 import { Agent, type ClientRequestArgs } from "node:http";
-import { connect, type OnReadOpts, type Socket } from "node:net";
+import { connect, isIP, type LookupFunction, type OnReadOpts, type Socket } from "node:net";
+import { resolveHost } from "../native/index.js";
 import type { PeerAddress } from "./peer-address.js";
 import type { PeerTls } from "./peer-tls.js";
 
 /** Streams are read into it, one after another: whoever reads is done before the next one does. */
 const streamBuffer = Buffer.allocUnsafeSlow(256 << 10);
+
+/** Replaces Node's lookup, which shares two threads of libuv's pool among all names. */
+const lookup: LookupFunction = (host, { all }, done) => {
+  const found = (addresses: readonly string[]): void => {
+    const withFamily = addresses.map((address) => ({ address, family: isIP(address) }));
+    if (all === true) done(null, withFamily);
+    else done(null, withFamily[0]!.address, withFamily[0]!.family);
+  };
+  resolveHost(host).then(found, (error: Error) => done(error, ""));
+};
 
 export class PeerDialer {
   readonly #tls: PeerTls;
@@ -37,7 +48,7 @@ export class PeerDialer {
     const from = this.#localAddress === undefined ? {} : { localAddress: this.#localAddress };
     return isSecure
       ? this.#tls.dial({ ...address, ...from }, onread)
-      : connect({ ...address, ...from, noDelay: true, ...reading });
+      : connect({ ...address, ...from, noDelay: true, lookup, ...reading });
   }
 }
 

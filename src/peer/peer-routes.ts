@@ -16,8 +16,9 @@ import {
   encodeLeaseInternalResponse,
   encodeLeaseKeepAliveResponse,
 } from "../proto/index.js";
+import type { CallerCheck } from "./caller-check.js";
 import type { PeerHandler } from "./network.js";
-import { BodyTooLargeError, saysTenants, wholeBody } from "./peer-client.js";
+import { BodyTooLargeError, pathOf, saysTenants, wholeBody } from "./peer-client.js";
 import * as words from "./peer-words.js";
 import type { PeerAnswer, PeerQuestion, PeerTopic } from "./questions.js";
 
@@ -35,6 +36,13 @@ export interface PeerResponse {
 export const refusal = (status: number, text: string): PeerResponse => ({ status, body: `${text}\n` });
 export const pathNotFound = refusal(404, "404 page not found");
 export const methodNotAllowed = (allow: string): PeerResponse => ({ ...refusal(405, "Method Not Allowed"), allow });
+
+/** Not 403, which etcd's members take to mean that they were removed. */
+export function unconfirmedCaller(callers: CallerCheck, request: IncomingMessage): PeerResponse {
+  callers.logRejection(request);
+  return refusal(401, "no member has confirmed this request at its peer URL");
+}
+
 const internalError: PeerResponse = {
   status: 500,
   type: "application/json",
@@ -50,7 +58,7 @@ function ask<T extends PeerTopic>(member: PeerHandler, question: PeerQuestion<T>
   return new Promise((resolve) => member.answer(question, resolve));
 }
 
-type Route = (member: PeerHandler, request: IncomingMessage) => Promise<PeerResponse>;
+type Route = (member: PeerHandler, request: IncomingMessage, callers: CallerCheck) => Promise<PeerResponse>;
 
 async function members(member: PeerHandler): Promise<PeerResponse> {
   const answer = await ask(member, { topic: "members" });
@@ -102,11 +110,13 @@ function revisionOf(body: string): number | null {
   }
 }
 
-async function promote(member: PeerHandler, request: IncomingMessage): Promise<PeerResponse> {
+async function promote(member: PeerHandler, request: IncomingMessage, callers: CallerCheck): Promise<PeerResponse> {
   const text = pathOf(request).slice("/members/promote/".length);
   if (!/^\d{1,20}$/.test(text) || BigInt(text) > 0xffff_ffff_ffff_ffffn)
     return refusal(404, `member ${text} not found in cluster`);
-  const answer = await ask(member, { topic: "promote", id: BigInt(text) });
+  const needsAdmin = !(await callers.isMember(member, request));
+  const token = request.headers.authorization;
+  const answer = await ask(member, { topic: "promote", id: BigInt(text), token, needsAdmin });
   if (answer === null) return internalError;
   if ("value" in answer) return jsonBody(`${formatMembers(answer.value)}\n`);
   const { error } = answer;
@@ -115,15 +125,22 @@ async function promote(member: PeerHandler, request: IncomingMessage): Promise<P
   return isA(error, ErrLearnerNotReady) ? refusal(412, words.learnerNotReady) : internalError;
 }
 
-async function replaceMember(member: PeerHandler, request: IncomingMessage): Promise<PeerResponse> {
+async function replaceMember(
+  member: PeerHandler,
+  request: IncomingMessage,
+  callers: CallerCheck,
+): Promise<PeerResponse> {
   // A web page can have a browser send the rest, but not this header.
   if (!saysTenants(request.headers)) return pathNotFound;
   const peerURLs: unknown = JSON.parse((await wholeBody(request, bodyBytesMax)).toString());
   if (!Array.isArray(peerURLs) || !peerURLs.every((url) => typeof url === "string"))
     return refusal(400, "error unmarshalling request");
+  if (!(await callers.mayReplace(member, request, peerURLs))) return unconfirmedCaller(callers, request);
   const answer = await ask(member, { topic: "replaceMember", peerURLs });
   if (answer === null) return internalError;
-  return "value" in answer ? { status: 200, body: String(answer.value) } : refusal(412, answer.error.message);
+  if ("error" in answer) return refusal(412, answer.error.message);
+  callers.replaced(peerURLs);
+  return { status: 200, body: String(answer.value) };
 }
 
 async function renewLease(member: PeerHandler, request: IncomingMessage): Promise<PeerResponse> {
@@ -162,17 +179,19 @@ const routes: Readonly<Record<string, readonly [method: string, route: Route]>> 
   "/leases/internal": ["POST", leaseTimeToLive],
 };
 
-export const pathOf = (request: IncomingMessage): string => (request.url ?? "").split("?", 1)[0]!;
-
 /** Answers a question; never rejects. */
-export async function answerQuestion(member: PeerHandler, request: IncomingMessage): Promise<PeerResponse> {
+export async function answerQuestion(
+  member: PeerHandler,
+  request: IncomingMessage,
+  callers: CallerCheck,
+): Promise<PeerResponse> {
   const path = pathOf(request);
   const found = routes[path.startsWith("/members/promote/") ? "/members/promote/" : path];
   if (found === undefined) return pathNotFound;
   const [method, route] = found;
   if (request.method !== method) return methodNotAllowed(method);
   try {
-    return await route(member, request);
+    return await route(member, request, callers);
   } catch (error) {
     if (error instanceof BodyTooLargeError) return refusal(413, error.message);
     return refusal(400, "error unmarshalling request");

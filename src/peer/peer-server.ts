@@ -9,12 +9,29 @@ import type { Logger } from "../base/index.js";
 import { compareMajorMinor, memberIdText, parseVersion, serverVersionText } from "../membership/index.js";
 import { ProtoError } from "../proto/index.js";
 import { MessageType, type Message } from "../raft/index.js";
+import type { CallerCheck } from "./caller-check.js";
+import { confirmPath, type OwnRequests } from "./caller-proof.js";
 import { decodeMessage } from "./message-codec.js";
 import { fromLabel, type PeerMetrics } from "./metrics.js";
 import type { PeerHandler } from "./network.js";
 import type { PeerAddress } from "./peer-address.js";
-import { minClusterVersion, minClusterVersionOfTenants, ownHeaders, saysTenants, wholeBody } from "./peer-client.js";
-import { answerQuestion, methodNotAllowed, pathNotFound, pathOf, refusal, type PeerResponse } from "./peer-routes.js";
+import {
+  idOf,
+  minClusterVersion,
+  minClusterVersionOfTenants,
+  ownHeaders,
+  pathOf,
+  saysTenants,
+  wholeBody,
+} from "./peer-client.js";
+import {
+  answerQuestion,
+  methodNotAllowed,
+  pathNotFound,
+  refusal,
+  unconfirmedCaller,
+  type PeerResponse,
+} from "./peer-routes.js";
 import type { PeerTls } from "./peer-tls.js";
 import { clusterMismatch, incompatibleVersion, removedSender, wrongReceiver } from "./peer-words.js";
 import { SnapshotBody } from "./snapshot-body.js";
@@ -25,6 +42,7 @@ const requestMsMax = 5 * 60_000;
 const messageBytesMax = 512 << 20;
 /** Stores on their way to members that have lost theirs. */
 const storesMax = 4;
+const claimBytesMax = 1024;
 
 /** What comes in goes there. */
 export interface PeerStreams {
@@ -44,6 +62,8 @@ export interface PeerServerOptions {
   /** --raft-read-timeout: an idle connection is closed after it. */
   readonly silenceMs: number;
   readonly tls: PeerTls;
+  readonly ownRequests: OwnRequests;
+  readonly callers: CallerCheck;
 }
 
 export class PeerServer {
@@ -59,9 +79,11 @@ export class PeerServer {
 
   /** Rejects with the system's error when the address cannot be had. Resolves with the port; a unix socket has none. */
   async listen(address: PeerAddress, isSecure: boolean): Promise<number> {
-    const server = createServer({ requestTimeout: requestMsMax, noDelay: true }, (request, answer) =>
-      this.#whenAttached(() => void this.#answer(request, answer)),
-    );
+    const server = createServer({ requestTimeout: requestMsMax, noDelay: true }, (request, answer) => {
+      // A member that is being repaired or is rejoining needs its requests confirmed before it is attached.
+      if (request.method === "POST" && pathOf(request) === confirmPath) void this.#confirm(request, answer);
+      else this.#whenAttached(() => void this.#answer(request, answer));
+    });
     server.keepAliveTimeout = this.#options.silenceMs;
     this.#servers.push(server);
     if (isSecure && "host" in address) {
@@ -91,6 +113,11 @@ export class PeerServer {
     await Promise.all(closed);
   }
 
+  async #confirm(request: IncomingMessage, answer: ServerResponse): Promise<void> {
+    const claim = await wholeBody(request, claimBytesMax).catch(() => "");
+    answer.writeHead(this.#options.ownRequests.confirm(claim.toString()) ? 204 : 404, ownHeaders).end();
+  }
+
   #whenAttached(answer: () => void): void {
     if (this.#member === null) this.#waiting.push(answer);
     else answer();
@@ -108,7 +135,7 @@ export class PeerServer {
             ? await this.#raft(member, path, request, answer)
             : path === "/members/snapshot" && saysTenants(request.headers)
               ? await this.#giveStore(member, request, answer)
-              : await answerQuestion(member, request);
+              : await answerQuestion(member, request, this.#options.callers);
       if (response !== null) respond(answer, response, member);
     } catch (error) {
       // The other has gone in the midst of its request.
@@ -206,6 +233,8 @@ export class PeerServer {
     answer: ServerResponse,
   ): Promise<PeerResponse | null> {
     if (request.method !== "GET") return methodNotAllowed("GET");
+    const { callers } = this.#options;
+    if (!(await callers.isMember(member, request))) return unconfirmedCaller(callers, request);
     if (this.#stores >= storesMax) return refusal(503, "too many members are being sent the store");
     this.#stores++;
     try {
@@ -278,12 +307,9 @@ export class PeerServer {
 const streamHeaders = ({ clusterId }: PeerHandler) => ({
   "X-Server-Version": serverVersionText,
   "X-Etcd-Cluster-Id": memberIdText(clusterId),
+  // nginx would otherwise hold messages back until its buffer is full.
+  "X-Accel-Buffering": "no",
 });
-
-/** An ID in hex; null: it is none. */
-function idOf(text: string | string[] | undefined): bigint | null {
-  return typeof text === "string" && /^[0-9a-f]{1,16}$/i.test(text) ? BigInt(`0x${text}`) : null;
-}
 
 function decoded(bytes: Uint8Array): Message | null {
   try {

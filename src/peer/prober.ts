@@ -4,7 +4,7 @@ import type { IncomingMessage } from "node:http";
 import type { Logger } from "../base/index.js";
 import { memberIdText } from "../membership/index.js";
 import type { Histogram } from "../metrics/index.js";
-import { wholeBody, type PeerUrls } from "./peer-client.js";
+import { wholeBody, type PeerRequest, type PeerUrls } from "./peer-client.js";
 
 /** etcd's intervals: of the question, and of what is told while it goes well or badly. */
 const probeMs = 4000;
@@ -19,6 +19,7 @@ export class Prober {
   readonly #id: string;
   readonly #urls: PeerUrls;
   readonly #logger: Logger;
+  readonly #via: Pick<PeerRequest, "agent" | "headers">;
   readonly #times: Histogram;
   readonly #probes: NodeJS.Timeout;
   #reports: NodeJS.Timeout;
@@ -26,7 +27,15 @@ export class Prober {
   #driftMs = 0;
   #error: string | null = "no answer yet";
 
-  constructor(id: bigint, urls: PeerUrls, logger: Logger, times: Histogram) {
+  /** `via` has the pool that other requests use, in which the probes keep one connection open. */
+  constructor(
+    id: bigint,
+    urls: PeerUrls,
+    logger: Logger,
+    times: Histogram,
+    via: Pick<PeerRequest, "agent" | "headers"> = {},
+  ) {
+    this.#via = via;
     this.#id = memberIdText(id);
     this.#urls = urls;
     this.#logger = logger;
@@ -58,7 +67,7 @@ export class Prober {
 
   /** Anything may listen at a URL that is wrong: rejects unless it answers in JSON. */
   async #ask(url: string): Promise<{ OK: boolean; Now: string }> {
-    const request = this.#urls.request({ method: "GET", path: "/raft/probing", silenceMs: probeMs });
+    const request = this.#urls.request({ ...this.#via, method: "GET", path: "/raft/probing", silenceMs: probeMs });
     request.end();
     const [answer] = (await once(request, "response")) as [IncomingMessage];
     const { statusCode, statusMessage } = answer;

@@ -1,14 +1,19 @@
 import assert from "node:assert/strict";
 import { Socket } from "node:net";
 import { test } from "node:test";
-import type { PeerDialer } from "./peer-dialer.js";
+import { OwnRequests } from "./caller-proof.js";
+import { PeerAgent, type PeerDialer } from "./peer-dialer.js";
 import { askPeer } from "./questions-client.js";
 
 test("a member that nobody can connect to is given up before it could have hashed its store", async (t) => {
   t.mock.timers.enable({ apis: ["setTimeout"] });
   const dialer = { connect: () => Object.assign(new Socket(), { connecting: true }) } as unknown as PeerDialer;
   const limits = { timeoutMs: 2000, workTimeoutMs: 7000 };
-  const asked = askPeer(["http://silent:2380"], { topic: "hashKv", revision: 1 }, { ...limits, headers: {}, dialer });
+  const asked = askPeer(
+    ["http://silent:2380"],
+    { topic: "hashKv", revision: 1 },
+    { ...limits, headers: {}, dialer, agent: new PeerAgent(), ownRequests: new OwnRequests() },
+  );
   t.mock.timers.tick(2000);
   assert.equal(await asked, null);
 });

@@ -1,5 +1,5 @@
 /** Questions to other members as requests to their peer port, and what the answers tell. */
-import type { IncomingHttpHeaders, IncomingMessage, OutgoingHttpHeaders } from "node:http";
+import type { Agent, IncomingHttpHeaders, IncomingMessage, OutgoingHttpHeaders } from "node:http";
 import {
   ErrClusterIdMismatch,
   ErrCompacted,
@@ -17,6 +17,7 @@ import {
   encodeLeaseInternalRequest,
   encodeLeaseKeepAliveRequest,
 } from "../proto/index.js";
+import { confirmPath, type OwnRequests } from "./caller-proof.js";
 import { PeerUrls, saysTenants, wholeBody, type PeerRequest } from "./peer-client.js";
 import type { PeerDialer } from "./peer-dialer.js";
 import {
@@ -43,7 +44,7 @@ interface HttpAnswer {
 
 /** How one topic is asked over HTTP. */
 interface Form<T extends PeerTopic> {
-  readonly request: (question: PeerQuestion<T>) => PeerRequest & { readonly body?: Uint8Array | string };
+  readonly request: (question: PeerQuestion<T>) => RequestWithBody;
   /** null: the member cannot tell. */
   readonly read: (answer: HttpAnswer) => PeerAnswer<T>;
 }
@@ -153,6 +154,9 @@ const forms: { readonly [T in PeerTopic]: Form<T> } = {
 /** Questions for whose answer the other member hashes its store, or waits for its log. */
 const workTopics: ReadonlySet<PeerTopic> = new Set(["hashKv", "promote", "replaceMember", "downgradeEnabled"]);
 
+/** Requests that change the membership. They carry a proof of their sender, and are never repeated silently. */
+const membershipTopics: ReadonlySet<PeerTopic> = new Set(["promote", "replaceMember"]);
+
 /** Limits are those of each of the member's URLs, which are tried in turn. */
 export interface AskOptions {
   /** Until there is a connection; most questions are answered in that time, too. */
@@ -162,24 +166,31 @@ export interface AskOptions {
   /** Who asks; nothing yet from a member that does not know itself. */
   readonly headers: OutgoingHttpHeaders;
   readonly dialer: PeerDialer;
+  /** Keeps connections open, so that a request usually needs neither a name lookup nor a handshake. */
+  readonly agent: Agent;
+  readonly ownRequests: OwnRequests;
 }
 
 /** Resolves with null when there is no answer, or none that tells anything. */
 export async function askPeer<T extends PeerTopic>(
   peerUrls: readonly string[],
   question: PeerQuestion<T>,
-  { timeoutMs, workTimeoutMs, headers, dialer }: AskOptions,
+  { timeoutMs, workTimeoutMs, headers, dialer, agent, ownRequests }: AskOptions,
 ): Promise<PeerAnswer<T>> {
   const form = forms[question.topic as T] as Form<T>;
-  const urls = new PeerUrls(peerUrls, dialer);
   const about = form.request(question);
   const limits = { dialMs: timeoutMs, answerMs: workTopics.has(question.topic) ? workTimeoutMs : timeoutMs };
-  for (let tried = 0; tried < peerUrls.length; tried++) {
+  for (const url of peerUrls) {
+    const urls = new PeerUrls([url], dialer);
     const request = { ...about, headers: { ...headers, ...about.headers } };
-    const answer = await once(urls, request, limits).catch(() => null);
+    const sent = membershipTopics.has(question.topic)
+      ? ownRequests.withProof(about.path, (proof) =>
+          once(urls, { ...request, headers: { ...request.headers, ...proof } }, limits),
+        )
+      : onPooledConnection(urls, { ...request, agent }, limits);
+    const answer = await sent.catch(() => null);
     const told = answer === null ? null : readOrNull(form, answer);
     if (told !== null) return told;
-    urls.unreachable(urls.picked);
   }
   return null;
 }
@@ -187,22 +198,44 @@ export async function askPeer<T extends PeerTopic>(
 /** GET /members/snapshot, which no etcd knows: the member's store as a file. null: it gives none. */
 export async function fetchStore(
   peerUrls: readonly string[],
-  { headers, dialer }: Pick<AskOptions, "headers" | "dialer">,
+  { headers, dialer, ownRequests }: AskOptions,
 ): Promise<IncomingMessage | null> {
+  const path = "/members/snapshot";
   const urls = new PeerUrls(peerUrls, dialer);
   for (let tried = 0; tried < peerUrls.length; tried++) {
     const url = urls.picked;
-    const request = urls.request({ method: "GET", path: "/members/snapshot", headers, silenceMs: storeSilenceMs });
-    const answer = await new Promise<IncomingMessage | null>((resolve) => {
-      request.once("response", resolve);
-      request.once("error", () => resolve(null));
-      request.end();
+    const answer = await ownRequests.withProof(path, (proof) => {
+      const request = urls.request({
+        method: "GET",
+        path,
+        headers: { ...headers, ...proof },
+        silenceMs: storeSilenceMs,
+      });
+      return new Promise<IncomingMessage | null>((resolve) => {
+        request.once("response", resolve);
+        request.once("error", () => resolve(null));
+        request.end();
+      });
     });
     if (answer?.statusCode === 200) return answer;
     answer?.destroy();
     urls.unreachable(url);
   }
   return null;
+}
+
+/** Asks the process at one of these URLs whether it sent the request that `claim` describes; see caller-proof.ts. */
+export async function confirmAt(
+  peerUrls: readonly string[],
+  claim: string,
+  { timeoutMs, headers, dialer }: AskOptions,
+): Promise<boolean> {
+  const request = { method: "POST", path: confirmPath, headers, body: claim } as const;
+  const limits = { dialMs: timeoutMs, answerMs: timeoutMs };
+  const answers = await Promise.all(
+    peerUrls.map((url) => once(new PeerUrls([url], dialer), request, limits).catch(() => null)),
+  );
+  return answers.some((answer) => answer?.status === 204 && saysTenants(answer.headers));
 }
 
 /** What another member sends may be anything. */
@@ -214,11 +247,30 @@ function readOrNull<T extends PeerTopic>(form: Form<T>, answer: HttpAnswer): Pee
   }
 }
 
-function once(
+type RequestWithBody = PeerRequest & { readonly body?: Uint8Array | string };
+
+interface Limits {
+  readonly dialMs: number;
+  readonly answerMs: number;
+}
+
+/** The peer closed an idle connection just as a request was sent on it. */
+class StaleConnectionError extends Error {}
+
+async function onPooledConnection(
   urls: PeerUrls,
-  { body, ...about }: PeerRequest & { readonly body?: Uint8Array | string },
-  { dialMs, answerMs }: { readonly dialMs: number; readonly answerMs: number },
+  { agent, ...request }: RequestWithBody & { readonly agent: Agent },
+  limits: Limits,
 ): Promise<HttpAnswer> {
+  try {
+    return await once(urls, { ...request, agent }, limits);
+  } catch (error) {
+    if (!(error instanceof StaleConnectionError)) throw error;
+    return once(urls, request, limits);
+  }
+}
+
+function once(urls: PeerUrls, { body, ...about }: RequestWithBody, { dialMs, answerMs }: Limits): Promise<HttpAnswer> {
   return new Promise((resolve, reject) => {
     const length = body === undefined ? 0 : Buffer.byteLength(body);
     const request = urls.request({ ...about, headers: { ...about.headers, "Content-Length": length } });
@@ -233,7 +285,11 @@ function once(
       clearTimeout(dialling);
       clearTimeout(answering);
     });
-    request.on("error", reject);
+    request.on("error", (error: NodeJS.ErrnoException) =>
+      reject(
+        request.reusedSocket && ["ECONNRESET", "EPIPE"].includes(error.code ?? "") ? new StaleConnectionError() : error,
+      ),
+    );
     request.on("response", (answer) => {
       wholeBody(answer, answerBytesMax).then((whole) => {
         const { statusCode = 0, headers } = answer;

@@ -49,7 +49,12 @@ interface Topics {
   hashKv: { readonly says: { readonly revision: number }; readonly tells: PeerHash };
   /** POST /members/promote/ID, at the leader: tells the members after it. `token`: that of whoever asks for it. */
   promote: {
-    readonly says: { readonly id: bigint; readonly token?: string | undefined };
+    readonly says: {
+      readonly id: bigint;
+      readonly token?: string | undefined;
+      /** Set by the receiver if the caller is not a confirmed member, which would have authorized its client itself. */
+      readonly needsAdmin?: boolean;
+    };
     readonly tells: readonly Member[];
   };
   /** POST /leases, at the leader: tells the lease's TTL in seconds; null: there is no such lease (404). */

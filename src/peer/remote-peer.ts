@@ -2,7 +2,7 @@
  * One other member: the streams between it and this one, and the single requests for what has no stream. Each side asks
  * for the messages that the other sends, so that there are two streams in each direction: appends have their own.
  */
-import type { ServerResponse } from "node:http";
+import type { Agent, ServerResponse } from "node:http";
 import type { Logger } from "../base/index.js";
 import { memberIdText } from "../membership/index.js";
 import { messageName, MessageType, type Message } from "../raft/index.js";
@@ -10,7 +10,7 @@ import type { EncodedEntries } from "./entry-codec.js";
 import { fromLabel, toLabel, type PeerMetrics } from "./metrics.js";
 import type { PeerHandler, SnapshotBytes } from "./network.js";
 import { CommitNews } from "./commit-news.js";
-import { PeerUrls, saysLmdb, type LocalMember } from "./peer-client.js";
+import { identityHeaders, PeerUrls, saysLmdb, type LocalMember } from "./peer-client.js";
 import type { PeerDialer } from "./peer-dialer.js";
 import { PeerStatus } from "./peer-status.js";
 import { Pipeline, RemovedError } from "./pipeline.js";
@@ -26,6 +26,8 @@ export interface RemotePeerOptions {
   readonly handler: PeerHandler;
   readonly encoded: EncodedEntries;
   readonly dialer: PeerDialer;
+  /** The pool of connections for requests other than Raft messages. */
+  readonly agent: Agent;
   readonly logger: Logger;
   readonly metrics: PeerMetrics;
   /** --raft-read-timeout: silence after which a connection is dead. */
@@ -33,6 +35,9 @@ export interface RemotePeerOptions {
   /** It is no member that is known here, but one that may become one: messages reach it, nothing more. */
   readonly isStranger: boolean;
 }
+
+/** How long a refused connection counts as evidence. The stream readers retry twice as often. */
+const refusalMsMax = 200;
 
 export class RemotePeer {
   readonly #options: RemotePeerOptions;
@@ -45,6 +50,8 @@ export class RemotePeer {
   #saysLmdb = false;
   /** A stream from the other has opened since the last call of `PeerHandler.ended`. */
   #mayEnd = false;
+  /** When the peer's port last refused a connection. */
+  #refusedAtMs = Number.NEGATIVE_INFINITY;
   readonly #commitNews = new CommitNews((append) => {
     this.#pass(append);
     this.flush();
@@ -72,7 +79,12 @@ export class RemotePeer {
     const kinds = isStranger ? [] : Object.values(StreamKind);
     this.#writers = new Map(kinds.map((kind) => [kind, this.#writer(kind)]));
     this.#readers = kinds.map((kind) => this.#reader(kind));
-    this.#prober = isStranger ? null : new Prober(id, this.#urls, logger, metrics.roundTrips.with(toLabel(id)));
+    this.#prober = isStranger
+      ? null
+      : new Prober(id, this.#urls, logger, metrics.roundTrips.with(toLabel(id)), {
+          agent: options.agent,
+          headers: identityHeaders(local),
+        });
     for (const reader of this.#readers) reader.start();
   }
 
@@ -162,6 +174,7 @@ export class RemotePeer {
       lost: (unsent) => {
         logger.warn("lost TCP streaming connection with remote peer", fields);
         if (unsent) handler.unreachable(id);
+        this.#checkEnded();
       },
       sent: (bytes) => sentBytes.inc(bytes),
     });
@@ -186,13 +199,22 @@ export class RemotePeer {
       removed: () => handler.removed(),
       opened: () => (this.#mayEnd = true),
       refused: () => {
-        // With a stream open, it is only the port that has gone. An end is told of once: a leader whose port refuses only
-        // this member is still heard by single requests, and each further word would have it forgotten again.
-        if (!this.#mayEnd || this.#readers.some(({ isOpen }) => isOpen)) return;
-        this.#mayEnd = false;
-        handler.ended(id);
+        this.#refusedAtMs = performance.now();
+        this.#checkEnded();
       },
     });
+  }
+
+  /**
+   * Reports that the peer's process has exited: its port refuses connections, and every stream is closed, including those
+   * that it dialled. A proxy in front of its port that restarts closes only the streams that this member dialled.
+   * It is reported once, because a leader that is still heard through single requests must not be forgotten repeatedly.
+   */
+  #checkEnded(): void {
+    if (!this.#mayEnd || performance.now() - this.#refusedAtMs > refusalMsMax) return;
+    if ([...this.#readers, ...this.#writers.values()].some(({ isOpen }) => isOpen)) return;
+    this.#mayEnd = false;
+    this.#options.handler.ended(this.#options.id);
   }
 
   #posted(message: Message, bytes: number, error: Error | null): void {

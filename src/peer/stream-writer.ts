@@ -6,6 +6,7 @@
 import type { ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import type { Message } from "../raft/index.js";
+import { chunkData } from "./chunk-buffer.js";
 import type { EncodedEntries } from "./entry-codec.js";
 import { StreamEncoder, type StreamKind } from "./stream-codec.js";
 
@@ -26,6 +27,8 @@ export class StreamWriter {
   /** Its answer is under way: chunks are written here, without the objects that each would cost there. */
   #socket: Socket | null = null;
   #encoder: StreamEncoder;
+  /** False for an HTTP/1.0 request, as nginx sends by default: that body ends when the connection closes. */
+  #isChunked = true;
 
   constructor(kind: StreamKind, encoded: EncodedEntries, heartbeatMs: number, hooks: StreamWriterHooks) {
     this.#kind = kind;
@@ -42,8 +45,9 @@ export class StreamWriter {
   }
 
   /** Messages go by this answer from now on, whose head has been sent; the one before ends. */
-  attach({ socket }: ServerResponse): void {
+  attach({ socket, chunkedEncoding }: ServerResponse): void {
     if (socket === null) return;
+    this.#isChunked = chunkedEncoding;
     const former = this.#socket;
     this.#socket = socket;
     this.#encoder = new StreamEncoder(this.#kind, this.#encoded);
@@ -68,7 +72,7 @@ export class StreamWriter {
     if (this.#socket === null || this.#encoder.length === 0) return;
     const encoder = this.#encoder;
     const chunk = encoder.take();
-    this.#socket.write(chunk, () => encoder.giveBack(chunk));
+    this.#socket.write(this.#isChunked ? chunk : chunkData(chunk), () => encoder.giveBack(chunk));
     this.#hooks.sent(chunk.length);
   }
 

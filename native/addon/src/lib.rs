@@ -13,6 +13,7 @@ mod large_files;
 mod mailbox;
 mod memory;
 mod memory_lock;
+mod names;
 mod password;
 mod patient_write;
 mod reads;

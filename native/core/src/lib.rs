@@ -12,6 +12,7 @@
 //! * [`large_files`]: files and maps of gigabytes go without holding anybody up.
 //! * [`memory`]: memory that is held and not used is given back.
 //! * [`memory_lock`]: the database's file stays in memory.
+//! * [`names`]: host name resolution that tolerates DNS outages.
 //! * [`patient_write`]: writes to logs, which no reader can hold up.
 //! * [`reads`]: long reads of records, on threads of their own.
 //! * [`fault_end`]: a name for the end of a process whose database cannot be read.
@@ -35,6 +36,7 @@ pub mod large_files;
 pub mod mailbox;
 pub mod memory;
 pub mod memory_lock;
+pub mod names;
 pub mod password;
 pub mod patient_write;
 mod priority;

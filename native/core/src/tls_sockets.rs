@@ -17,7 +17,7 @@ use rustls::pki_types::ServerName;
 use socket2::{Domain, Protocol, SockRef, Socket as RawSocket, Type};
 use std::collections::HashMap;
 use std::io::{self, ErrorKind, Read};
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
@@ -273,8 +273,11 @@ fn connect(destination: &Destination, rules: &DialRules) -> Result<Socket, (i32,
 
 fn connect_plainly(destination: &Destination) -> io::Result<Socket> {
     let mut failure = io::Error::new(ErrorKind::NotFound, "no such host");
-    for address in (destination.host.as_str(), destination.port).to_socket_addrs()? {
-        match connect_to(address, destination.local) {
+    let Destination { host, port, local } = destination;
+    let addresses = crate::names::addresses_of(host)
+        .map_err(|error| io::Error::other(format!("lookup {host}: {error}")))?;
+    for address in addresses {
+        match connect_to(SocketAddr::new(address, *port), *local) {
             Ok(socket) => return Ok(socket),
             Err(error) => failure = error,
         }

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EntryBatch, EntryType } from "../../base/index.js";
+import { EntryBatch, EntryType, silentLogger } from "../../base/index.js";
 import { loadConfig, type Config } from "../../config/index.js";
 import { decodeRaftConfChange, emptyConfState } from "../../proto/index.js";
 import {
@@ -14,6 +14,7 @@ import {
   ReplayedLog,
   type NewMember,
 } from "./bootstrap.js";
+import { StartupNames } from "./peer-url-match.js";
 
 function config(...args: string[]): Config {
   const loaded = loadConfig(args, {});
@@ -55,7 +56,7 @@ test("a cluster that does not name this member, or names other URLs, is refused"
 test("a founder advertises the URLs by which others know it; a name and its address are the same", async () => {
   const check = (named: string, ...args: string[]): Promise<void> => {
     const of = config(`--initial-cluster=default=${named}`, ...args);
-    return checkAdvertised(of, initialMembers(of).self);
+    return checkAdvertised(of, initialMembers(of).self, new StartupNames(silentLogger, undefined, 0));
   };
   await check("http://127.0.0.1:2380", "--initial-advertise-peer-urls=http://localhost:2380");
   await assert.rejects(check("http://localhost:1"), /make them equal/);

@@ -1,7 +1,6 @@
 /**
  * What a member starts from: the identity and first entries of a new one, or the log of an old one.
  */
-import { lookup } from "node:dns/promises";
 import { EntryBatch, EntryType, fail } from "../../base/index.js";
 import { parseUrls, type Config } from "../../config/index.js";
 import { clusterIdOf, formatMember, memberIdOf, type Member } from "../../membership/index.js";
@@ -14,6 +13,7 @@ import {
   type HardState,
 } from "../../proto/index.js";
 import { pairIdBytes } from "./data-dir.js";
+import type { StartupNames } from "./peer-url-match.js";
 import type { ReplayVisitor } from "../../storage/wal/index.js";
 
 /** Who this member is; kept in the WAL's metadata and never changed. */
@@ -83,31 +83,19 @@ export function initialMembers(
 }
 
 /**
- * A founder must advertise the URLs by which the others know it; a name and its address are the same. Who joins has told
- * the cluster before, and need not say it again. Throws BootstrapError.
+ * A founding member must advertise the URLs by which its peers know it. A joining member has registered its URLs
+ * before, and need not repeat them. Throws BootstrapError.
  */
 export async function checkAdvertised(
   { initialAdvertisePeerUrls }: Pick<Config, "initialAdvertisePeerUrls">,
-  { name, peerURLs }: Member,
+  self: Member,
+  names: StartupNames,
 ): Promise<void> {
   const advertised = initialAdvertisePeerUrls.map(({ text }) => text).toSorted();
-  if (advertised.join() === peerURLs.join()) return;
-  if ((await addressesOf(advertised)) === (await addressesOf(peerURLs))) return;
+  if ((await names.find([self], advertised)) !== undefined) return;
   throw new BootstrapError(
-    `--initial-cluster has ${name}=${peerURLs.join()} but --initial-advertise-peer-urls is ${advertised.join()}: make them equal`,
+    `--initial-cluster has ${self.name}=${self.peerURLs.join()} but --initial-advertise-peer-urls is ${advertised.join()}: make them equal`,
   );
-}
-
-/** URLs with addresses in place of their hosts' names, as one text: equal for URLs that lead to the same places. */
-export async function addressesOf(urls: readonly string[]): Promise<string> {
-  return (await Promise.all(urls.map(withAddress))).toSorted().join();
-}
-
-/** The URL with its host's address; as it is where there is none. */
-async function withAddress(url: string): Promise<string> {
-  const { protocol, hostname, port } = new URL(url);
-  const found = await lookup(hostname.replace(/^\[|\]$/g, "")).catch(() => null);
-  return found === null ? url : `${protocol}//${found.address}:${port}`;
 }
 
 /** This member of a new cluster. */

@@ -13,7 +13,6 @@ import {
 } from "../../membership/index.js";
 import type { ClusterMembers, PeerAnswer, PeerNetwork, PeerQuestion, PeerTopic } from "../../peer/index.js";
 import {
-  addressesOf,
   BootstrapError,
   checkAdvertised,
   foundCluster,
@@ -22,6 +21,7 @@ import {
   type NewMember,
 } from "./bootstrap.js";
 import { discoverCluster } from "./discovery.js";
+import { StartupNames } from "./peer-url-match.js";
 import { hasStarted, rejoin } from "./rejoin.js";
 import { clusterFromDns } from "./srv.js";
 
@@ -35,7 +35,8 @@ export interface Joining {
 
 /** Throws BootstrapError when the options, or the cluster that is there, have no place for this member. */
 export async function planMember({ config, network, logger, isRejoining = false }: Joining): Promise<NewMember> {
-  const named = await namedCluster(config, logger);
+  const names = new StartupNames(logger);
+  const named = await namedCluster(config, logger, names);
   const { members, self } = initialMembers(config, named);
   const others = members.filter((member) => member !== self);
   if (config.rejoinAfterLoss || isRejoining) {
@@ -48,8 +49,9 @@ export async function planMember({ config, network, logger, isRejoining = false 
       );
     }
   }
-  if (config.initialClusterState === "existing") return joinCluster(members, self, await running(network, others));
-  await checkAdvertised(config, self);
+  if (config.initialClusterState === "existing")
+    return joinCluster(members, self, await running(network, others), names);
+  await checkAdvertised(config, self, names);
   const there = others.length === 0 ? null : await clusterOf(network, others);
   const former = there?.members.find(({ id }) => id === self.id);
   if (former !== undefined && former.clientURLs.length > 0) throw new BootstrapError(alreadyBootstrapped(former));
@@ -67,14 +69,14 @@ const alreadyBootstrapped = ({ id }: Member): string =>
   "--initial-cluster-state=existing (docs/recovery.md)";
 
 /** With a discovery service, this member alone is known at first. */
-async function namedCluster(config: Config, logger: Logger): Promise<NamedCluster> {
+async function namedCluster(config: Config, logger: Logger, names: StartupNames): Promise<NamedCluster> {
   const { discoverySrv, discoveryToken, initialAdvertisePeerUrls, initialCluster, initialClusterToken, name } = config;
   if (discoveryToken !== "") {
     if (config.initialClusterState === "existing")
       throw new BootstrapError("discovery URL should not be set when joining existing initial cluster");
     return { members: initialAdvertisePeerUrls.map(({ text }) => `${name}=${text}`).join(), token: discoveryToken };
   }
-  const members = discoverySrv === "" ? initialCluster : await clusterFromDns(config, logger);
+  const members = discoverySrv === "" ? initialCluster : await clusterFromDns({ config, logger, names });
   return { members, token: initialClusterToken };
 }
 
@@ -115,19 +117,18 @@ async function joinCluster(
   named: readonly Member[],
   self: Member,
   { clusterId, members }: ClusterMembers,
+  names: StartupNames,
 ): Promise<NewMember> {
   const there = members.map(({ id, peerURLs }) => `${memberIdText(id)}=${peerURLs.join(",")}`).join(" ");
   const refuse = (why: string): never => {
     throw new BootstrapError(`error validating peerURLs {${there}}: ${why}`);
   };
   if (named.length !== members.length) refuse("member count is unequal");
-  const namedUrls = await Promise.all(named.map(({ peerURLs }) => addressesOf(peerURLs)));
-  const ownUrls = await addressesOf(self.peerURLs);
   let found: Member | null = null;
   for (const member of members) {
-    const urls = await addressesOf(member.peerURLs);
-    if (urls === ownUrls) found = member;
-    else if (!namedUrls.includes(urls)) {
+    const match = await names.find(named, member.peerURLs);
+    if (match === self) found = member;
+    else if (match === undefined) {
       const { id, peerURLs } = member;
       refuse(`PeerURLs: no match found for existing member (${memberIdText(id)}, [${peerURLs.join(" ")}])`);
     }

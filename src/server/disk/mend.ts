@@ -102,7 +102,7 @@ async function removeDownloads(snapDir: string): Promise<void> {
 
 /** By the peer port, where members trust each other; a member of etcd gives it to its clients alone, at `url`. */
 async function fetchState(
-  { config, jobs, network, snapDir }: Mending,
+  { config, identity, jobs, network, snapDir }: Mending,
   { member, url }: { readonly member: Member; readonly url: string },
   indexMin: number,
 ): Promise<SnapshotMark> {
@@ -111,7 +111,7 @@ async function fetchState(
   const temporary = join(snapDir, `${downloadStart}0`);
   const client = new GrpcClient(url, silenceMsMax, memberClientOptions(config));
   try {
-    const store = await network.fetchStore(member);
+    const store = await network.fetchStore(member, identity.memberId);
     if (store === null) await copyDatabase(client, temporary);
     else await writeFlushed(temporary, store);
     const { index, term, confState } = readSnapshotPosition(temporary);

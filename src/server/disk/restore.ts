@@ -3,6 +3,7 @@
  * alarms are those of the file; the members are new ones, of a new cluster.
  */
 import { join } from "node:path";
+import { silentLogger } from "../../base/index.js";
 import type { BoltFile } from "../../bolt/index.js";
 import { parseUrls, type EtcdUrl } from "../../config/index.js";
 import { formatConfState, formatMember, memberIdText, type Member } from "../../membership/index.js";
@@ -20,6 +21,7 @@ import { checkAdvertised, firstEntries, foundCluster, initialMembers, type Membe
 import type { HeldDataDir } from "./data-dir.js";
 import type { DataFolders } from "./member-paths.js";
 import { makeFolders, makeLog, makeMember, quotaFor, RestoreError } from "./new-folder.js";
+import { StartupNames } from "./peer-url-match.js";
 
 /** The file of a snapshot, open, and the token of the cluster that is made of it. */
 export interface OpenSnapshotFile {
@@ -60,7 +62,11 @@ const firstTerm = 1;
 export async function restoreMember(snapshot: SnapshotSource, options: RestoreOptions): Promise<void> {
   const clusterOf = (initialClusterToken: string): ReturnType<typeof initialMembers> =>
     initialMembers({ ...options, initialClusterToken });
-  await checkAdvertised({ initialAdvertisePeerUrls: advertisedOf(options) }, clusterOf("").self);
+  await checkAdvertised(
+    { initialAdvertisePeerUrls: advertisedOf(options) },
+    clusterOf("").self,
+    new StartupNames(silentLogger),
+  );
   await makeFolders(options, (making) =>
     snapshot(join(making.dataDir, "snapshot"), async ({ file, fileBytes, token }) => {
       const { members, self } = clusterOf(token);

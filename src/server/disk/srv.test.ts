@@ -6,7 +6,8 @@ import { once } from "node:events";
 import { after, test } from "node:test";
 import { silentLogger } from "../../base/index.js";
 import { loadConfig, type Config } from "../../config/index.js";
-import { clusterFromDns, type Names } from "./srv.js";
+import { StartupNames } from "./peer-url-match.js";
+import { clusterFromDns } from "./srv.js";
 
 const srvType = 33;
 /** By name: ports and targets of SRV records, and addresses. */
@@ -60,10 +61,11 @@ after(() => server.close());
 
 const resolver = new Resolver();
 resolver.setServers([`127.0.0.1:${server.address().port}`]);
-const names: Names = {
-  srv: (name) => resolver.resolveSrv(name),
-  address: async (host) => (await resolver.resolve4(host))[0]!,
-};
+
+function discover(of: Config, resolve = (host: string) => resolver.resolve4(host), waitMs = 0): Promise<string> {
+  const names = new StartupNames(silentLogger, resolve, waitMs);
+  return clusterFromDns({ config: of, logger: silentLogger, names, srv: (name) => resolver.resolveSrv(name) });
+}
 
 function config(...args: string[]): Config {
   const loaded = loadConfig(["--name=n1", "--discovery-srv=example.com", ...args], {});
@@ -73,23 +75,27 @@ function config(...args: string[]): Config {
 
 test("SRV records name the cluster: this member by its name, others by numbers, unknown hosts not at all", async () => {
   const own = config("--initial-advertise-peer-urls=http://one.example.com:2380");
-  assert.equal(
-    await clusterFromDns(own, silentLogger, names),
-    "n1=http://one.example.com:2380,0=http://two.example.com:2380",
-  );
+  assert.equal(await discover(own), "n1=http://one.example.com:2380,0=http://two.example.com:2380");
   const blue = config("--initial-advertise-peer-urls=http://one.example.com:2381", "--discovery-srv-name=blue");
-  assert.equal(await clusterFromDns(blue, silentLogger, names), "n1=http://one.example.com:2381");
+  assert.equal(await discover(blue), "n1=http://one.example.com:2381");
 });
 
 test("a member that no record names, and a domain without records, are refused", async () => {
   const stranger = config("--initial-advertise-peer-urls=http://two.example.com:9");
-  await assert.rejects(
-    clusterFromDns(stranger, silentLogger, names),
-    /cannot find local etcd member "n1" in SRV records/,
-  );
+  await assert.rejects(discover(stranger), /cannot find local etcd member "n1" in SRV records/);
   const none = config("--initial-advertise-peer-urls=http://one.example.com:2380", "--discovery-srv-name=red");
-  await assert.rejects(
-    clusterFromDns(none, silentLogger, names),
-    /error querying DNS SRV records for _etcd-server-ssl-red/,
+  await assert.rejects(discover(none), /error querying DNS SRV records for _etcd-server-ssl-red/);
+});
+
+test("waits for a target that resolves late, and finds this member by any of its addresses", async () => {
+  let misses = 0;
+  const resolve = async (host: string): Promise<string[]> => {
+    if (host === "10.0.0.2") return [host];
+    if (host === "gone.example.com" && misses++ > 0) return ["10.0.0.3"];
+    return [`fd00::${host.charCodeAt(0)}`, ...(await resolver.resolve4(host))];
+  };
+  assert.equal(
+    await discover(config("--initial-advertise-peer-urls=http://10.0.0.2:2380"), resolve, 600_000),
+    "0=http://one.example.com:2380,n1=http://two.example.com:2380,1=http://gone.example.com:2380",
   );
 });

@@ -171,7 +171,7 @@ export class EtcdServer {
     // A new member has nothing that could be wrong yet.
     if (!storage.isNew && hasFeature(surroundings.config, "InitialCorruptCheck")) await core.corruption?.initial();
     const { apply: hashes, identity } = storage;
-    network.attach(new PeerService({ core, identity, snapshots: files, hashes, removed }));
+    network.attach(new PeerService({ core, identity, snapshots: files, hashes, tokens, removed }));
     core.begin();
     backups?.begin(core.raft);
     const detach = (): void => {

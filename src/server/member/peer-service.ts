@@ -2,22 +2,18 @@
  * What other members say to this one and ask of it, as its network hands it on.
  * Thread: main.
  */
+import { Permission } from "../../apply/index.js";
+import type { Tokens } from "../../auth/index.js";
 import { EtcdError, ErrMemberNotFound } from "../../errors/index.js";
 import { serverVersionText, type Member } from "../../membership/index.js";
-import type {
-  PeerAnswer,
-  PeerAnswerDone,
-  PeerHandler,
-  PeerQuestion,
-  PeerTopic,
-  SnapshotBytes,
-} from "../../peer/index.js";
+import type { PeerAnswerDone, PeerHandler, PeerQuestion, PeerTopic, SnapshotBytes } from "../../peer/index.js";
 import { emptyConfState } from "../../proto/index.js";
 import { message as raftMessage, MessageType, type Message, type StepResult } from "../../raft/index.js";
 import type { ConfChangeOutcome } from "../cluster/conf-changes.js";
 import type { MemberHashes } from "../cluster/corruption-checks.js";
 import type { MemberSnapshots } from "../raft/snapshot-sender.js";
 import type { MemberIdentity } from "../disk/bootstrap.js";
+import { anonymous, impostor } from "../requests/callers.js";
 import type { MemberCore } from "./member-core.js";
 
 /** Answers one question each. */
@@ -29,6 +25,8 @@ export interface PeerServiceOptions {
   readonly snapshots: MemberSnapshots;
   /** Without it hashes are not compared. */
   readonly hashes?: Pick<MemberHashes, "hashAt">;
+  /** Identifies callers that are not members. Without it, they are all anonymous. */
+  readonly tokens?: Pick<Tokens, "find">;
   /** This member was removed from its cluster. */
   readonly removed: () => void;
 }
@@ -42,7 +40,7 @@ export class PeerService implements PeerHandler {
       done({ value: { server: serverVersionText, cluster: this.#clusterVersion, knowsTenants: true } }),
     members: (_question, done) => done({ value: { clusterId: this.clusterId, members: this.#members } }),
     hashKv: ({ revision }, done) => this.#tellHash(revision, done),
-    promote: ({ id }, done) => this.#promote(id, done),
+    promote: (question, done) => this.#promote(question, done),
     renewLease: (question, done) => this.#options.core.peerLeases.renew(question, done),
     leaseTimeToLive: (question, done) => this.#options.core.peerLeases.timeToLive(question, done),
     replaceMember: ({ peerURLs }, done) => this.#replace(peerURLs, done),
@@ -115,16 +113,32 @@ export class PeerService implements PeerHandler {
     return members.toSorted((a, b) => (a.id < b.id ? -1 : 1));
   }
 
-  #promote(id: bigint, done: PeerAnswerDone<"promote">): void {
+  #promote({ id, token, needsAdmin = false }: PeerQuestion<"promote">, done: PeerAnswerDone<"promote">): void {
     const { core } = this.#options;
-    if (!core.isLeader) return done(null);
-    const answerOf = ({ members, error }: ConfChangeOutcome): PeerAnswer<"promote"> =>
-      error === null ? { value: members } : { error };
-    core.cluster.reconfiguration.promoteHere(
-      id,
-      (outcome) => done(answerOf(outcome)),
-      () => done(null),
-    );
+    const { reconfiguration } = core.cluster;
+    const finish = ({ members, error }: ConfChangeOutcome): void =>
+      done(error === null ? { value: members } : { error });
+    // Like etcd, a follower forwards such a request to the leader.
+    if (needsAdmin)
+      this.#checkAdmin(token, (error) =>
+        error === null ? reconfiguration.promote(id, finish, token) : done({ error }),
+      );
+    else if (core.isLeader) reconfiguration.promoteHere(id, finish, () => done(null));
+    else done(null);
+  }
+
+  /** Passes null to `done` if authentication is disabled, or the token's user has the root role. */
+  #checkAdmin(token: string | undefined, done: (error: EtcdError | null) => void): void {
+    const { core, tokens } = this.#options;
+    // The login, or the entry that enabled authentication, may not have been applied here yet.
+    core.cluster.barriers.applied((late) => {
+      if (late !== null) return done(late);
+      const { callers, permissions } = core.requests;
+      const owner = token === undefined ? undefined : tokens?.find(token);
+      const caller =
+        owner === undefined ? anonymous : owner === null ? impostor : callers.ofUser(owner.user, owner.revision);
+      permissions.ask(caller, Permission.Administration, 0, 0, done);
+    });
   }
 
   /** As a client's `member remove` and `member add`, with the same checks. */
