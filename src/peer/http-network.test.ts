@@ -402,7 +402,7 @@ describe("members on real sockets", () => {
       { topic: "renewLease", id: 2n ** 63n + 1n },
       { topic: "leaseTimeToLive", id: 5n, withKeys: true },
       { topic: "members" },
-      { topic: "promote", id: 7n, token: undefined, needsAdmin: true },
+      { topic: "promote", id: 7n, token: undefined, needsAdmin: false },
     ]);
     b.answers = { hashKv: { error: new ErrCompacted() } };
     const refused = await ask({ topic: "hashKv", revision: 1 });
