@@ -305,7 +305,7 @@ test("Status, MemberList and HashKV tell of this member", async () => {
     commitIndex: 9,
   });
   const status = decodeStatusResponse(rig.takeReplies()[0]!.message);
-  assert.equal(status.version, "3.7.4");
+  assert.equal(status.version, "3.7.5");
   assert.equal(status.raftIndex, 9);
   assert.equal(status.raftAppliedIndex, 1);
   assert.equal(status.raftTerm, raftTerm);

@@ -1,4 +1,4 @@
-/** What etcd 3.7.4 refuses, and how: unit tests hold ours against it, and test/e2e a real etcd. */
+/** What etcd 3.7.5 refuses, and how: unit tests hold ours against it, and test/e2e a real etcd. */
 
 const misfit = "invalid log rotation config: json: cannot unmarshal";
 
@@ -8,7 +8,7 @@ function rotations(texts: readonly (readonly [json: string, text: string])[]): [
   return texts.map(([json, text]) => [[...flags, `--log-rotation-config-json=${json}`], 1, text]);
 }
 
-/** Arguments with what etcd 3.7.4 says, and its exit status. */
+/** Arguments with what etcd 3.7.5 says, and its exit status. */
 export const refused: readonly (readonly [readonly string[], 1 | 2, string])[] = [
   [["--nope"], 2, "flag provided but not defined: -nope"],
   [["--nope", "-h"], 2, "flag provided but not defined: -nope"],

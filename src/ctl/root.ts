@@ -23,7 +23,7 @@ import { txnCommand } from "./txn.js";
 import { watchCommand } from "./watch.js";
 
 /** The etcdctl whose commands, flags and outputs these are. */
-const version = "3.7.4";
+const version = "3.7.5";
 const apiVersion = "3.7";
 
 const groups = {

@@ -1,4 +1,4 @@
-/** Versions as etcd writes them: "3.7.4" of a server, "3.7.0" of a cluster and of the storage, "3.7" in logs. */
+/** Versions as etcd writes them: "3.7.5" of a server, "3.7.0" of a cluster and of the storage, "3.7" in logs. */
 
 export interface Version {
   readonly major: number;
@@ -7,7 +7,7 @@ export interface Version {
 }
 
 /** The API that this server is compatible with. */
-export const serverVersionText = "3.7.4";
+export const serverVersionText = "3.7.5";
 
 /** Parses "X.Y.Z" (a suffix after "-" or "+" is left out); undefined when it is none. */
 export function parseVersion(text: string): Version | undefined {

@@ -71,7 +71,7 @@ test("numbers", () => {
 test("texts of threads are joined by metric", async () => {
   const [one, two] = [new Registry(), new Registry()];
   one.counter("etcd_mvcc_put_total").inc();
-  two.gaugeVector("etcd_server_version").with({ server_version: "3.7.4" }).set(1);
+  two.gaugeVector("etcd_server_version").with({ server_version: "3.7.5" }).set(1);
   two.counterVector("etcd_mvcc_put_total").with({}).inc(5);
   two.counter("etcd_debugging_store_expires_total");
   const text = mergeTexts([one.text(), two.text()]);

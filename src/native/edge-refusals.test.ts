@@ -16,7 +16,7 @@ import {
 const message = Buffer.from("hello");
 const put = framed(message);
 
-describe("calls that the edge refuses, as etcd 3.7.4 does", () => {
+describe("calls that the edge refuses, as etcd 3.7.5 does", () => {
   let rig: EdgeRig;
   let client: Client;
   before(() => {

@@ -184,7 +184,7 @@ const isAppend = ({ type }: Message): boolean => type === MessageType.App;
 /** As etcd says who it is. */
 const good = {
   "X-Etcd-Cluster-ID": clusterId.toString(16),
-  "X-Server-Version": "3.7.4",
+  "X-Server-Version": "3.7.5",
   "X-Min-Cluster-Version": "3.0.0",
 };
 
@@ -382,7 +382,7 @@ describe("members on real sockets", () => {
       { ...b.member, id: 2n ** 64n - 1n, isLearner: true },
     ];
     b.answers = {
-      version: { value: { server: "3.7.4", cluster: "3.7.0", knowsTenants: true } },
+      version: { value: { server: "3.7.5", cluster: "3.7.0", knowsTenants: true } },
       members: { value: { clusterId, members } },
       hashKv: { value },
       renewLease: { value: null },

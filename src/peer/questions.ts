@@ -7,7 +7,7 @@ import type { Member } from "../membership/index.js";
 
 /** GET /version. */
 export interface MemberVersions {
-  /** "3.7.4". */
+  /** "3.7.5". */
   readonly server: string;
   /** "3.7.0"; "not_decided" before there is one. */
   readonly cluster: string;

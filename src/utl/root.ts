@@ -9,7 +9,7 @@ import { globalFlags } from "./show.js";
 import { snapshotCommand } from "./snapshot.js";
 
 /** The etcdutl whose commands, flags and outputs these are. */
-const version = "3.7.4";
+const version = "3.7.5";
 const apiVersion = "3.7";
 
 const versionCommand = command({

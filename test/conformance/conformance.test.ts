@@ -1,5 +1,5 @@
 /**
- * The same random requests to a real etcd 3.7.4 and to ours, every field of every answer compared.
+ * The same random requests to a real etcd 3.7.5 and to ours, every field of every answer compared.
  * SEED=<n> replays a run, OPERATIONS=<n> sets its length (10,000), OURS=<command> compares another
  * program than ours: the real etcd against itself is this suite's own test.
  */

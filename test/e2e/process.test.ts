@@ -198,7 +198,7 @@ test("a start that is refused leaves apply's thread alone, which aborts if it is
 test("--version prints the version that tools parse", async () => {
   const member = Member.launchBare(await newOptions(ours), ["--version"]);
   assert.equal((await member.exited).code, 0);
-  assert.match(member.stdout, /^etcd Version: 3\.7\.4\nGit SHA: .+\nGo Version: \S.*\nGo OS\/Arch: \S+\/\S+\n/);
+  assert.match(member.stdout, /^etcd Version: 3\.7\.5\nGit SHA: .+\nGo Version: \S.*\nGo OS\/Arch: \S+\/\S+\n/);
 });
 
 test("outputs that the server shares with other processes stay blocking", async () => {

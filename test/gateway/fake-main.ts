@@ -104,7 +104,7 @@ export class FakeMain {
         enableGateway: true,
         corsOrigins: ["*"],
         hostWhitelist: ["*"],
-        serverVersion: "3.7.4",
+        serverVersion: "3.7.5",
         messageBytesMax,
         requestTimeoutMs: 7000,
         state,

@@ -401,7 +401,7 @@ test("health and version follow what main tells", needsEtcd, async (t) => {
   tell({ ...state, alarms: [31] }, []);
   await shows("/health", [503, '{"health":"false","reason":"ALARM UNKNOWN"}\n']);
   tell({ ...state, clusterVersion: undefined, storageVersion: undefined }, []);
-  await shows("/version", [200, '{"etcdserver":"3.7.4","etcdcluster":"not_decided","storage":"unknown"}']);
+  await shows("/version", [200, '{"etcdserver":"3.7.5","etcdcluster":"not_decided","storage":"unknown"}']);
 });
 
 test("metrics: headers as etcd's, texts of all threads", needsEtcd, async () => {

@@ -1,7 +1,7 @@
 /**
  * Makes what tests need and what takes minutes the first time, in its cache: `etcd`, the real one to compare with, or
  * `programs`, the others in Go and the versions of Node.js that tests run on. Without Go nothing is built; the tests that
- * need it are then skipped.
+ * need it are then skipped, or fail if CI=true.
  */
 import {
   alertsProgram,

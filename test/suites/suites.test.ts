@@ -123,6 +123,20 @@ describe("the tiers", () => {
     assert.equal(new Set(output.match(/npm test must not need [^:]+/g)).size, 5);
   });
 
+  test("missing Go is a reason to skip, except in CI", async () => {
+    for (const [ci, counts] of [
+      ["", { passed: 0, failed: 0, skipped: 3 }],
+      ["true", { passed: 0, failed: 3, skipped: 0 }],
+    ] as const) {
+      const text = `import * as support from ${JSON.stringify(support)};
+        Object.assign(process.env, ${JSON.stringify({ CI: ci, PATH: "", XDG_CACHE_HOME: directory })});
+        support.etcdTest("etcd", async () => {});
+        test("etcd 3.4", async (t) => t.skip((await support.etcdRelease("3.4.16")).reason));
+        test("Go", async (t) => (await support.alertsProgram()) ?? t.skip());`;
+      assert.deepEqual((await runFiles([text], { tier: "extended" })).counts, counts);
+    }
+  });
+
   test("CI runs the second tier after a failure of the first, and adds up their counts", () => {
     const npm = join(directory, "npm");
     const basic = "echo '3 passed, 1 failed, 0 skipped'; exit 1";

@@ -1,5 +1,5 @@
 /**
- * The real etcd 3.7.4, built once from its Go modules into ${XDG_CACHE_HOME:-~/.cache}/etcd-ts/bin.
+ * The real etcd 3.7.5, built once from its Go modules into ${XDG_CACHE_HOME:-~/.cache}/etcd-ts/bin-VERSION.
  * It is what our server is compared with. Builds are serialised by a lock folder that names its
  * owner's process, so that two test runs never build at once and a killed build blocks nobody.
  */
@@ -17,7 +17,7 @@ import { packageRoot } from "./package-root.js";
 const run = promisify(execFile);
 
 /** The release that we are compared with. */
-export const etcdVersion = "3.7.4";
+export const etcdVersion = "3.7.5";
 /** The newest one of the minor version before, with which a cluster shares its members during an upgrade. */
 export const formerEtcdVersion = "3.6.17";
 
@@ -38,8 +38,11 @@ const lockPollMs = 250;
 /** Where all that is made once for the tests is kept. */
 export const cacheRoot = (): string => join(process.env["XDG_CACHE_HOME"] || join(homedir(), ".cache"), "etcd-ts");
 
-const cacheFolder = (version = etcdVersion): string =>
-  join(cacheRoot(), version === etcdVersion ? "bin" : `bin-${version}`);
+/** CI must run every comparison, so there a missing prerequisite is an error instead of a reason to skip. */
+export function failInCi(missing: string): void {
+  if (process.env["CI"] === "true")
+    throw new Error(`${missing}, and CI=true does not allow skipping the tests that need it`);
+}
 
 const binariesIn = (folder: string): EtcdBinaries => ({
   etcd: join(folder, "etcd"),
@@ -69,6 +72,7 @@ const hasGo = async (): Promise<boolean> => {
     await run("go", ["version"]);
     return true;
   } catch {
+    failInCi("Go is missing");
     return false;
   }
 };
@@ -161,7 +165,7 @@ const buildEtcd = async (folder: string, version: string): Promise<void> => {
 /** The programs of a real etcd, built when they are not there yet. */
 export const etcdBinaries = async (version = etcdVersion): Promise<CacheResult> => {
   requireExtendedTier("a real etcd");
-  const folder = cacheFolder(version);
+  const folder = join(cacheRoot(), `bin-${version}`);
   const binaries = binariesIn(folder);
   if (await isComplete(binaries, version)) return { kind: "ready", binaries };
   if (!(await hasGo())) return { kind: "skipped", reason: "skipped: Go is missing" };
@@ -190,7 +194,7 @@ const cachedGoProgram = async (
   build: (work: string, target: string) => Promise<void>,
 ): Promise<string | null> => {
   requireExtendedTier("Go");
-  const folder = cacheFolder();
+  const folder = join(cacheRoot(), "bin");
   const target = join(folder, `${name}-${await sourceHash(source)}`);
   if (existsSync(target)) return target;
   if (!(await hasGo())) return null;

@@ -5,7 +5,15 @@ import { mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { requireExtendedTier } from "../../src/base/test-tier.test-support.js";
-import { cacheRoot, etcdBinaries, etcdVersion, formerEtcdVersion, withLock, type CacheResult } from "./etcd-cache.js";
+import {
+  cacheRoot,
+  etcdBinaries,
+  etcdVersion,
+  failInCi,
+  formerEtcdVersion,
+  withLock,
+  type CacheResult,
+} from "./etcd-cache.js";
 import { npmEnvironment } from "./npm-environment.js";
 import { packageRoot } from "./package-root.js";
 
@@ -41,7 +49,10 @@ async function cached(name: string, install: (directory: string) => Promise<unkn
 export async function etcdRelease(version: string): Promise<CacheResult> {
   if (version !== etcd34Version) return etcdBinaries(version);
   requireExtendedTier("etcd 3.4");
-  if (!(await succeeds("micromamba", ["--version"]))) return { kind: "skipped", reason: "micromamba is missing" };
+  if (!(await succeeds("micromamba", ["--version"]))) {
+    failInCi("micromamba is missing");
+    return { kind: "skipped", reason: "micromamba is missing" };
+  }
   const prefix = await cached(`etcd-${version}`, (directory) =>
     run("micromamba", ["create", "--yes", "--quiet", "--prefix", directory, "-c", "conda-forge", `etcd=${version}`]),
   );

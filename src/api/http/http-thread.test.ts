@@ -29,7 +29,7 @@ async function start(
     enableGateway: true,
     corsOrigins: [],
     hostWhitelist: [],
-    serverVersion: "3.7.4",
+    serverVersion: "3.7.5",
     messageBytesMax: 2 << 20,
     requestTimeoutMs: 7000,
     state: unknownState,
@@ -63,8 +63,8 @@ function ask(socketPath: string, path: string): Promise<string> {
 }
 
 const decided = { ...unknownState, hasLeader: true, clusterVersion: "3.7.0", storageVersion: "3.7.0" };
-const versions = '{"etcdserver":"3.7.4","etcdcluster":"3.7.0","storage":"3.7.0"}';
-const undecided = '{"etcdserver":"3.7.4","etcdcluster":"not_decided","storage":"unknown"}';
+const versions = '{"etcdserver":"3.7.5","etcdcluster":"3.7.0","storage":"3.7.0"}';
+const undecided = '{"etcdserver":"3.7.5","etcdcluster":"not_decided","storage":"unknown"}';
 
 test("listens on its sockets, and closes them", async () => {
   const [socketPath, metricsSocketPath] = [join(folder, "both"), join(folder, "metrics")];

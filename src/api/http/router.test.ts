@@ -64,7 +64,7 @@ function setUp(options: { corsOrigins?: string[]; hostWhitelist?: string[]; answ
     logger: silentLogger,
     corsOrigins: options.corsOrigins ?? ["*"],
     hostWhitelist: options.hostWhitelist ?? ["*"],
-    serverVersion: "3.7.4",
+    serverVersion: "3.7.5",
     served: Promise.resolve(),
   });
   return { router, calls };

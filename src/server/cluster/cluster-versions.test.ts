@@ -11,7 +11,7 @@ import { ClusterView } from "./cluster-view.js";
 
 interface Case {
   readonly cluster: string | null;
-  /** Of the others; null: not reached. The leader itself is 3.7.4. */
+  /** Of the others; null: not reached. The leader itself is 3.7.5. */
   readonly others: readonly (string | null)[];
   /** Of a downgrade. */
   readonly target?: string;
@@ -50,20 +50,20 @@ function decided({ cluster, others, target }: Case): string | null {
 
 test("the cluster speaks what its oldest member speaks", () => {
   assert.equal(decided({ cluster: null, others: [] }), "3.7.0");
-  assert.equal(decided({ cluster: null, others: ["3.7.4", "3.6.4"] }), "3.6.0");
+  assert.equal(decided({ cluster: null, others: ["3.7.5", "3.6.4"] }), "3.6.0");
   assert.equal(
-    decided({ cluster: null, others: ["3.7.4", null] }),
+    decided({ cluster: null, others: ["3.7.5", null] }),
     "3.0.0",
     "the lowest while somebody is not reached",
   );
-  assert.equal(decided({ cluster: "3.0.0", others: ["3.7.4", "3.7.2"] }), "3.7.0");
-  assert.equal(decided({ cluster: "3.6.0", others: ["3.7.4", null] }), null, "an unknown version changes nothing");
+  assert.equal(decided({ cluster: "3.0.0", others: ["3.7.5", "3.7.2"] }), "3.7.0");
+  assert.equal(decided({ cluster: "3.6.0", others: ["3.7.5", null] }), null, "an unknown version changes nothing");
   assert.equal(decided({ cluster: "3.7.0", others: ["3.6.4"] }), null, "never down by itself");
 });
 
 test("a downgrade lowers the version by one, and ends when all members run it", () => {
-  assert.equal(decided({ cluster: "3.7.0", others: ["3.7.4"], target: "3.6.0" }), "3.6.0");
-  assert.equal(decided({ cluster: "3.6.0", others: ["3.7.4"], target: "3.6.0" }), null);
-  assert.equal(decided({ cluster: "3.7.0", others: ["3.7.4"], target: "3.5.0" }), null);
+  assert.equal(decided({ cluster: "3.7.0", others: ["3.7.5"], target: "3.6.0" }), "3.6.0");
+  assert.equal(decided({ cluster: "3.6.0", others: ["3.7.5"], target: "3.6.0" }), null);
+  assert.equal(decided({ cluster: "3.7.0", others: ["3.7.5"], target: "3.5.0" }), null);
   assert.equal(decided({ cluster: "3.6.0", others: ["3.7.0"], target: "3.7.0" }), "downgrade ends");
 });

@@ -19,7 +19,7 @@ function outcomeOf(others: readonly (boolean | null)[], isOn = false): string | 
   let outcome: string | readonly bigint[] = "nothing";
   const peers = new AskedPeers(({ of, answer }) => {
     const knowsTenants = others[Number(of.id) - 2]!;
-    answer(knowsTenants === null ? null : { value: { server: "3.7.4", cluster: "3.7.0", knowsTenants } });
+    answer(knowsTenants === null ? null : { value: { server: "3.7.5", cluster: "3.7.0", knowsTenants } });
   });
   const settings = new TenantSettings(
     {

@@ -5,10 +5,10 @@
  * table, `db.making` a new environment that is not complete yet, and `db.rebuild` one that will replace it. A file only
  * gets the database's name by a rename, so the name never refers to a partly written file.
  *
- * The file is validated before it is opened because lmdb 3.5.6 crashes on a file that LMDB rejects (it frees the
- * environment and keeps using it), and touching a page past the end of the file raises SIGBUS. A file whose root pages
- * are missing is rejected; otherwise its end is padded with zeros, which LMDB rejects if it reads them. (The last page
- * may legitimately lie past the end: pages allocated and freed in one transaction are never written.)
+ * The file is validated before it is opened because lmdb does not reliably survive a file that LMDB rejects (3.5.6
+ * freed the environment and kept using it), and touching a page past the end of the file raises SIGBUS. A file
+ * whose root pages are missing is rejected; otherwise its end is padded with zeros, which LMDB rejects if it reads them.
+ * (The last page may legitimately lie past the end: pages allocated and freed in one transaction are never written.)
  */
 import {
   closeSync,

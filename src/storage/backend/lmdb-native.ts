@@ -1,5 +1,5 @@
 /**
- * The part of lmdb 3.5.6 below its JavaScript: a write transaction given as one block of instructions.
+ * The part of lmdb 3.5.9 below its JavaScript: a write transaction given as one block of instructions.
  *
  * Why not its public calls: `transactionSync` runs the B-tree work and, even with its no-flush flag, the
  * fdatasync on the calling thread (seen with strace; p50 1.5–2.2 ms a 1,000 puts, p99 5–6 ms with the disk
@@ -24,7 +24,7 @@ import { createRequire } from "node:module";
 import { getSystemErrorName } from "node:util";
 import * as lmdb from "lmdb";
 
-const lmdbVersion = "3.5.6";
+const lmdbVersion = "3.5.9";
 
 export const Instruction = { Put: 15, Delete: 13, Pointer: 3, End: 0 } as const;
 /** Added to Put: the key is above all others of its bucket, pages are filled to the brim. */

@@ -1,4 +1,4 @@
-// The judge of the fuzz tests: Go's own protobuf and JSON parsers, as etcd 3.7.4 links them.
+// The judge of the fuzz tests: Go's own protobuf and JSON parsers, as etcd 3.7.5 links them.
 //
 // Reads requests from stdin and writes one answer each to stdout, lengths little-endian:
 //
