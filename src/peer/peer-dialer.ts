@@ -1,6 +1,7 @@
 /** Connections to other members, by TLS where a URL says so. */
 import { Agent, type ClientRequestArgs } from "node:http";
 import { connect, isIP, type LookupFunction, type OnReadOpts, type Socket } from "node:net";
+import { callbackify } from "node:util";
 import { resolveHost } from "../native/index.js";
 import type { PeerAddress } from "./peer-address.js";
 import type { PeerTls } from "./peer-tls.js";
@@ -9,14 +10,16 @@ import type { PeerTls } from "./peer-tls.js";
 const streamBuffer = Buffer.allocUnsafeSlow(256 << 10);
 
 /** Replaces Node's lookup, which shares two threads of libuv's pool among all names. */
-const lookup: LookupFunction = (host, { all }, done) => {
-  const found = (addresses: readonly string[]): void => {
-    const withFamily = addresses.map((address) => ({ address, family: isIP(address) }));
-    if (all === true) done(null, withFamily);
-    else done(null, withFamily[0]!.address, withFamily[0]!.family);
-  };
-  resolveHost(host).then(found, (error: Error) => done(error, ""));
-};
+const lookup: LookupFunction = (host, { all }, done) =>
+  lookupAll(host, (error, addresses) => {
+    if (error !== null) done(error, "");
+    else if (all === true) done(null, addresses);
+    else done(null, addresses[0]!.address, addresses[0]!.family);
+  });
+
+const lookupAll = callbackify(async (host: string) =>
+  (await resolveHost(host)).map((address) => ({ address, family: isIP(address) })),
+);
 
 export class PeerDialer {
   readonly #tls: PeerTls;

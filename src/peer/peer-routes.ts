@@ -130,8 +130,6 @@ async function replaceMember(
   request: IncomingMessage,
   callers: CallerCheck,
 ): Promise<PeerResponse> {
-  // A web page can have a browser send the rest, but not this header.
-  if (!saysTenants(request.headers)) return pathNotFound;
   const peerURLs: unknown = JSON.parse((await wholeBody(request, bodyBytesMax)).toString());
   if (!Array.isArray(peerURLs) || !peerURLs.every((url) => typeof url === "string"))
     return refusal(400, "error unmarshalling request");
@@ -187,7 +185,8 @@ export async function answerQuestion(
 ): Promise<PeerResponse> {
   const path = pathOf(request);
   const found = routes[path.startsWith("/members/promote/") ? "/members/promote/" : path];
-  if (found === undefined) return pathNotFound;
+  // etcd has no such route, so it exists only for callers that identify as etcd-ts.
+  if (found === undefined || (path === "/members/replace" && !saysTenants(request.headers))) return pathNotFound;
   const [method, route] = found;
   if (request.method !== method) return methodNotAllowed(method);
   try {

@@ -1,19 +1,15 @@
 /** Members of a new cluster that know nothing but a token, and a cluster that is there already. */
 import assert from "node:assert/strict";
-import { spawnSync, execFile } from "node:child_process";
-import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after } from "node:test";
-import { promisify } from "node:util";
 import {
   base64,
   callAt,
   etcdTest,
   freePorts,
-  hangMs,
   Member,
   ourCommand,
-  packageRoot,
+  runWithOwnDns,
   temporaryFolder,
   testWithBoth,
   type JsonObject,
@@ -28,7 +24,7 @@ after(async () => {
 
 async function launch(command: readonly string[], name: string, flags: readonly string[]): Promise<Member> {
   const [clientPort, peerPort] = (await freePorts(2)) as [number, number];
-  const dataDir = join(folder.path, name);
+  const dataDir = join(folder.path, `${name}-${clientPort}`);
   const client = `http://127.0.0.1:${clientPort}`;
   const peer = `http://127.0.0.1:${peerPort}`;
   const args = [
@@ -86,13 +82,6 @@ testWithBoth(
   },
 );
 
-etcdTest("members find each other by DNS SRV records", async (t, { etcd }) => {
-  const resolver = join(folder.path, "resolv.conf");
-  await writeFile(resolver, "nameserver 127.0.0.1\n");
-  const script = 'ip link set lo up && mount --bind "$0" /etc/resolv.conf && exec "$@"';
-  const inOwnNetwork = ["-n", "-m", "sh", "-c", script, resolver];
-  const { status, stderr } = spawnSync("unshare", [...inOwnNetwork, "true"], { encoding: "utf8" });
-  if (status !== 0) return t.skip(`no network of its own: ${stderr}`);
-  const program = join(packageRoot, "dist", "test", "e2e", "srv-cluster.js");
-  await promisify(execFile)("unshare", [...inOwnNetwork, process.execPath, program, etcd], { timeout: hangMs });
-});
+etcdTest("members find each other by DNS SRV records, also through the search list", (t, { etcd }) =>
+  runWithOwnDns(t, new URL("srv-cluster.js", import.meta.url), etcd),
+);

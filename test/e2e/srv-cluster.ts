@@ -54,7 +54,10 @@ for (const command of [ourCommand(), foreign]) {
 }
 
 const commands = [ourCommand(), ourCommand(), foreign];
-const members = names.map((name, i) => launch(commands[i]!, name, { peerPort: peerPorts[i]! }));
+// The resolver's search list completes the short domain.
+const members = names.map((name, i) =>
+  launch(commands[i]!, name, { peerPort: peerPorts[i]!, domain: i === 0 ? domain : "cluster" }),
+);
 await Promise.all(members.map((member) => member.ready()));
 for (const { port } of members) {
   const list = (await callAt(port, "Cluster/MemberList", {}))["members"] as JsonObject[];

@@ -52,7 +52,7 @@ export const extendedFiles: readonly string[] = [
   ]),
   // Long runs under faults or load.
   ...inDirectory("test/e2e", ["bench-endpoints", "bench-kubernetes", "hostile-clients"]),
-  ...inDirectory("test/e2e/cluster", ["failures", "faults", "many-watches"]),
+  ...inDirectory("test/e2e/cluster", ["dns-faults", "failures", "faults", "many-watches", "peer-proxies"]),
   "test/fuzz/tls",
 ];
 

@@ -2,7 +2,6 @@
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { callAt } from "./call.js";
-import type { FaultyNetwork } from "./faulty-network.js";
 import { freePorts, Member, temporaryFolder } from "./member.js";
 import type { JsonObject } from "./proto.js";
 import { SmallDisk } from "./small-disk.js";
@@ -12,6 +11,20 @@ import { until } from "./until.js";
 const diskMegabytes = 1_000;
 
 type Command = readonly string[];
+
+/** Something between the members, such as `FaultyNetwork`. */
+interface Network {
+  /** Accepts connections at the peer URL, and passes them on to the port at which the member listens. */
+  listen(url: string, port: number): Promise<void>;
+  close(): void;
+}
+
+/** What all members of a cluster have in common. */
+interface Shared {
+  readonly flags: readonly string[];
+  readonly scheme: "http" | "https";
+  readonly domain: string | undefined;
+}
 
 /** For clusters whose leader changes only on purpose: one on a machine that is busy elsewhere may be silent for seconds. */
 export const steady: readonly string[] = ["--election-timeout=5000"];
@@ -35,11 +48,11 @@ export class ClusterMember {
     name: string,
     [clientPort, ...peerPorts]: readonly [number, number, ...number[]],
     folder: string,
-    { flags, scheme }: { readonly flags: readonly string[]; readonly scheme: "http" | "https" },
+    { flags, scheme, domain }: Shared,
   ) {
     this.name = name;
     this.clientPort = clientPort;
-    this.peerUrl = `${scheme}://127.0.0.1:${peerPorts[0]}`;
+    this.peerUrl = `${scheme}://${domain === undefined ? "127.0.0.1" : `${name}.${domain}`}:${peerPorts[0]}`;
     this.#listenUrl = `${scheme}://127.0.0.1:${peerPorts.at(-1)}`;
     this.dataDir = join(folder, name);
     this.#flags = flags;
@@ -104,9 +117,11 @@ export class ClusterMember {
 
 export interface ClusterOptions {
   /** Lies between the members; it is closed with the cluster. */
-  readonly network?: FaultyNetwork;
+  readonly network?: Network;
   /** How members reach each other; the flags have the certificates. */
   readonly peerScheme?: "http" | "https";
+  /** Peer URLs have the host NAME.DOMAIN instead of 127.0.0.1. The test provides the DNS server. */
+  readonly peerDomain?: string;
   /** Where the folder of all members is made. */
   readonly parent?: string;
   /** Called for each founder before it starts, such as to give it data. */
@@ -119,17 +134,17 @@ export class Cluster {
   readonly members: ClusterMember[] = [];
   readonly #ends: (() => void)[] = [];
   #disk: SmallDisk | null = null;
-  readonly #network: FaultyNetwork | undefined;
+  readonly #network: Network | undefined;
   readonly #folder: { readonly path: string; remove(): Promise<void> };
-  readonly #about: { readonly flags: readonly string[]; readonly scheme: "http" | "https" };
+  readonly #about: Shared;
 
   private constructor(
     folder: { readonly path: string; remove(): Promise<void> },
     flags: readonly string[],
-    { network, peerScheme: scheme = "http" }: ClusterOptions,
+    { network, peerScheme: scheme = "http", peerDomain: domain }: ClusterOptions,
   ) {
     this.#folder = folder;
-    this.#about = { flags, scheme };
+    this.#about = { flags, scheme, domain };
     this.#network = network;
   }
 

@@ -1,5 +1,12 @@
 /** A DNS server for tests of names: it knows SRV and A records, and says of all else that it is not there. */
+import { execFile, spawnSync } from "node:child_process";
 import { createSocket, type Socket } from "node:dgram";
+import { writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import type { TestContext } from "node:test";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+import { temporaryFolder } from "./member.js";
 
 export interface SrvRecord {
   readonly host: string;
@@ -10,6 +17,8 @@ export interface DnsRecords {
   readonly srv: Readonly<Record<string, readonly SrvRecord[]>>;
   /** IPv4 addresses by name. */
   readonly addresses: Readonly<Record<string, string>>;
+  /** Returns true for a name whose queries get no response at all. */
+  readonly ignores?: (name: string) => boolean;
 }
 
 const typeA = 1;
@@ -61,6 +70,28 @@ export const serveDns = (records: DnsRecords, port: number): Promise<Socket> =>
   new Promise((resolve, reject) => {
     const socket = createSocket("udp4");
     socket.once("error", reject);
-    socket.on("message", (query, from) => socket.send(replyTo(query, records), from.port, from.address));
+    socket.on("message", (query, from) => {
+      if (records.ignores?.(readQuestion(query).name) !== true)
+        socket.send(replyTo(query, records), from.port, from.address);
+    });
     socket.bind(port, "127.0.0.1", () => resolve(socket));
   });
+
+/** The domain that `runWithOwnDns` puts in the search list. */
+const searchDomain = "test";
+
+/**
+ * Runs a Node program in a network namespace whose resolver queries 127.0.0.1, so that the program can be the DNS server.
+ * Skips the test where namespaces cannot be created.
+ */
+export async function runWithOwnDns(t: TestContext, program: URL, ...args: readonly string[]): Promise<void> {
+  const folder = await temporaryFolder();
+  t.after(folder.remove);
+  const resolver = join(folder.path, "resolv.conf");
+  await writeFile(resolver, `nameserver 127.0.0.1\nsearch ${searchDomain}\n`);
+  const script = 'ip link set lo up && mount --bind "$0" /etc/resolv.conf && exec "$@"';
+  const inOwnNetwork = ["-n", "-m", "sh", "-c", script, resolver];
+  const { status, stderr } = spawnSync("unshare", [...inOwnNetwork, "true"], { encoding: "utf8" });
+  if (status !== 0) return t.skip(`cannot create a network namespace: ${stderr}`);
+  await promisify(execFile)("unshare", [...inOwnNetwork, process.execPath, fileURLToPath(program), ...args]);
+}

@@ -102,7 +102,7 @@ const tryLock = async (lock: string): Promise<boolean> => {
   return true;
 };
 
-export const withLock = async <T>(lock: string, body: () => Promise<T>): Promise<T> => {
+const withLock = async <T>(lock: string, body: () => Promise<T>): Promise<T> => {
   for (let tries = 0; !(await tryLock(lock)); tries++) {
     if (tries === 0) progress(`waiting for another build, which holds ${lock}`);
     await breakStaleLock(lock);
@@ -114,6 +114,20 @@ export const withLock = async <T>(lock: string, body: () => Promise<T>): Promise
     await rm(lock, { recursive: true, force: true });
   }
 };
+
+/** Runs `install` unless an earlier run has completed it. Returns its directory in the cache. */
+export async function cached(name: string, install: (directory: string) => Promise<unknown>): Promise<string> {
+  const directory = join(cacheRoot(), name);
+  const done = `${directory}.complete`;
+  await mkdir(cacheRoot(), { recursive: true });
+  await withLock(`${directory}.lock`, async () => {
+    if (existsSync(done)) return;
+    await rm(directory, { recursive: true, force: true });
+    await install(directory);
+    await writeFile(done, "");
+  });
+  return directory;
+}
 
 const goEnv = (): NodeJS.ProcessEnv => ({ ...process.env, GOFLAGS: "-mod=mod", CGO_ENABLED: "0" });
 

@@ -69,20 +69,37 @@ class Lane {
 export class FaultyNetwork {
   /** Every piece takes so long, also of a member that does not say who it is, as when it asks whether another one is there. */
   delayMs = 0;
-  readonly #servers: Server[] = [];
+  /** By peer URL. */
+  readonly #proxies = new Map<
+    string,
+    { readonly server: Server; readonly port: number; readonly clients: Set<Socket> }
+  >();
   readonly #lanes = new Set<Lane>();
   readonly #sockets = new Set<Socket>();
   readonly #cuts = new Set<string>();
 
   /** Takes connections at `url` and passes them on to the port at which that member listens. */
   async listen(url: string, port: number): Promise<void> {
-    const server = createServer((socket) => this.#accept(socket, url, port));
-    this.#servers.push(server);
+    const clients = new Set<Socket>();
+    const server = createServer((socket) => {
+      clients.add(socket.once("close", () => clients.delete(socket)));
+      this.#accept(socket, url, port);
+    });
+    this.#proxies.set(url, { server, port, clients });
     const { hostname, port: own } = new URL(url);
     await new Promise<void>((resolve, reject) => {
       server.once("error", reject);
       server.listen(Number(own), hostname, resolve);
     });
+  }
+
+  /** Closes and refuses the connections to `url` until `during` settles. Those that its member dials keep working. */
+  async refuse(url: string, during: () => Promise<unknown>): Promise<void> {
+    const { server, port, clients } = this.#proxies.get(url)!;
+    server.close();
+    for (const socket of clients) socket.destroy();
+    await during();
+    await this.listen(url, port);
   }
 
   /** Holds back all that `from` sends to `to`. */
@@ -102,7 +119,7 @@ export class FaultyNetwork {
   }
 
   close(): void {
-    for (const server of this.#servers) server.close();
+    for (const { server } of this.#proxies.values()) server.close();
     for (const socket of this.#sockets) socket.destroy();
   }
 

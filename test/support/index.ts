@@ -21,7 +21,7 @@ export { etcdTest, testWithBoth } from "./etcd-test.js";
 export { callAt, callOn, putWithLease } from "./call.js";
 export { Cluster, ClusterMember, steady } from "./cluster.js";
 export { condaPackage } from "./conda-cache.js";
-export { serveDns } from "./dns-server.js";
+export { runWithOwnDns, serveDns } from "./dns-server.js";
 export { FaultyNetwork } from "./faulty-network.js";
 export { frame, GrpcClient, unframe, type GrpcReply, type RawCall } from "./grpc.js";
 export { GrpcStream } from "./grpc-stream.js";
@@ -81,3 +81,4 @@ export {
   previousRelease,
   previousServer,
 } from "./releases.js";
+export { debianDaemon } from "./debian-cache.js";

@@ -1,19 +1,11 @@
 /** Programs of earlier releases, of etcd and of etcd-ts, installed once into the test cache. */
 import { execFile } from "node:child_process";
-import { existsSync } from "node:fs";
-import { mkdir, rm, writeFile } from "node:fs/promises";
+import { mkdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { requireExtendedTier } from "../../src/base/test-tier.test-support.js";
-import {
-  cacheRoot,
-  etcdBinaries,
-  etcdVersion,
-  failInCi,
-  formerEtcdVersion,
-  withLock,
-  type CacheResult,
-} from "./etcd-cache.js";
+import { cached, etcdBinaries, etcdVersion, failInCi, formerEtcdVersion, type CacheResult } from "./etcd-cache.js";
+import { condaPackage } from "./conda-cache.js";
 import { npmEnvironment } from "./npm-environment.js";
 import { packageRoot } from "./package-root.js";
 
@@ -31,32 +23,15 @@ const succeeds = (program: string, args: readonly string[]): Promise<boolean> =>
     () => false,
   );
 
-/** Runs `install` unless an earlier run has completed it. Returns the directory. */
-async function cached(name: string, install: (directory: string) => Promise<unknown>): Promise<string> {
-  const directory = join(cacheRoot(), name);
-  const done = `${directory}.complete`;
-  await mkdir(cacheRoot(), { recursive: true });
-  await withLock(`${directory}.lock`, async () => {
-    if (existsSync(done)) return;
-    await rm(directory, { recursive: true, force: true });
-    await install(directory);
-    await writeFile(done, "");
-  });
-  return directory;
-}
-
 /** Like `etcdBinaries`, for any of `etcdVersions`. In 3.4, etcdctl has the commands of etcdutl. */
 export async function etcdRelease(version: string): Promise<CacheResult> {
   if (version !== etcd34Version) return etcdBinaries(version);
-  requireExtendedTier("etcd 3.4");
-  if (!(await succeeds("micromamba", ["--version"]))) {
-    failInCi("micromamba is missing");
-    return { kind: "skipped", reason: "micromamba is missing" };
+  const installed = await condaPackage("etcd", version);
+  if (installed.kind !== "ready") {
+    failInCi(installed.reason);
+    return installed;
   }
-  const prefix = await cached(`etcd-${version}`, (directory) =>
-    run("micromamba", ["create", "--yes", "--quiet", "--prefix", directory, "-c", "conda-forge", `etcd=${version}`]),
-  );
-  const [etcd, etcdctl] = [join(prefix, "bin", "etcd"), join(prefix, "bin", "etcdctl")];
+  const [etcd, etcdctl] = [join(installed.bin, "etcd"), join(installed.bin, "etcdctl")];
   return { kind: "ready", binaries: { etcd, etcdctl, etcdutl: etcdctl } };
 }
 

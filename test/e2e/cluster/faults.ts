@@ -33,6 +33,7 @@ const faults = {
   cutOff: 3,
   deafen: 2,
   silence: 2,
+  refuse: 3,
   split: 1,
   delay: 2,
   slowDisk: 2,
@@ -104,6 +105,8 @@ class Faults {
       case "split":
       case "delay":
         return this.#disturb(fault, member, lastsMs);
+      case "refuse":
+        return this.#network.refuse(member.peerUrl, () => delay(lastsMs));
       case "slowDisk":
         return this.#onDisk(member, "inject=fdatasync,fsync,msync:delay_enter=150000", lastsMs);
       case "failingDisk":
