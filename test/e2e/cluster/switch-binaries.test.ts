@@ -3,6 +3,7 @@
  * write may be lost, and every member keeps its ID.
  */
 import assert from "node:assert/strict";
+import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import {
   chooseSeed,
@@ -11,20 +12,25 @@ import {
   etcdRelease,
   etcdVersion,
   formerEtcdVersion,
-  ourCommand,
   previousRelease,
   previousServer,
   Prng,
+  until,
   type ClusterMember,
 } from "../../support/index.js";
-import { etcdutl, succeed } from "../data-dir/rig.js";
+import { asMember, etcdutl, ours, Site, succeed } from "../data-dir/rig.js";
 import { Proof } from "./proof.js";
 
 type Command = readonly string[];
 
-const ours = ourCommand();
 /** Short enough that a stopped member falls behind the log, and catches up by a snapshot from either kind of leader. */
 const shortLog = ["--snapshot-count=50", "--snapshot-catchup-entries=20"];
+
+/** A row of `etcdutl snapshot list`. */
+interface Range {
+  readonly history: string;
+  readonly toRevision: number;
+}
 
 interface Round {
   readonly command: Command;
@@ -37,7 +43,7 @@ async function rollUnderLoad(
   first: Command,
   rounds: readonly Round[],
   flags: readonly string[],
-): Promise<void> {
+): Promise<{ readonly cluster: Cluster; readonly revision: number }> {
   const seed = chooseSeed();
   t.diagnostic(`SEED=${seed}`);
   const prng = new Prng(seed);
@@ -59,6 +65,7 @@ async function rollUnderLoad(
   }
   await proof.load.progress(60, "after the last start");
   t.diagnostic(JSON.stringify(await proof.finish()));
+  return { cluster, revision: await proof.compareHashes() };
 }
 
 test(`a cluster of etcd ${etcdVersion} is switched to etcd-ts in place, and back`, async (t) => {
@@ -85,8 +92,35 @@ for (const version of [formerEtcdVersion, etcd35Version]) {
   });
 }
 
-test(`a cluster of ${previousRelease} is upgraded one member at a time`, async (t) => {
+test(`a cluster of ${previousRelease} is upgraded one member at a time, and its backup continues`, async (t) => {
   const previous = await previousServer();
   if (previous === null) return t.skip(`this clone lacks commit ${previousRelease}`);
-  await rollUnderLoad(t, [previous], [{ command: ours }], shortLog);
+  const site = await Site.create(t);
+  const backup = join(site.root, "backup");
+  const { cluster, revision } = await rollUnderLoad(
+    t,
+    [previous],
+    [{ command: ours }],
+    [...shortLog, `--backup-to=${backup}`],
+  );
+  const [hash] = await cluster.hashes(String(revision));
+  let history: string | undefined;
+  await until(async () => {
+    const ranges = JSON.parse(
+      (await succeed(etcdutl, "snapshot", "list", backup, "-w", "json")).stdout,
+    ) as readonly Range[];
+    history = ranges.find(({ toRevision }) => toRevision >= revision)?.history;
+    return history !== undefined;
+  }, "the backup has the last revision");
+  await succeed(
+    etcdutl,
+    "snapshot",
+    "restore",
+    backup,
+    `--history=${history}`,
+    `--to-revision=${revision}`,
+    ...site.flags,
+    ...asMember,
+  );
+  assert.equal((await site.read(ours)).hash, hash);
 });
