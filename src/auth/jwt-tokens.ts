@@ -214,10 +214,13 @@ export class JwtTokens implements Tokens {
   }
 }
 
-/** ECDSA's two numbers stand side by side (RFC 7518 §3.4); PSS is signed with as long a salt as fits, as Go does. */
+/**
+ * ECDSA signatures are the two integers concatenated (RFC 7518 §3.4). The PSS salt is as long as the hash (§3.5). Like
+ * etcd, verification accepts any salt length, so tokens that earlier builds signed with the longest salt stay valid.
+ */
 function signatureOptions(family: Method["family"], signs: boolean): object {
   if (family === "ecdsa") return { dsaEncoding: "ieee-p1363" };
   if (family !== "pss") return {};
-  const saltLength = signs ? constants.RSA_PSS_SALTLEN_MAX_SIGN : constants.RSA_PSS_SALTLEN_AUTO;
+  const saltLength = signs ? constants.RSA_PSS_SALTLEN_DIGEST : constants.RSA_PSS_SALTLEN_AUTO;
   return { padding: constants.RSA_PKCS1_PSS_PADDING, saltLength };
 }
