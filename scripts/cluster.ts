@@ -4,7 +4,7 @@
  */
 import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
-import { closeSync, mkdirSync, openSync, readFileSync } from "node:fs";
+import { closeSync, fstatSync, mkdirSync, openSync, readFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { join, relative } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -30,6 +30,8 @@ interface Place {
 interface Running {
   readonly place: Place;
   readonly child: ChildProcess;
+  /** Where this run's output starts in the log file. */
+  readonly logOffset: number;
   /** Resolves with the exit status, or the signal. */
   readonly ended: Promise<number | string>;
 }
@@ -79,6 +81,7 @@ function start(place: Place, initialCluster: string, flags: readonly string[]): 
     "initial-cluster": initialCluster,
   };
   const file = openSync(log, "a");
+  const logOffset = fstatSync(file).size;
   const args = Object.entries(own).map(([flag, value]) => `--${flag}=${value}`);
   // In a group of its own: Ctrl-C is for this program, which tells the members.
   const child = spawn(command, [...args, ...flags], { stdio: ["ignore", file, file], detached: true });
@@ -87,7 +90,7 @@ function start(place: Place, initialCluster: string, flags: readonly string[]): 
     child.on("error", (error) => resolve(error.message));
     child.on("exit", (status, signal) => resolve(status ?? signal ?? ""));
   });
-  return { place, child, ended };
+  return { place, child, logOffset, ended };
 }
 
 async function serves({ client }: Place): Promise<void> {
@@ -100,9 +103,13 @@ async function serves({ client }: Place): Promise<void> {
 
 /** Resolves when a member has ended by itself, which it should not. */
 async function firstEnd(members: readonly Running[]): Promise<string> {
-  const ends = members.map(async ({ place: { name, log }, ended }) => {
+  const ends = members.map(async ({ place: { name, log }, ended, logOffset }) => {
     const why = await ended;
-    const lines = readFileSync(log, "utf8").trimEnd().split("\n").slice(-lastLines);
+    // After a usage error, the reason precedes the usage text.
+    const output = readFileSync(log)
+      .toString("utf8", logOffset)
+      .replace(/^Usage:$.*/ms, "");
+    const lines = output.trimEnd().split("\n").slice(-lastLines);
     return `${name} has ended (${why}). The end of ${log}:\n${lines.join("\n")}`;
   });
   return Promise.race(ends);

@@ -49,7 +49,8 @@ export { SeededPrng, type Prng } from "./prng.js";
 export { ascending, sortInSlices } from "./sort-in-slices.js";
 export { keepOwner } from "./keep-owner.js";
 export { syncPath } from "./sync-path.js";
-export { openErrorText, systemReason } from "./system-reason.js";
+export { openErrorText, systemErrorText, systemReason, withGoSystemErrors } from "./system-reason.js";
+export { isTypoOf, suggestionText } from "./typo.js";
 export { lineTable, sourcePlace, sourceStack, type LinePlace } from "./source-lines.js";
 export {
   cpuIntervalMs,

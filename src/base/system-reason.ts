@@ -18,8 +18,26 @@ export function systemReason(code: string, otherwise: string): string {
   return reasons[code] ?? otherwise;
 }
 
+function reasonOf(error: unknown): string {
+  const { code = "", errno = 0, message } = error as NodeJS.ErrnoException;
+  return systemReason(code, getSystemErrorMap().get(errno)?.[1] ?? message);
+}
+
 /** Why a file could not be opened. */
 export function openErrorText(path: string, error: unknown): string {
-  const { code = "", errno = 0, message } = error as NodeJS.ErrnoException;
-  return `open ${path}: ${systemReason(code, getSystemErrorMap().get(errno)?.[1] ?? message)}`;
+  return `open ${path}: ${reasonOf(error)}`;
+}
+
+/** Describes a failed system call on `path`, such as "read /etc: is a directory". */
+export function systemErrorText(error: unknown, path: string): string {
+  return `${(error as NodeJS.ErrnoException).syscall ?? "open"} ${path}: ${reasonOf(error)}`;
+}
+
+const nodeSystemError = /\b(E[A-Z0-9]+): ([a-z/ -]+), (\w+)(?: '(.*?)'(?: -> '(.*?)')?(?!\w))?/g;
+
+/** Rewrites Node's "ENOENT: no such file or directory, open '/a'" as Go words it, also inside a longer message. */
+export function withGoSystemErrors(message: string): string {
+  return message.replace(nodeSystemError, (_, code: string, reason: string, call: string, from = "", to = "") => {
+    return `${[call, from, to].filter(Boolean).join(" ")}: ${systemReason(code, reason)}`;
+  });
 }

@@ -2,9 +2,10 @@
  * Commands and their finding, as Go's cobra package does it: names may be shortened, flags stand anywhere, and what
  * goes wrong is said in its words.
  */
-import type { Environment } from "../base/index.js";
-import { truth, FlagError, FlagSet, type Flags, type Values } from "./flags.js";
-import { CommandError, ExitCode, print, printError } from "./output.js";
+import { isTypoOf, suggestionText, type Environment } from "../base/index.js";
+import { reportFailure } from "./failure.js";
+import { truth, FlagError, FlagSet, UnknownFlagError, type Flags, type Values } from "./flags.js";
+import { ExitCode, print, printError } from "./output.js";
 import { quoted } from "./text.js";
 import { helpText, usageText } from "./usage.js";
 
@@ -31,8 +32,8 @@ export interface CommandSpec<F extends Flags, P extends Flags> {
   /** Under which title of the parent's help it stands. */
   readonly group?: string;
   readonly flags?: F;
-  /** Known, but in no help: what a tool has beyond the one whose helps these are. */
-  readonly unlistedFlags?: Flags;
+  /** Flags that etcd's command of the same name lacks. The help lists them in a section of their own. */
+  readonly extensionFlags?: Flags;
   /** Known to the commands below it, too. */
   readonly persistentFlags?: P;
   readonly commands?: readonly Command[];
@@ -47,6 +48,8 @@ export interface CommandSpec<F extends Flags, P extends Flags> {
   readonly passesFlagsOn?: boolean;
   /** It is run when it is named, but no list has it. */
   readonly isHidden?: boolean;
+  /** etcd lacks this command. The help lists it in a section of its own, and its name cannot be abbreviated. */
+  readonly isExtension?: boolean;
   /** Of a root: how helps and errors of all its commands look. */
   readonly style?: Style;
 }
@@ -87,12 +90,22 @@ export class Command {
     return this.parent === undefined ? (this.spec.style ?? {}) : this.parent.style;
   }
 
+  /** Whether etcd lacks this command or one of its parents. */
+  get isExtension(): boolean {
+    return this.spec.isExtension === true || this.parent?.isExtension === true;
+  }
+
+  /** The subcommands that the regular part of the help lists. */
+  get listedCommands(): Command[] {
+    return this.commands.filter(({ spec }) => spec.isHidden !== true && spec.isExtension !== true);
+  }
+
   /** What is its own; with `help`, which a command gets when it is run. */
   ownFlags(): FlagSet {
     const set = new FlagSet();
     const isQuiet = this.parent === undefined && this.style.hidesFlags === true;
     set.add(this.spec.flags ?? {});
-    set.add(this.spec.unlistedFlags ?? {}, true);
+    set.add(this.spec.extensionFlags ?? {}, true);
     set.add(this.spec.persistentFlags ?? {}, isQuiet);
     set.add(helpFlag(this.name), isQuiet);
     return set;
@@ -109,7 +122,7 @@ export class Command {
   allFlags(): FlagSet {
     const set = new FlagSet();
     set.add(this.spec.flags ?? {});
-    set.add(this.spec.unlistedFlags ?? {}, true);
+    set.add(this.spec.extensionFlags ?? {}, true);
     set.add(this.spec.persistentFlags ?? {});
     for (let at = this.parent; at !== undefined; at = at.parent) set.add(at.spec.persistentFlags ?? {});
     set.add(helpFlag(this.name));
@@ -129,18 +142,21 @@ export class Command {
   /** By its name, or by the beginning of it that no other has. */
   #next(word: string): Command | undefined {
     const exact = this.commands.find(({ name }) => name === word);
-    const short = this.commands.filter(({ name, spec }) => spec.isHidden !== true && name.startsWith(word));
+    const short = this.listedCommands.filter(({ name }) => name.startsWith(word));
     return exact ?? (short.length === 1 ? short[0] : undefined);
   }
 
-  suggestions(word: string): string {
-    const near = this.commands.filter(
-      ({ name, spec }) =>
-        spec.use !== helpUse &&
-        spec.isHidden !== true &&
-        (distance(word.toLowerCase(), name) <= 2 || name.startsWith(word.toLowerCase())),
+  /** Returns the subcommands of which `word` may be a misspelling. */
+  similarCommands(word: string): Command[] {
+    return this.commands.filter(
+      ({ name, spec }) => spec.use !== helpUse && spec.isHidden !== true && isTypoOf(word, name),
     );
-    return near.length === 0 ? "" : `\n\nDid you mean this?\n${near.map(({ name }) => `\t${name}\n`).join("")}`;
+  }
+
+  /** Returns the extension flags of which `word` may be a misspelling. etcd suggests none of its own. */
+  similarFlags(word: string): string[] {
+    const names = Object.keys({ ...this.spec.extensionFlags, ...(this.isExtension && this.spec.flags) });
+    return names.filter((name) => isTypoOf(word, name)).map((name) => `--${name}`);
   }
 }
 
@@ -158,18 +174,6 @@ export function nextWord(args: readonly string[], set: FlagSet): number {
     else if (arg !== "" && !arg.startsWith("-")) return at;
   }
   return -1;
-}
-
-/** In how many letters two words differ (Levenshtein). */
-function distance(a: string, b: string): number {
-  let row = Array.from({ length: b.length + 1 }, (_, i) => i);
-  for (let i = 1; i <= a.length; i++) {
-    const next = [i];
-    for (let j = 1; j <= b.length; j++)
-      next.push(a[i - 1] === b[j - 1] ? row[j - 1]! : 1 + Math.min(row[j]!, row[j - 1]!, next[j - 1]!));
-    row = next;
-  }
-  return row[b.length]!;
 }
 
 const helpUse = "help [command]";
@@ -202,11 +206,10 @@ export function withHelp(root: Command, group = ""): Command {
 export async function execute(root: Command, args: readonly string[], environment: Environment): Promise<number> {
   const { command: found, rest } = root.find(args);
   const set = found.allFlags();
-  const word = nextWord(rest, set);
-  if (found === root && word !== -1) {
-    const text = `unknown command ${quoted(rest[word]!)} for ${quoted(root.path)}${root.suggestions(rest[word]!)}`;
-    printError(`Error: ${text}\nRun '${root.path} --help' for usage.\n`);
-    if (root.style.repeatsErrors === true) printError(`Error: ${text}\n`);
+  const unknown = unknownCommandText(found, rest[nextWord(rest, set)]);
+  if (unknown !== null) {
+    printError(`Error: ${unknown}\nRun '${found.path} --help' for usage.\n`);
+    if (root.style.repeatsErrors === true) printError(`Error: ${unknown}\n`);
     return ExitCode.Error;
   }
   const cleanups: (() => void)[] = [];
@@ -223,18 +226,28 @@ export async function execute(root: Command, args: readonly string[], environmen
     return 0;
   } catch (error) {
     if (error instanceof FlagError) {
-      printError(`Error: ${error.message}\n${usageText(found)}\n`);
+      const hint = error instanceof UnknownFlagError ? suggestionText(found.similarFlags(error.flagName)) : "";
+      printError(`Error: ${error.message}${hint}\n${usageText(found)}\n`);
       const { repeatsErrors } = root.style;
       if (repeatsErrors === true) printError(`Error: ${error.message}\n`);
       if (repeatsErrors === "bare") printError(error.message);
       return ExitCode.Error;
     }
-    if (!(error instanceof CommandError)) throw error;
-    if (error.message !== "") printError(`Error: ${error.message}\n`);
-    return error.code;
+    return reportFailure(error);
   } finally {
     for (const cleanUp of cleanups) cleanUp();
   }
+}
+
+/**
+ * Returns null unless `word` is to be rejected as a subcommand of `parent`. Below the root, etcd prints the help and
+ * succeeds; that is kept, except where an extension was probably meant.
+ */
+function unknownCommandText(parent: Command, word: string | undefined): string | null {
+  if (word === undefined || parent.spec.run !== undefined) return null;
+  const similar = parent.similarCommands(word);
+  if (parent.parent !== undefined && ![parent, ...similar].some(({ isExtension }) => isExtension)) return null;
+  return `unknown command ${quoted(word)} for ${quoted(parent.path)}${suggestionText(similar.map(({ name }) => name))}`;
 }
 
 function checkRequired({ spec }: Command, set: FlagSet): void {

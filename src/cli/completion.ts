@@ -3,7 +3,7 @@
  * protocol of Go's cobra package: a candidate a line with its description, then a number that says what else fits.
  */
 import { command, nextWord, type Command } from "./command.js";
-import type { FlagSet } from "./flags.js";
+import { FlagSet } from "./flags.js";
 import { print, printError } from "./output.js";
 
 /** What the shell may offer besides: files, or nothing. */
@@ -16,9 +16,12 @@ interface Candidates {
 }
 
 function flagNames(found: Command, typed: string): string[] {
-  const own = found.ownFlags();
-  own.add(Object.fromEntries(visible(found.inheritedFlags()).map(({ name, flag }) => [name, flag])));
-  return visible(own)
+  const offered = new FlagSet();
+  offered.add(found.spec.extensionFlags ?? {});
+  for (const { name, flag } of [...visible(found.ownFlags()), ...visible(found.inheritedFlags())])
+    offered.add({ [name]: flag });
+  return offered
+    .entries()
     .flatMap(({ name, flag: { short, usage } }) => [
       `--${name}\t${usage}`,
       ...(short !== "" && typed === "-" ? [`-${short}\t${usage}`] : []),

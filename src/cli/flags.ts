@@ -7,6 +7,15 @@ export class FlagError extends Error {
   override readonly name = "FlagError";
 }
 
+export class UnknownFlagError extends FlagError {
+  readonly flagName: string;
+
+  constructor(flagName: string) {
+    super(`unknown flag: --${flagName}`);
+    this.flagName = flagName;
+  }
+}
+
 export interface Flag<T> {
   /** Behind the name in the help: "string", "int", …; empty for a truth value. */
   readonly type: string;
@@ -87,6 +96,23 @@ export function unsigned(usage: string, value = 0, more: More & { readonly bits?
     throw new FlagError(`strconv.ParseUint: parsing ${quoted(given)}: value out of range`);
   };
   return flag(`uint${more.bits ?? ""}`, value, value === 0 ? "" : String(value), usage, parse, more);
+}
+
+/** A number of bytes, with an optional decimal (50MB, 1.5G) or binary (64MiB, 2Gi) unit. */
+export function size(usage: string): Flag<number> {
+  const parse = (given: string): number => {
+    const match = /^(\d+(?:\.\d+)?) ?(?:([kmgt])(i?)b?|b)$/i.exec(given);
+    if (match === null) {
+      if (parseGoInteger(given) !== undefined) return saturated(parseInteger(given, 0, true));
+      throw new FlagError("expected a size such as 5000, 50MB or 2GiB");
+    }
+    const [, amount, prefix = "b", binary] = match;
+    const bytes = Number(amount) * (binary ? 1024 : 1000) ** "bkmgt".indexOf(prefix.toLowerCase());
+    // Rounding down to 0 would mean "no limit".
+    if (bytes > 0 && bytes < 1) throw new FlagError("the size is less than one byte");
+    return Math.min(Math.round(bytes), Number.MAX_SAFE_INTEGER);
+  };
+  return flag("size", 0, "", usage, parse, {});
 }
 
 /** In milliseconds; `shown` as Go prints it. */
@@ -173,7 +199,7 @@ export class FlagSet {
     if (/^--[-=]/.test(arg)) throw new FlagError(`bad flag syntax: ${arg}`);
     const [, name, , value] = /^--([^=]*)(=(.*))?$/s.exec(arg)!;
     const entry = this.#entries.get(name!);
-    if (entry === undefined) throw new FlagError(`unknown flag: --${name}`);
+    if (entry === undefined) throw new UnknownFlagError(name!);
     if (value === undefined && !isTruth(entry) && next === undefined)
       throw new FlagError(`flag needs an argument: --${name}`);
     this.#set(entry, value ?? (isTruth(entry) ? "true" : next!));

@@ -5,7 +5,7 @@
  *
  *   const get = command({ use: "get <key>", short: "Gets it", flags: { limit: integer("How many") }, run });
  *   const root = withHelp(command({ use: "etcdctl", short: "A client", commands: [get] }));
- *   process.exit(await execute(root, exactArguments(process.argv.slice(2)), process.env));
+ *   await runTool(root, process.argv.slice(2), process.env);
  *   throw new CommandError(ExitCode.BadArgs, "get needs a key");        // in run: "Error: …" and the code
  */
 export { painter, type Paint } from "./colour.js";
@@ -20,6 +20,7 @@ export {
   integer,
   parseInteger,
   saturated,
+  size,
   text,
   texts,
   truth,
@@ -27,10 +28,11 @@ export {
   type Flags,
   type Values,
 } from "./flags.js";
-export { askPassword, readAnyLine, readInput, readLastLine, readLine } from "./input.js";
+export { askPassword, readChunks, readInput, readLastLine, readLine } from "./input.js";
 export { log } from "./log.js";
+export { runTool } from "./main.js";
 export { CommandError, ExitCode, print, printError } from "./output.js";
 export { isTerminal, redirect, standard } from "./standard.js";
-export { tableText } from "./table.js";
-export { bytesOf, exactArguments, quoted, textOf } from "./text.js";
+export { columnsText, shortened, tableText } from "./table.js";
+export { bytesOf, exactArguments, printable, quoted, textOf } from "./text.js";
 export { helpText, usageText } from "./usage.js";

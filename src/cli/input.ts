@@ -20,17 +20,24 @@ export function readLine(): string | undefined {
       standard.unread = standard.unread.subarray(end + 1);
       return line;
     }
-    const length = readSome(piece);
+    const length = readSome(standard.input, piece);
     if (length === 0) return undefined;
     standard.unread = Buffer.concat([standard.unread, piece.subarray(0, length)]);
   }
 }
 
-/** The next line, with its end if it has one; undefined at the input's end. */
-export function readAnyLine(): string | undefined {
-  const line = readLine();
-  if (line !== undefined || standard.unread.length === 0) return line;
-  return readLastLine();
+/** Yields the rest of a file's content. */
+export function* readChunks(file: number): Generator<Buffer, void, undefined> {
+  if (file === standard.input) {
+    yield standard.unread;
+    standard.unread = Buffer.alloc(0);
+  }
+  for (;;) {
+    const chunk = Buffer.allocUnsafe(1 << 16);
+    const length = readSome(file, chunk);
+    if (length === 0) return;
+    yield chunk.subarray(0, length);
+  }
 }
 
 /** The next line without its end; the last one may have none. */
@@ -42,10 +49,10 @@ export function readLastLine(): string {
   return rest;
 }
 
-function readSome(piece: Buffer): number {
+function readSome(file: number, piece: Buffer): number {
   for (;;) {
     try {
-      return readSync(standard.input, piece);
+      return readSync(file, piece);
     } catch (error) {
       const { code } = error as NodeJS.ErrnoException;
       if (code === "EOF") return 0;

@@ -3,6 +3,7 @@
  * follows it in a pipe may have closed it.
  */
 import { writeSync } from "node:fs";
+import { systemErrorText } from "../base/index.js";
 import { standard } from "./standard.js";
 import { bytesOf } from "./text.js";
 
@@ -53,10 +54,19 @@ function endByPipe(): never {
   process.exit(141);
 }
 
+/** Throws CommandError if the output cannot be written, such as on a full disk. */
 export function print(content: string | Uint8Array): void {
-  write(standard.output, content);
+  try {
+    write(standard.output, content);
+  } catch (error) {
+    throw new CommandError(ExitCode.Io, systemErrorText(error, "/dev/stdout"));
+  }
 }
 
 export function printError(text: string): void {
-  write(standard.error, text);
+  try {
+    write(standard.error, text);
+  } catch {
+    // There is nowhere left to report this, and a lost log line must not fail the command.
+  }
 }

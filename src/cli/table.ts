@@ -6,9 +6,12 @@ function widthOf(text: string): number {
   let width = 0;
   for (const one of stripVTControlCharacters(text)) {
     if (/\p{M}/u.test(one)) continue;
-    width += /[\u1100-\u115f\u2e80-\ua4cf\uac00-\ud7a3\uf900-\ufaff\ufe30-\ufe6f\uff00-\uff60\uffe0-\uffe6]/.test(one)
-      ? 2
-      : 1;
+    width +=
+      /[\u1100-\u115f\u2e80-\ua4cf\uac00-\ud7a3\uf900-\ufaff\ufe30-\ufe6f\uff00-\uff60\uffe0-\uffe6\u{20000}-\u{3fffd}\p{Emoji_Presentation}]/u.test(
+        one,
+      )
+        ? 2
+        : 1;
   }
   return width;
 }
@@ -26,4 +29,37 @@ export function tableText(titles: readonly string[], rows: readonly (readonly st
   const body = rows.map((row) => line(row.map((cell, i) => " ".repeat(widths[i]! - widthOf(cell)) + cell)));
   const between = rows.length === 0 ? "" : rule(["├", "┼", "┤"]);
   return rule(["┌", "┬", "┐"]) + line(centred) + between + body.join("") + rule(["└", "┴", "┘"]);
+}
+
+/** Shortens uncoloured text to `width` columns by replacing its middle, since hosts and keys differ at either end. */
+export function shortened(text: string, width: number): string {
+  if (widthOf(text) <= width) return text;
+  const fitting = (chars: readonly string[], room: number): string[] => {
+    let used = 0;
+    const end = chars.findIndex((char) => (used += widthOf(char)) > room);
+    return chars.slice(0, end);
+  };
+  const chars = Array.from(text);
+  const head = fitting(chars, Math.floor((width - 1) / 2));
+  const tail = fitting(chars.reverse(), Math.ceil((width - 1) / 2)).reverse();
+  return `${head.join("")}…${tail.join("")}`;
+}
+
+const columnGap = "  ";
+const firstColumnWidthMin = 8;
+
+/** A table without borders. Its first column is left-aligned, and shortened so that lines fit `width`. */
+export function columnsText(titles: readonly string[], rows: readonly (readonly string[])[], width: number): string {
+  const all = [titles.map((title) => title.toUpperCase()), ...rows];
+  const [first = 0, ...widths] = titles.map((_, i) => Math.max(...all.map((row) => widthOf(row[i]!))));
+  const room = widths.reduce((left, one) => left - one - columnGap.length, width);
+  const firstWidth = Math.min(first, Math.max(firstColumnWidthMin, room));
+  const padding = (cell: string, to: number): string => " ".repeat(to - widthOf(cell));
+  const line = ([name = "", ...cells]: readonly string[]): string => {
+    const shown = shortened(name, firstWidth);
+    return [shown + padding(shown, firstWidth), ...cells.map((cell, i) => padding(cell, widths[i]!) + cell)].join(
+      columnGap,
+    );
+  };
+  return all.map((row) => `${line(row)}\n`).join("");
 }

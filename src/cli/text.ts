@@ -41,6 +41,16 @@ export function bytesOf(text: string): Buffer {
   return bytes.subarray(0, length);
 }
 
+/** Control characters, bytes that are not UTF-8, and characters that break lines or reorder text. */
+const unprintable = /[\p{Cc}\p{Surrogate}\p{Bidi_Control}\u2028\u2029]/gu;
+
+/** Escapes everything that a terminal might interpret, as \xHH for each byte. Characters in `kept` pass unchanged. */
+export function printable(text: string, kept = ""): string {
+  return text.replace(unprintable, (char) =>
+    kept.includes(char) ? char : bytesOf(char).toString("hex").replace(/../g, "\\x$&"),
+  );
+}
+
 /** As Go's %q writes it. */
 export function quoted(text: string): string {
   return quoteBytes(bytesOf(text));

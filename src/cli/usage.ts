@@ -1,20 +1,31 @@
 /** Helps, as Go's cobra package lays them out. */
 import type { Command } from "./command.js";
-import { flagUsages, type FlagSet } from "./flags.js";
+import { flagUsages, FlagSet } from "./flags.js";
 
 const nameWidthMin = 11;
 
 export function helpText(command: Command): string {
   const { footer = "", isBrief = false } = command.style;
   const about = isBrief ? "" : `${(command.spec.long ?? command.spec.short).trimEnd()}\n\n`;
-  return `${about}${usageText(command)}${footer}`;
+  return `${about}${usageText(command)}${footer}${extensionsText(command)}`;
+}
+
+const byName = (a: Command, b: Command): number => (a.name < b.name ? -1 : 1);
+
+/** Follows all of etcd's help, so that the text before it is identical to etcd's. */
+function extensionsText({ commands, spec }: Command): string {
+  const extensions = commands.filter((one) => one.spec.isExtension === true).sort(byName);
+  const flags = new FlagSet();
+  flags.add(spec.extensionFlags ?? {});
+  const commandLines = extensions.map(({ name, spec: { short } }) => `  ${name.padEnd(nameWidthMin)} ${short}\n`);
+  const section = (what: string, lines: string): string =>
+    lines === "" ? "" : `\netcd-ts extension ${what}:\n${lines}`;
+  return section("commands", commandLines.join("")) + section("flags", visible(flags));
 }
 
 export function usageText(command: Command): string {
   const { spec, path } = command;
-  const subcommands = command.commands
-    .filter((one) => one.spec.isHidden !== true)
-    .sort((a, b) => (a.name < b.name ? -1 : 1));
+  const subcommands = command.listedCommands.sort(byName);
   const flags = visible(command.ownFlags());
   const inherited = visible(command.inheritedFlags());
   let text = "Usage:";

@@ -42,8 +42,7 @@ for (const [flag, property, a, b] of lists) {
 
 test("every list flag of an extension merges its occurrences, and none of etcd's does", () => {
   for (const [name, option] of Object.entries(options)) {
-    const isExtensionList =
-      Array.isArray(option.default) && /etcd-ts extension|Not an option of etcd/.test(option.help);
+    const isExtensionList = Array.isArray(option.default) && /etcd-ts extension/.test(option.help);
     assert.equal(option.merge !== undefined, isExtensionList, name);
   }
   assert.deepEqual(config("--peer-cert-allowed-cn=a", "--peer-cert-allowed-cn=b, c").peerCertAllowedCn, ["b", " c"]);

@@ -2,6 +2,7 @@
  * The command line as Go's flag package reads it: -f and --f are one, a value follows after = or as the next
  * argument, a boolean takes one only after =, and the first argument that is no flag ends the flags.
  */
+import { isTypoOf, suggestionText } from "../base/index.js";
 
 /** A flag could not be read: the text goes to stderr with the usage, and the process ends with 2. */
 export class UsageError extends Error {
@@ -25,8 +26,12 @@ export interface CommandLine {
   readonly rest: readonly string[];
 }
 
-/** Splits the arguments. Throws UsageError with Go's text. */
-export function readCommandLine(args: readonly string[], kindOf: (name: string) => FlagKind): CommandLine {
+/** Splits the arguments. Throws UsageError with Go's text, plus those of `suggested` that resemble an unknown flag. */
+export function readCommandLine(
+  args: readonly string[],
+  kindOf: (name: string) => FlagKind,
+  suggested: readonly string[] = [],
+): CommandLine {
   const flags: GivenFlag[] = [];
   for (let i = 0; i < args.length; i++) {
     const arg = args[i]!;
@@ -36,7 +41,8 @@ export function readCommandLine(args: readonly string[], kindOf: (name: string) 
     const kind = kindOf(name);
     if (kind === undefined) {
       if (name === "help" || name === "h") return { flags, isHelp: true, rest: [] };
-      throw new UsageError(`flag provided but not defined: -${name}`);
+      const similar = suggested.filter((one) => isTypoOf(name, one)).map((one) => `--${one}`);
+      throw new UsageError(`flag provided but not defined: -${name}${suggestionText(similar)}`);
     }
     if (kind === "boolean" || value !== undefined) flags.push({ name, value });
     else if (i + 1 < args.length) flags.push({ name, value: args[++i] });

@@ -34,6 +34,13 @@ export const usageText = `Usage:
     Durations in the file are whole numbers of nanoseconds.
 `;
 
+const extensionMark = " (etcd-ts extension)";
+
+/** The names of the flags that etcd lacks. */
+export function extensionFlagNames(): string[] {
+  return Object.entries(options).flatMap(([name, { help }]) => (help.endsWith(extensionMark) ? [name] : []));
+}
+
 function standing({ noEffect }: Option<unknown>): string {
   return noEffect === undefined ? "" : ` Without effect here: ${noEffect}.`;
 }
@@ -43,15 +50,27 @@ function describe(name: string, option: Option<unknown>): string {
   const head = option.isBoolean && shown === "false" ? `  --${name}` : `  --${name} '${shown}'`;
   const agree = option.scope === "cluster" ? " All members must agree on it." : "";
   const lines = (option.lines ?? []).map((line) => `\n    ${line}`).join("");
-  return `${head}\n    ${option.help}${agree}${standing(option)}${lines}`;
+  return `${head}\n    ${option.help.replace(extensionMark, "")}${agree}${standing(option)}${lines}`;
 }
 
-/** The whole help: usage, then every option by section with its default. */
+/** The whole help: usage, then etcd's options by section, then the extensions. */
 export function helpText(): string {
-  const blocks = Object.entries(titles).map(([section, title]) => {
-    const rows = Object.entries(options).filter(([, option]) => option.section === section);
-    return `${title}:\n${rows.map(([name, option]) => describe(name, option as Option<unknown>)).join("\n")}\n`;
-  });
+  const all = Object.entries(options) as [string, Option<unknown>][];
+  const extensions = new Set(extensionFlagNames());
+  const block = (title: string, rows: typeof all): string[] =>
+    rows.length === 0 ? [] : [`${title}:\n${rows.map(([name, option]) => describe(name, option)).join("\n")}\n`];
+  const blocks = [
+    ...Object.entries(titles).flatMap(([section, title]) =>
+      block(
+        title,
+        all.filter(([name, option]) => option.section === section && !extensions.has(name)),
+      ),
+    ),
+    ...block(
+      "etcd-ts extension flags",
+      all.filter(([name]) => extensions.has(name)),
+    ),
+  ];
   return `${usageText}
 Every flag has a variable ETCD_<NAME>, in capitals and with _ for -; a flag and its variable exclude each other.
 

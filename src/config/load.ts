@@ -8,6 +8,7 @@ import { ConfigError, makeConfig, type Config } from "./config.js";
 import { readConfigFile } from "./config-file.js";
 import { hasFeature } from "./feature-gates.js";
 import { readCommandLine, UsageError, type CommandLine, type FlagKind } from "./flag-syntax.js";
+import { extensionFlagNames } from "./help.js";
 import { ignoredSettings } from "./ignored-settings.js";
 import { parseBoolean, type Option } from "./kinds.js";
 import { OptionValueError } from "./option-value-error.js";
@@ -50,7 +51,7 @@ function variableOf(name: string): string {
  */
 export function loadConfig(args: readonly string[], env: Environment): Loaded {
   const warnings: ConfigWarning[] = [];
-  const line = readCommandLine(args, flagKind);
+  const line = readCommandLine(args, flagKind, extensionFlagNames());
   const { given, special } = readFlags(line, warnings);
   if (line.isHelp) return { kind: "help" };
   if (line.rest[0] !== undefined) throw new ConfigError(`${JSON.stringify(line.rest[0])} is not a valid flag`);

@@ -235,7 +235,7 @@ export const options = {
   "backend-compression": boolean({
     section: "member",
     default: false,
-    help: "Store what is written from now on compressed. Not an option of etcd's.",
+    help: "Compress newly written values in the database. (etcd-ts extension)",
   }),
   "max-txn-ops": integer({ section: "member", default: 128, help: "Most operations in each list of a transaction." }),
   "max-request-bytes": integer({
@@ -344,7 +344,7 @@ export const options = {
   "rejoin-after-loss": boolean({
     section: "clustering",
     default: false,
-    help: "A member that has lost its log, or all its data, removes itself from its cluster and joins as a new one. Not an option of etcd's.",
+    help: "If this member has lost its WAL or all its data, remove it from the cluster and rejoin as a new member. (etcd-ts extension)",
   }),
   "pre-vote": boolean({
     section: "clustering",
@@ -627,7 +627,7 @@ export const options = {
   "backup-to": text({
     section: "backup",
     default: "",
-    help: "Folder, or s3://bucket/prefix, in which the cluster's leader keeps a backup; the same for all members. Not an option of etcd's.",
+    help: "Directory or s3://bucket/prefix where the leader keeps a continuous backup. Use the same for all members. (etcd-ts extension)",
   }),
   "backup-interval": period({
     section: "backup",

@@ -1,6 +1,6 @@
 /** etcdctl get, and its line in a transaction. */
 import { command, CommandError, ExitCode, integer, text, truth } from "../cli/index.js";
-import type { Values } from "../cli/index.js";
+import type { Call, Values } from "../cli/index.js";
 import {
   decodeRangeResponse,
   decodeRangeStreamResponse,
@@ -12,7 +12,7 @@ import type { RangeRequestInit, RangeResponse } from "../proto/index.js";
 import { wholeMessage, type Display } from "./display.js";
 import { keyRange } from "./range.js";
 import { failing, Session } from "./session.js";
-import { showTree, treeFlag } from "./tree.js";
+import { showTree, treeFlag, type TreeOptions } from "./tree.js";
 
 const orders = { ASCEND: SortOrder.ASCEND, DESCEND: SortOrder.DESCEND };
 const targets = {
@@ -130,14 +130,22 @@ async function streamed(session: Session, request: Uint8Array): Promise<Uint8Arr
   return encodeRangeResponse(whole);
 }
 
+const flagsOfTree = new Set(["consistency", "keys-only", "limit", "prefix", "rev"]);
+
+function treeOptions({ flags, set }: Call<typeof getFlags>): TreeOptions {
+  const other = Object.keys(getFlags).find((name) => set.isChanged(name) && !flagsOfTree.has(name));
+  if (other !== undefined) throw new CommandError(ExitCode.BadArgs, `--${other} cannot be combined with --tree`);
+  return { revision: Math.max(0, flags.rev), limit: flags.limit, serializable: isSerializable(flags.consistency) };
+}
+
 export const getCommand = command({
   use: "get [options] <key> [range_end]",
   short: "Gets the key or a range of keys",
   group: "kv",
   flags: getFlags,
-  unlistedFlags: treeFlag,
+  extensionFlags: treeFlag,
   run: async (call) => {
-    if (call.set.values(treeFlag).tree) return showTree(call, Math.max(0, call.flags.rev));
+    if (call.set.values(treeFlag).tree) return showTree(call, treeOptions(call));
     const request = encodeRangeRequest(getRequest(call.args, call.flags));
     const session = await Session.of(call);
     const { display } = session;

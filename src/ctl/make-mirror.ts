@@ -6,7 +6,7 @@ import { ErrCompacted } from "../errors/index.js";
 import { encodeTxnRequest, EventType } from "../proto/index.js";
 import type { Event, RequestOpInit } from "../proto/index.js";
 import { ProgressBar } from "./load.js";
-import { pagesOf } from "./pages.js";
+import { RangeReader } from "./range-reader.js";
 import { keyRange } from "./range.js";
 import { Session, tlsFrom, userOf } from "./session.js";
 import { keyWatch } from "./watch.js";
@@ -53,7 +53,7 @@ class Mirror {
     const all = keyRange(textOf(this.#prefix), undefined, { prefix: true, "from-key": false });
     let bar: ProgressBar | undefined;
     let revision = 0;
-    for await (const { header, kvs, count } of pagesOf(this.#from, all)) {
+    for await (const { header, kvs, count } of new RangeReader(this.#from, Infinity).pages(all)) {
       revision ||= header?.revision ?? 0;
       if (count > 0 && isTerminal(standard.error)) bar ??= new ProgressBar(count);
       let ops: RequestOpInit[] = [];

@@ -74,7 +74,11 @@ export class Session {
   }
 
   /** A client of these endpoints, with the user's token. */
-  async connect(endpoints = this.endpoints, target: Target = this.target): Promise<EtcdClient> {
+  async connect(
+    endpoints = this.endpoints,
+    target: Target = this.target,
+    overrides: Partial<EtcdClientOptions> = {},
+  ): Promise<EtcdClient> {
     if (endpoints.length === 0) throw new CommandError(ExitCode.BadConnection, "etcdclient: no available endpoints");
     const { flags } = this;
     const client = new EtcdClient({
@@ -84,6 +88,7 @@ export class Session {
       requestBytesMax: flags["max-request-bytes"] || undefined,
       answerBytesMax: flags["max-recv-bytes"] || undefined,
       onFailure: logFailure,
+      ...overrides,
     });
     this.#cleanups.push(() => client.close());
     try {

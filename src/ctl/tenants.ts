@@ -1,9 +1,21 @@
 /**
- * etcdctl quota, rate, and what roles have beyond etcd's: settings for tenants, which only clusters without members of
- * etcd take. etcd's own etcdctl has no such commands.
+ * etcdctl quota, rate and the role inclusion commands (etcd-ts extensions). A cluster accepts these tenant settings only
+ * if all its members run etcd-ts.
  */
 import { quoteBytes } from "../base/index.js";
-import { bytesOf, command, CommandError, ExitCode, print, textOf, truth, unsigned } from "../cli/index.js";
+import {
+  bytesOf,
+  command,
+  CommandError,
+  ExitCode,
+  print,
+  printable,
+  printError,
+  size,
+  textOf,
+  truth,
+  unsigned,
+} from "../cli/index.js";
 import type { Call, Command, Flags } from "../cli/index.js";
 import {
   decodeTenantListResponse,
@@ -15,18 +27,21 @@ import {
 import { wholeMessage } from "./display.js";
 import { failing, Session } from "./session.js";
 
+const changeMethod = "/tenantspb.Tenants/Change";
+const listMethod = "/tenantspb.Tenants/List";
+
 function needs(args: readonly string[], count: number, what: string): void {
   if (args.length !== count) throw new CommandError(ExitCode.BadArgs, `this command needs ${what}`);
 }
 
-/** Makes a change, and says so. */
+/** Applies a change and prints `done`. */
 async function change(call: Call<Flags>, setting: TenantSettingInit, remove: boolean, done: string): Promise<void> {
   const session = await Session.of(call);
-  await failing(session.ask("/tenantspb.Tenants/Change", encodeTenantChangeRequest({ setting, remove })));
-  print(`${done}\n`);
+  await failing(session.ask(changeMethod, encodeTenantChangeRequest({ setting, remove })));
+  print(`${printable(done)}\n`);
 }
 
-/** Shows what `rowsOf` makes of all settings: a line each, or a table. */
+/** Fetches all settings and shows the rows that `rowsOf` derives from them. */
 async function list(
   call: Call<Flags>,
   titles: readonly string[],
@@ -34,9 +49,9 @@ async function list(
 ): Promise<void> {
   needs(call.args, 0, "no arguments");
   const session = await Session.of(call);
-  const answer = await failing(session.ask("/tenantspb.Tenants/List", new Uint8Array(), true));
+  const answer = await failing(session.ask(listMethod, new Uint8Array(), true));
   const response = decodeTenantListResponse(answer);
-  const rows = rowsOf(response);
+  const rows = rowsOf(response).map((row) => row.map((cell) => printable(cell)));
   session.display.show({
     simple: () => rows.map((row) => `${row.join(", ")}\n`).join(""),
     table: () => ({ titles, rows }),
@@ -46,23 +61,38 @@ async function list(
 
 // quota
 
+const limitNames = ["keys", "bytes"] as const;
+
 const quotaSetCommand = command({
   use: "set <prefix> [options]",
-  short: "Sets how much may live under a prefix",
+  short: "Sets the quota of a prefix, replacing both of its limits",
   flags: {
-    keys: unsigned("Keys that may be there; 0: any number"),
-    bytes: unsigned("Bytes that their names and values may have together; 0: any number"),
+    keys: unsigned("Maximum number of keys; 0 means unlimited"),
+    bytes: size("Maximum total size of keys and values, such as 5000, 50MB or 2GiB; 0 means unlimited"),
   },
   run: async (call) => {
     needs(call.args, 1, "a prefix");
+    const { flags } = call;
     const prefix = bytesOf(call.args[0]!);
-    await change(call, { quota: { prefix, ...call.flags } }, false, `Quota of ${textOf(prefix)} set`);
+    const session = await Session.of(call);
+    const { settings } = decodeTenantListResponse(await failing(session.ask(listMethod, new Uint8Array(), true)));
+    const previous = settings.find(({ quota }) => quota !== undefined && prefix.equals(quota.prefix))?.quota;
+    await failing(session.ask(changeMethod, encodeTenantChangeRequest({ setting: { quota: { prefix, ...flags } } })));
+    const limits = limitNames.map((name) => `${flags[name] || "unlimited"} ${name}`);
+    print(`Quota of ${printable(textOf(prefix))} set: ${limits.join(", ")}\n`);
+    for (const name of limitNames) {
+      const limit = previous?.[name] ?? 0;
+      if (limit > 0 && flags[name] === 0)
+        printError(
+          `Warning: removed the limit of ${limit} ${name}; to keep it, repeat the command with --${name}=${limit}\n`,
+        );
+    }
   },
 });
 
 const quotaDeleteCommand = command({
   use: "delete <prefix>",
-  short: "Takes the quota of a prefix back",
+  short: "Removes the quota of a prefix",
   run: async (call) => {
     needs(call.args, 1, "a prefix");
     const prefix = bytesOf(call.args[0]!);
@@ -74,7 +104,7 @@ const limited = (used: number, max: number): string => (max === 0 ? String(used)
 
 const quotaListCommand = command({
   use: "list",
-  short: "Lists quotas, and what lives under their prefixes",
+  short: "Lists quotas and their current usage",
   run: (call) =>
     list(call, ["prefix", "keys", "bytes"], ({ settings, usage }) =>
       settings
@@ -88,15 +118,14 @@ const quotaListCommand = command({
 
 export const quotaCommand: Command = command({
   use: "quota <subcommand>",
-  short: "How much may live under a prefix",
-  group: "cluster",
-  isHidden: true,
+  short: "Manages storage quotas of prefixes",
+  isExtension: true,
   commands: [quotaSetCommand, quotaListCommand, quotaDeleteCommand],
 });
 
 // rate
 
-const rateFlags = { "for-user": truth("The name is that of a user, not a prefix of keys") };
+const rateFlags = { "for-user": truth("Treat the name as a user instead of a key prefix") };
 
 function rated(name: string, isUser: boolean): { user: string } | { prefix: Uint8Array } {
   return isUser ? { user: textOf(bytesOf(name)) } : { prefix: bytesOf(name) };
@@ -104,7 +133,7 @@ function rated(name: string, isUser: boolean): { user: string } | { prefix: Uint
 
 const rateSetCommand = command({
   use: "set <prefix or user> <requests a second> [options]",
-  short: "Sets how fast a prefix or a user may be served by each member",
+  short: "Sets the rate limit of a prefix or user, which applies per member",
   flags: rateFlags,
   run: async (call) => {
     needs(call.args, 2, "a prefix or user, and how many requests a second");
@@ -118,7 +147,7 @@ const rateSetCommand = command({
 
 const rateDeleteCommand = command({
   use: "delete <prefix or user> [options]",
-  short: "Takes a rate back",
+  short: "Removes a rate limit",
   flags: rateFlags,
   run: async (call) => {
     needs(call.args, 1, "a prefix or user");
@@ -129,7 +158,7 @@ const rateDeleteCommand = command({
 
 const rateListCommand = command({
   use: "list",
-  short: "Lists the rates that were set so",
+  short: "Lists the rate limits that were set with this command",
   run: (call) =>
     list(call, ["of", "name", "rate"], ({ settings }) =>
       settings
@@ -143,9 +172,8 @@ const rateListCommand = command({
 
 export const rateCommand: Command = command({
   use: "rate <subcommand>",
-  short: "How fast a prefix or a user may be served",
-  group: "cluster",
-  isHidden: true,
+  short: "Manages rate limits of prefixes and users",
+  isExtension: true,
   commands: [rateSetCommand, rateListCommand, rateDeleteCommand],
 });
 
@@ -155,7 +183,7 @@ function inclusionCommand(use: string, short: string, remove: boolean): Command 
   return command({
     use: `${use} <role name> <included role name>`,
     short,
-    isHidden: true,
+    isExtension: true,
     run: async (call) => {
       needs(call.args, 2, "two roles");
       const [role = "", included = ""] = call.args;
@@ -167,8 +195,8 @@ function inclusionCommand(use: string, short: string, remove: boolean): Command 
 
 const anonymousCommand = command({
   use: "anonymous [role name]",
-  short: "Gives callers without credentials a role; without a name they have none again",
-  isHidden: true,
+  short: "Grants a role to unauthenticated clients; without a name, revokes it",
+  isExtension: true,
   run: async (call) => {
     if (call.args.length > 1) needs(call.args, 1, "one role at most");
     const [role] = call.args;
@@ -179,8 +207,8 @@ const anonymousCommand = command({
 
 const inclusionsCommand = command({
   use: "inclusions",
-  short: "Lists which roles include which, and who has one without credentials",
-  isHidden: true,
+  short: "Lists role inclusions and the role of unauthenticated clients",
+  isExtension: true,
   run: (call) =>
     list(call, ["role", "included"], ({ settings }) => [
       ...settings.flatMap(({ inclusion }) => (inclusion === undefined ? [] : [[inclusion.role, inclusion.included]])),
@@ -188,10 +216,10 @@ const inclusionsCommand = command({
     ]),
 });
 
-/** Beside etcd's own of `role`. */
+/** Additional subcommands of `role`. */
 export const roleExtensionCommands: readonly Command[] = [
-  inclusionCommand("include", "Gives users of a role the permissions of another one, too", false),
-  inclusionCommand("exclude", "Takes an inclusion back", true),
+  inclusionCommand("include", "Adds the permissions of another role to a role", false),
+  inclusionCommand("exclude", "Removes a role inclusion", true),
   anonymousCommand,
   inclusionsCommand,
 ];

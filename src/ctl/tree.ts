@@ -1,49 +1,100 @@
-/** etcdctl get --tree: keys as folders and files, their names ending at slashes. etcd's own etcdctl has no such flag. */
-import { CommandError, ExitCode, painter, print, textOf, truth } from "../cli/index.js";
+/** etcdctl get --tree (an etcd-ts extension): shows keys as a directory tree, splitting them after each slash. */
+import { CommandError, ExitCode, painter, print, printable, textOf, truth } from "../cli/index.js";
 import type { Call, Flags, Paint } from "../cli/index.js";
-import { pagesOf } from "./pages.js";
+import { base64 } from "./display.js";
+import { RangeReader } from "./range-reader.js";
 import { keyRange } from "./range.js";
 import { Session } from "./session.js";
 
-export const treeFlag = { tree: truth("Show the keys of a prefix, or all, as a tree") };
+export const treeFlag = { tree: truth("Show all keys, or those with a prefix, as a tree") };
 
-/** Writes the tree as its keys come, which they do in order: nothing but the branch at hand is kept. */
-class TreeText {
-  text = "";
-  readonly #paint: Paint;
-  /** Folders down to the key written last. */
-  #branch: readonly string[] = [];
+/** Output is collected up to this length, to save system calls. */
+const bufferLengthMax = 1 << 16;
 
-  constructor(paint: Paint) {
-    this.#paint = paint;
+/** Splits a key into path segments that keep their slashes. */
+export const segmentsOf = (key: string): string[] => key.split(/(?<=[^/]\/)/);
+
+interface TreeNode {
+  readonly name: string;
+  readonly depth: number;
+  /** Undefined for a directory that is not itself a key. */
+  readonly key: Uint8Array | undefined;
+}
+
+/** Receives the nodes in depth-first order, and returns the text to print. */
+interface TreeFormat {
+  readonly start: string;
+  node(node: TreeNode): string;
+  end(hasMore: boolean): string;
+}
+
+const isDirectory = (name: string): boolean => name.endsWith("/");
+
+const textFormat = (paint: Paint): TreeFormat => ({
+  start: "",
+  node: ({ name, depth }) =>
+    `${"  ".repeat(depth)}${isDirectory(name) ? paint("blue", printable(name)) : printable(name)}\n`,
+  end: () => "",
+});
+
+class JsonFormat implements TreeFormat {
+  readonly start = '{"tree":[';
+  /** Number of directories whose "children" are not closed yet. */
+  #openCount = 0;
+  #isListEmpty = true;
+
+  node({ name, depth, key }: TreeNode): string {
+    const separator = this.#isListEmpty && depth === this.#openCount ? "" : ",";
+    const closing = "]}".repeat(this.#openCount - depth);
+    this.#isListEmpty = isDirectory(name);
+    this.#openCount = isDirectory(name) ? depth + 1 : depth;
+    const fields = `"name":${JSON.stringify(printable(name))}${key === undefined ? "" : `,"key":"${base64(key)}"`}`;
+    return `${closing}${separator}{${fields}${isDirectory(name) ? ',"children":[' : "}"}`;
   }
 
-  add(key: string): void {
-    const parts = key.split(/(?<=[^/]\/)/);
-    const folders = parts.slice(0, parts.at(-1)!.endsWith("/") ? undefined : -1);
-    let same = 0;
-    while (same < folders.length && folders[same] === this.#branch[same]) same++;
-    folders.slice(same).forEach((name, i) => this.#line(same + i, this.#paint("blue", name)));
-    if (parts.length > folders.length) this.#line(folders.length, parts.at(-1)!);
-    this.#branch = folders;
-  }
-
-  #line(depth: number, name: string): void {
-    this.text += `${"  ".repeat(depth)}${name}\n`;
+  end(hasMore: boolean): string {
+    return `${"]}".repeat(this.#openCount)}],"more":${hasMore}}\n`;
   }
 }
 
-/** The keys of the prefix that `call` has; `revision` 0 is now. */
-export async function showTree(call: Call<Flags>, revision: number): Promise<void> {
+/** Returns the nodes that `key` adds after a key with the segments `previous`. Keys arrive in order. */
+function newNodes(key: Uint8Array, segments: readonly string[], previous: readonly string[]): TreeNode[] {
+  let shared = 0;
+  while (shared < segments.length - 1 && segments[shared] === previous[shared]) shared++;
+  return segments
+    .map((name, depth) => ({ name, depth, key: depth === segments.length - 1 ? key : undefined }))
+    .slice(shared);
+}
+
+export interface TreeOptions {
+  /** 0: the current revision. */
+  readonly revision: number;
+  /** 0: no limit. */
+  readonly limit: number;
+  readonly serializable: boolean;
+}
+
+export async function showTree(call: Call<Flags>, { limit, ...read }: TreeOptions): Promise<void> {
   const [prefix = "", ...rest] = call.args;
-  if (rest.length > 0) throw new CommandError(ExitCode.BadArgs, "get --tree takes one prefix at most");
+  if (rest.length > 0) throw new CommandError(ExitCode.BadArgs, "get --tree accepts at most one prefix");
   const session = await Session.of(call);
-  const client = await session.connect();
-  const tree = new TreeText(painter(call.environment));
+  const { form } = session.display;
+  if (form !== "simple" && form !== "json")
+    throw new CommandError(ExitCode.BadFeature, `${form} not supported as output format`);
+  const format = form === "json" ? new JsonFormat() : textFormat(painter(call.environment));
+  const reader = await RangeReader.open(session);
   const range = keyRange(prefix, undefined, { prefix: true, "from-key": false });
-  for await (const { kvs } of pagesOf(client, range, { revision, keysOnly: true })) {
-    for (const { key } of kvs) tree.add(textOf(key));
-    print(tree.text);
-    tree.text = "";
+  let output = format.start;
+  let previous: readonly string[] = [];
+  let count = 0;
+  for await (const { key } of reader.keys({ ...range, ...read, keysOnly: true })) {
+    if (++count > limit && limit > 0) break;
+    const segments = segmentsOf(textOf(key));
+    for (const node of newNodes(key, segments, previous)) output += format.node(node);
+    previous = segments;
+    if (output.length < bufferLengthMax) continue;
+    print(output);
+    output = "";
   }
+  print(output + format.end(limit > 0 && count > limit));
 }

@@ -148,7 +148,7 @@ function placeOf({ args }: Call<Flags>, name: string): string {
 export const listCommand = command({
   use: "list <directory or s3://bucket/prefix>",
   short: "Lists the revisions and times that a continuous backup can restore",
-  isHidden: true,
+  isExtension: true,
   flags: keyFlag,
   run: (call) => toldPlainly(async () => showRanges(call, (await openLocation(placeOf(call, "list"), call)).histories)),
 });
@@ -156,7 +156,7 @@ export const listCommand = command({
 export const verifyCommand = command({
   use: "verify <directory or s3://bucket/prefix>",
   short: "Reads every file of a continuous backup, and fails if any is corrupt or missing",
-  isHidden: true,
+  isExtension: true,
   flags: { ...historyFlag, ...keyFlag },
   run: (call) =>
     toldPlainly(async () => {

@@ -54,10 +54,10 @@ const damaged = (faults: readonly string[]): CommandError => new CommandError(Ex
 
 export const checkCommand = command({
   use: "check --data-dir {data dir}",
-  short: "Checks log, database and history of a member that is stopped",
-  isHidden: true,
+  short: "Checks the WAL, database and history of a stopped member",
+  isExtension: true,
   flags: {
-    "data-dir": text("Required. Data directory of a member that is stopped, of this server or of etcd"),
+    "data-dir": text("Required. Data directory of a stopped etcd-ts or etcd member"),
     "wal-dir": text("WAL directory of that member (use --data-dir if none given)"),
   },
   required: ["data-dir"],

@@ -20,7 +20,7 @@ import { globalFlags } from "./show.js";
 export const convertCommand = command({
   use: "convert --data-dir {data dir} [--to etcd] [options]",
   short: "Converts a stopped member's data directory between the formats of etcd and etcd-ts",
-  isHidden: true,
+  isExtension: true,
   flags: {
     "data-dir": text("Required. Data directory of a stopped member"),
     "wal-dir": text("WAL directory of that member (use --data-dir if none given)"),

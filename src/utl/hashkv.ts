@@ -19,7 +19,7 @@ export const hashKvCommand = command({
   use: "hashkv <filename>",
   short: "Prints the KV history hash of a given file",
   flags: { rev: integer("maximum revision to hash (default: latest revision)") },
-  unlistedFlags: keyFlag,
+  extensionFlags: keyFlag,
   run: (call) =>
     toldPlainly(async () => {
       const { args, flags, set } = call;

@@ -2,8 +2,7 @@
  * Turns the file that a user passes as a snapshot into a plain bbolt file. It is recognized by its content: a snapshot, a
  * copy of `member/snap/db` from etcd or etcd-ts, or one of these in a gzip, zip or age file.
  */
-import { createReadStream, createWriteStream, mkdirSync, mkdtempSync, rmSync, statSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { createReadStream, createWriteStream, mkdirSync, rmSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { createGunzip } from "node:zlib";
@@ -14,6 +13,7 @@ import { fileFormatOf } from "../storage/snap/index.js";
 import { refuseMissing } from "./database.js";
 import { decryptFile } from "./encryption.js";
 import { Progress } from "./progress.js";
+import { withScratchDirectory } from "./scratch-directory.js";
 
 /** Returns the bbolt file: `path` itself, which is never changed, or one in `scratchDir`. The caller removes `scratchDir`. */
 export async function readSnapshotInput(
@@ -53,12 +53,7 @@ export async function withSnapshotInput<T>(
 ): Promise<T> {
   if (fileFormatOf(path) === "bbolt") return use(path);
   refuseMissing(path);
-  const scratchDir = mkdtempSync(join(tmpdir(), "etcdutl-"));
-  try {
-    return await use(await readSnapshotInput(path, scratchDir, keys));
-  } finally {
-    rmSync(scratchDir, { recursive: true, force: true });
-  }
+  return withScratchDirectory(async (scratchDir) => use(await readSnapshotInput(path, scratchDir, keys)));
 }
 
 async function decompressed(path: string, scratchDir: string): Promise<string> {

@@ -64,7 +64,7 @@ export const statusCommand = command({
   long: `When --write-out is set to simple, this command prints out comma-separated status lists for each endpoint.
 The items in the lists are hash, revision, total keys, total size.
 `,
-  unlistedFlags: keyFlag,
+  extensionFlags: keyFlag,
   run: (call) =>
     toldPlainly(async () => {
       const [path] = call.args;
@@ -141,7 +141,7 @@ export const restoreCommand = command({
       "Mark the latest revision after restore as the point of scheduled compaction (required if --bump-revision > 0, disallowed otherwise)",
     ),
   },
-  unlistedFlags: { ...targetFlags, ...keyFlag },
+  extensionFlags: { ...targetFlags, ...keyFlag },
   run: async (call) => {
     const { args, flags } = call;
     const [path] = args;

@@ -8,13 +8,13 @@ import type { ProgramResult } from "./pair.js";
 let last: Promise<unknown> = Promise.resolve();
 
 /** `body` gives the exit code; what it reads and prints are files meanwhile. */
-export const inFiles = (stdin: string, body: () => Promise<number>): Promise<ProgramResult> => {
+export const inFiles = (stdin: string | Uint8Array, body: () => Promise<number>): Promise<ProgramResult> => {
   const result = last.then(() => run(stdin, body));
   last = result.catch(() => {});
   return result;
 };
 
-const run = async (stdin: string, body: () => Promise<number>): Promise<ProgramResult> => {
+const run = async (stdin: string | Uint8Array, body: () => Promise<number>): Promise<ProgramResult> => {
   const folder = await temporaryFolder();
   const path = (name: string): string => join(folder.path, name);
   writeFileSync(path("input"), stdin);

@@ -57,6 +57,10 @@ test("three members serve, stop in order, and go on with their data", async () =
     assert.deepEqual([wrong.isServing, await wrong.ended], [false, 1]);
     assert.match(wrong.lines.join("\n"), /--election-timeout\[10ms\] should be/);
 
+    const mistyped = await run(...args, "--backup-too=x");
+    assert.deepEqual([mistyped.isServing, await mistyped.ended], [false, 1]);
+    assert.match(mistyped.lines.join("\n"), /not defined: -backup-too\n\nDid you mean this\?\n\t--backup-to$/);
+
     const second = await run(...args);
     assert.ok(second.isServing, second.lines.join("\n"));
     const { kvs } = await callAt(own[2]!, "KV/Range", { key: base64("kept") });

@@ -10,7 +10,7 @@ import { dirname, join, parse } from "node:path";
 import { after, before, test } from "node:test";
 import { etcdBinaries, etcdctlGuide, ourCommand, packageRoot, temporaryFolder } from "../support/index.js";
 import { examplesOf, mask, sections, words, type Step } from "./etcdctl-steps.js";
-import { ownEtcdctl, runOwnEtcdctl } from "./own-etcdctl.js";
+import { ownEtcdctl, runOwnEtcdctl, withoutExtensions } from "./own-etcdctl.js";
 import { programEnv, runProgram, startMember, startPair, type PairMember, type ProgramResult } from "./pair.js";
 
 const cache = await etcdBinaries();
@@ -194,8 +194,8 @@ const unlogged = (text: string): string => text.replace(/^\{"level":.*\n/gm, "")
 const outcome = (step: Step, side: PairMember, { stdout, stderr, code }: ProgramResult): object => ({
   command: step.args.join(" "),
   code,
-  stdout: mask(stdout, side),
-  stderr: unlogged(mask(stderr, side)),
+  stdout: withoutExtensions(mask(stdout, side)),
+  stderr: withoutExtensions(unlogged(mask(stderr, side))),
 });
 
 for (const [name, steps] of Object.entries({ help, ...sections, "etcd's guide": guide, auth })) {
@@ -273,7 +273,7 @@ test("own etcdctl: completion offers what etcd's does", { skip }, async (t) => {
   for (const line of unfinished) {
     const { args } = words(`__complete ${line}`);
     const [expected, actual] = await Promise.all([runProgram(cache.binaries.etcdctl, args), runOwnEtcdctl(args)]);
-    if (actual.stdout === expected.stdout) continue;
+    if (withoutExtensions(actual.stdout) === expected.stdout) continue;
     differing++;
     t.diagnostic(`${line}: ${JSON.stringify([actual.stdout, expected.stdout])}`);
   }
@@ -401,5 +401,5 @@ test("own etcdctl: a tree of keys, an editor, and what has changed since", { ski
   );
   await own("compaction", String(revision));
   assert.match(await own("diff", "1"), /compacted/);
-  assert.match(await own("top", "--interval=100ms"), /│ leader │.*\n└.*\n(no key was changed|┌)/);
+  assert.match(await own("top", "--interval=100ms"), / leader .*\n(no key was changed|PREFIX)/s);
 });

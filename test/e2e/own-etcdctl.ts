@@ -8,8 +8,20 @@ import { programEnv, type ProgramResult } from "./pair.js";
 
 export const ownEtcdctl = join(packageRoot, "dist", "bin", "etcdctl");
 
-export const runOwnEtcdctl = (args: readonly string[], stdin = ""): Promise<ProgramResult> =>
+export const runOwnEtcdctl = (args: readonly string[], stdin: string | Uint8Array = ""): Promise<ProgramResult> =>
   inFiles(stdin, () => {
     const root = etcdctl();
     return complete(root, args) ? Promise.resolve(0) : execute(root, args, programEnv);
   });
+
+/** Removes the sections that follow etcd's text in a help. */
+export const withoutExtensionHelp = (help: string): string =>
+  help.replace(/\netcd-ts extension (commands|flags):\n.*/s, "");
+
+const extensionName = "export|import|edit|diff|top|quota|rate|--tree";
+
+/** Removes etcdctl's extensions from a help, from suggestions and from completions. */
+export const withoutExtensions = (text: string): string =>
+  withoutExtensionHelp(text)
+    .replace(new RegExp(`^(\t(${extensionName})|(${extensionName})\t.*)\n`, "gm"), "")
+    .replace(/\n\nDid you mean this\?\n(?!\t)/, "");

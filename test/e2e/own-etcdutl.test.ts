@@ -11,6 +11,7 @@ import { execute } from "../../src/cli/index.js";
 import { etcdutl } from "../../src/utl/index.js";
 import { etcdBinaries, Member, optionsAlike, ourCommand, packageRoot, temporaryFolder } from "../support/index.js";
 import { inFiles } from "./in-files.js";
+import { withoutExtensionHelp } from "./own-etcdctl.js";
 import { programEnv, runProgram, type ProgramResult } from "./pair.js";
 
 const cache = await etcdBinaries();
@@ -65,7 +66,8 @@ test("helps, the version and what is refused read as etcd's", { skip }, async ()
   for (const line of [...lines, "nonsense", "snapshot nonsense", ...commands.map((name) => `${name} --help`)]) {
     const args = line.split(" ").filter((word) => word !== "");
     expected.push([line, await runProgram(cache.binaries.etcdutl, args)]);
-    actual.push([line, await inFiles("", () => execute(etcdutl(), args, programEnv))]);
+    const ours = await inFiles("", () => execute(etcdutl(), args, programEnv));
+    actual.push([line, { ...ours, stdout: withoutExtensionHelp(ours.stdout) }]);
   }
   assert.deepEqual(actual, expected);
 });

@@ -32,7 +32,7 @@ async function ctl(at: ClusterMember, ...args: string[]): Promise<string> {
 const put = (at: ClusterMember, key: string): Promise<unknown> => at.call("KV/Put", { key: base64(key) });
 
 test("a quota and a rate that one member is told of are in force on all, also after a restart", async () => {
-  assert.equal(await ctl(first, "quota", "set", "a/", "--keys=3"), "Quota of a/ set\n");
+  assert.equal(await ctl(first, "quota", "set", "a/", "--keys=3"), "Quota of a/ set: 3 keys, unlimited bytes\n");
   assert.equal(await ctl(first, "rate", "set", "slow/", "1"), "Rate of slow/ set\n");
   for (const [i, at] of [first, second, first].entries()) await put(at, `a/${i}`);
   for (const at of [first, second]) await assert.rejects(put(at, "a/3"), /begin with "a\/" have a quota of 3 keys/);
@@ -112,7 +112,7 @@ test("who has no credentials has the role that it was given, with those that it 
 });
 
 etcdTest("a member of etcd is kept out until there are no settings, and lets none be made", async (_, { etcd }) => {
-  assert.equal(await ctl(first, "quota", "set", "a/", "--keys=3"), "Quota of a/ set\n");
+  assert.equal(await ctl(first, "quota", "set", "a/", "--keys=3"), "Quota of a/ set: 3 keys, unlimited bytes\n");
   for (const key of ["a/0", "a/1", "a/2"]) await put(first, key);
   await assert.rejects(put(first, "a/3"), /quota of 3 keys/);
   const joining = cluster.add([etcd], { isLearner: true });

@@ -1,0 +1,105 @@
+/**
+ * Interprets the JSON values of an import as key-value pairs. Accepted: the records of `export`, the output of
+ * `get -w json`, the records of `consul kv export`, and bare `{"key", "value"}` objects.
+ * Invariant: a record whose encoding is in doubt is rejected, never guessed.
+ */
+import { isUtf8 } from "node:buffer";
+import { InputError, type JsonValue } from "./json-values.js";
+
+export const encodings = ["auto", "base64", "text"] as const;
+export type Encoding = (typeof encodings)[number];
+
+export interface Pair {
+  readonly key: Buffer;
+  readonly value: Buffer;
+}
+
+type JsonObject = Readonly<Record<string, unknown>>;
+
+/** Fields that only etcd writes, so that key and value are known to be base64. */
+const etcdFields = ["create_revision", "mod_revision", "version", "lease"];
+const knownFields = new Set(["key", "value", "flags", ...etcdFields]);
+
+const encodingHint = "use --encoding=text for plain text, or --encoding=base64 for base64";
+
+const isObject = (value: unknown): value is JsonObject =>
+  typeof value === "object" && value !== null && !Array.isArray(value);
+
+const isSet = (value: unknown): boolean => value !== undefined && value !== 0 && value !== "0";
+
+/** Returns whether the bytes are UTF-8 without control characters, other than tabs and line ends. */
+const isText = (bytes: Buffer): boolean => isUtf8(bytes) && !/[^\P{Cc}\t\r\n]/u.test(bytes.toString());
+
+export class RecordReader {
+  readonly #encoding: Encoding;
+  #line = 0;
+  #leasedCount = 0;
+  #flaggedCount = 0;
+  #isPartial = false;
+
+  constructor(encoding: Encoding) {
+    this.#encoding = encoding;
+  }
+
+  /** Describes what the input had that an import does not preserve. */
+  get warnings(): readonly string[] {
+    return [
+      this.#leasedCount > 0 && `${this.#leasedCount} keys had a lease; they are imported without one and never expire`,
+      this.#flaggedCount > 0 && `${this.#flaggedCount} keys have Consul flags, which are not imported`,
+      this.#isPartial && 'the input is an incomplete result of get ("more": true)',
+    ].filter((warning) => warning !== false);
+  }
+
+  /** Throws InputError. */
+  pairsOf({ value, line }: JsonValue): readonly Pair[] {
+    this.#line = line;
+    if (!isObject(value) || !("header" in value || "kvs" in value)) return [this.#pairOf(value)];
+    const { kvs = [], more, count } = value;
+    if (!Array.isArray(kvs) || Object.keys(value).some((name) => !["header", "kvs", "more", "count"].includes(name)))
+      return this.#reject("this is not the output of get -w json");
+    if (kvs.length === 0 && isSet(count)) this.#reject("this result of get has a count, but no keys");
+    if (kvs.length > 0 && kvs.every((kv) => isObject(kv) && !("value" in kv)))
+      this.#reject("this result of get has no values, as with --keys-only; use export to copy keys with empty values");
+    this.#isPartial ||= more === true;
+    return kvs.map((kv) => this.#pairOf(kv));
+  }
+
+  #pairOf(record: unknown): Pair {
+    if (!isObject(record)) return this.#reject('expected an object with "key" and "value"');
+    const unknown = Object.keys(record).find((name) => !knownFields.has(name));
+    if (unknown !== undefined) this.#reject(`unknown field ${JSON.stringify(unknown)}; expected "key" and "value"`);
+    const { key, value = "" } = record;
+    if (typeof key !== "string" || key === "") return this.#reject('"key" must be a non-empty string');
+    if (typeof value !== "string") return this.#reject('"value" must be a string');
+    if (isSet(record["lease"])) this.#leasedCount++;
+    if (isSet(record["flags"])) this.#flaggedCount++;
+    if (this.#encoding === "text") return { key: this.#text("key", key), value: this.#text("value", value) };
+    // Consul encodes only the value.
+    if ("flags" in record) return { key: this.#text("key", key), value: this.#base64("value", value) };
+    const pair = { key: this.#base64("key", key), value: this.#base64("value", value) };
+    if (this.#encoding === "auto" && !etcdFields.some((name) => name in record)) this.#requireText(pair);
+    return pair;
+  }
+
+  /** Words such as "name" and "true" are valid base64 by accident, but then decode to binary data. */
+  #requireText(pair: Pair): void {
+    for (const field of ["key", "value"] as const)
+      if (!isText(pair[field])) this.#reject(`"${field}" could be plain text or base64; ${encodingHint}`);
+  }
+
+  #base64(field: string, text: string): Buffer {
+    // Node's decoder skips invalid characters, so the result is checked by encoding it again.
+    const bytes = Buffer.from(text, "base64");
+    if (bytes.toString("base64") !== text) this.#reject(`"${field}" is not base64; use --encoding=text for plain text`);
+    return bytes;
+  }
+
+  #text(field: string, text: string): Buffer {
+    if (/\p{Surrogate}/u.test(text)) this.#reject(`"${field}" is not valid Unicode`);
+    return Buffer.from(text);
+  }
+
+  #reject(reason: string): never {
+    throw new InputError(`line ${this.#line}: ${reason}`);
+  }
+}

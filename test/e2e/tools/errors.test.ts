@@ -1,0 +1,243 @@
+/** Every command of etcdctl and etcdutl under I/O errors: none may print a stack trace or a raw error of Node's. */
+import assert from "node:assert/strict";
+import { execFileSync, spawn } from "node:child_process";
+import { once } from "node:events";
+import { closeSync, cpSync, mkdirSync, openSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { text } from "node:stream/consumers";
+import { after, test } from "node:test";
+import { gzipSync } from "node:zlib";
+import { execute, type Command } from "../../../src/cli/index.js";
+import { etcdctl } from "../../../src/ctl/index.js";
+import { etcdutl } from "../../../src/utl/index.js";
+import { hangMs, until } from "../../support/index.js";
+import { inFiles } from "../in-files.js";
+import { programEnv } from "../pair.js";
+import { programPath, ToolRig } from "./rig.js";
+
+const rig = await ToolRig.start((directory) => ["--bcrypt-cost=4", `--backup-to=${directory}/backup`]);
+after(() => rig.stop());
+const at = (name: string): string => join(rig.directory, name);
+mkdirSync(at("directory"));
+writeFileSync(at("garbage"), "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n");
+writeFileSync(at("empty"), "");
+await rig.member.waitForLog("the backup has a snapshot");
+for (const key of ["k", "/busy/k", "/busy/k"]) await rig.ctl("put", key, "v");
+await rig.ctl("compaction", "3");
+await rig.ctl("snapshot", "save", at("snapshot.db"));
+await rig.member.stop();
+cpSync(at("data"), at("stopped"), { recursive: true, filter: (path) => !path.includes(".sock") });
+await rig.restart();
+const lease = (await rig.ctl("lease", "grant", "100000")).split(" ")[1]!;
+
+/**
+ * Arguments for the commands that need some. `<name>` is a path in the temporary directory. Commands that would run
+ * for a minute or more, or would lock the others out, get arguments that the server's state makes them reject.
+ */
+const argumentsOf: Readonly<Record<string, string>> = {
+  "etcdctl get": "k",
+  "etcdctl put": "k v",
+  "etcdctl del": "other",
+  "etcdctl compaction": "3",
+  "etcdctl watch": "/busy/k --rev=4",
+  "etcdctl lock": "lock --ttl=1",
+  "etcdctl elect": "election me",
+  "etcdctl make-mirror": `${rig.endpoint} --rev=2`,
+  "etcdctl move-leader": "1",
+  "etcdctl check perf": "--prefix=/busy/",
+  "etcdctl check datascale": "--prefix=/busy/",
+  "etcdctl completion": "bash",
+  "etcdctl lease grant": "100",
+  "etcdctl lease revoke": "1",
+  "etcdctl lease timetolive": lease,
+  "etcdctl lease keep-alive": lease,
+  "etcdctl member add": "m --learner --peer-urls=http://127.0.0.1:1,nonsense",
+  "etcdctl member remove": "1",
+  "etcdctl member promote": "1",
+  "etcdctl member update": "1 --peer-urls=http://127.0.0.1:1",
+  "etcdctl downgrade validate": "3.6",
+  "etcdctl downgrade enable": "3.0",
+  "etcdctl snapshot save": "<saved.db>",
+  "etcdctl snapshot status": "<snapshot.db>",
+  "etcdctl snapshot restore": "<snapshot.db> --data-dir <restored-by-etcdctl>",
+  "etcdctl user add": "u:pw",
+  "etcdctl user get": "u",
+  "etcdctl user passwd": "u --interactive=false",
+  "etcdctl user delete": "other",
+  "etcdctl user grant-role": "u r",
+  "etcdctl user revoke-role": "u r",
+  "etcdctl role add": "r",
+  "etcdctl role get": "r",
+  "etcdctl role delete": "other",
+  "etcdctl role grant-permission": "r read k",
+  "etcdctl role revoke-permission": "r k",
+  "etcdctl role include": "r other",
+  "etcdctl role exclude": "r other",
+  "etcdctl import": "<empty>",
+  "etcdctl edit": "k",
+  "etcdctl diff": "3",
+  "etcdctl top": "--interval=1ms",
+  "etcdctl quota set": "/q/ --keys=1",
+  "etcdctl quota delete": "/q/",
+  "etcdctl rate set": "/q/ 1",
+  "etcdctl rate delete": "/q/",
+  "etcdutl completion": "bash",
+  "etcdutl check": "--data-dir <stopped>",
+  "etcdutl convert": "--data-dir <stopped> --to=etcd --output-dir <converted>",
+  "etcdutl defrag": "--data-dir <stopped>",
+  "etcdutl migrate": "--data-dir <stopped> --target-version=3.7",
+  "etcdutl hashkv": "<snapshot.db>",
+  "etcdutl snapshot status": "<snapshot.db>",
+  "etcdutl snapshot restore": "<snapshot.db> --data-dir <restored>",
+  "etcdutl snapshot list": "<backup>",
+  "etcdutl snapshot verify": "<backup>",
+};
+
+const runnable = (command: Command): Command[] => [
+  ...(command.spec.run === undefined ? [] : [command]),
+  ...command.commands.flatMap(runnable),
+];
+const commands = [etcdctl(), etcdutl()].flatMap(runnable);
+
+/** The command line, starting with the tool's name. `pathOf` resolves `<name>`. */
+function lineOf({ path }: Command, pathOf: (name: string) => string = at): string[] {
+  const words = `${path} ${argumentsOf[path] ?? ""}`.trim().split(" ");
+  const endpoints = path.startsWith("etcdctl") ? [`--endpoints=${rig.endpoint}`] : [];
+  return [...words.map((word) => word.replace(/^<(.*)>$/, (_, name: string) => pathOf(name))), ...endpoints];
+}
+
+const rawError =
+  /^\s+at |node:|\bE[A-Z]{3,}\b(?<!ERRORS?|ENDPOINT)|\bERR_|error:[\dA-F]{8}:|[a-z]Error\b|internal error/m;
+
+function assertClean(line: readonly string[], stderr: string): void {
+  assert.doesNotMatch(stderr, rawError, `${line.join(" ")}:\n${stderr}`);
+}
+
+async function runProcess(
+  line: readonly string[],
+  stdin: number | "ignore",
+  stdout: number,
+): Promise<{ stderr: string; end: unknown }> {
+  const [tool, ...args] = line;
+  const env = { ...programEnv, EDITOR: "true" };
+  const program = programPath(tool === "etcdctl" ? tool : "etcdutl");
+  const child = spawn(program, args, { env, stdio: [stdin, stdout, "pipe"], timeout: hangMs });
+  const [stderr] = await Promise.all([text(child.stderr!), once(child, "exit")]);
+  assertClean(line, stderr);
+  return { stderr, end: child.exitCode ?? child.signalCode };
+}
+
+/** In this process, which is cheaper. */
+async function runHere(line: readonly string[]): Promise<number> {
+  const [tool, ...args] = line;
+  const { stderr, code } = await inFiles("", () =>
+    execute(tool === "etcdctl" ? etcdctl() : etcdutl(), args, { PATH: programEnv["PATH"], EDITOR: "true" }),
+  );
+  assertClean(line, stderr);
+  return code;
+}
+
+/** Lock and election names are not reused, because a command that fails leaves its key until the lease expires. */
+const withNames = (line: readonly string[], suffix: string): string[] =>
+  line.map((word, i) => (i > 1 && /^(lock|election)$/.test(word) ? word + suffix : word));
+
+test("the table names only commands that exist", () => {
+  const paths = new Set(commands.map(({ path }) => path));
+  assert.deepEqual(
+    Object.keys(argumentsOf).filter((path) => !paths.has(path)),
+    [],
+  );
+});
+
+test("output to a full disk is reported in one line", async (t) => {
+  const full = openSync("/dev/full", "w");
+  t.after(() => closeSync(full));
+  const reported = new Set<string>();
+  for (const command of commands) {
+    const { stderr, end } = await runProcess(lineOf(command), "ignore", full);
+    if (end !== 0 && stderr.endsWith("Error: write /dev/stdout: no space left on device\n")) reported.add(command.path);
+  }
+  for (const path of ["get", "watch", "export", "top", "snapshot save", "help"])
+    assert.ok(reported.has(`etcdctl ${path}`), path);
+  for (const path of ["hashkv", "check", "snapshot list"]) assert.ok(reported.has(`etcdutl ${path}`), path);
+});
+
+test("a closed pipe ends the command silently, by SIGPIPE", async (t) => {
+  execFileSync("mkfifo", [at("pipe")]);
+  const reader = openSync(at("pipe"), "r+");
+  const pipe = openSync(at("pipe"), "w");
+  closeSync(reader);
+  t.after(() => closeSync(pipe));
+  const ends = new Map<string, unknown>();
+  for (const command of commands)
+    ends.set(command.path, (await runProcess(withNames(lineOf(command), "2"), "ignore", pipe)).end);
+  for (const path of ["etcdctl get", "etcdctl watch", "etcdctl export", "etcdutl hashkv"])
+    assert.equal(ends.get(path), "SIGPIPE", path);
+});
+
+test("a directory, a file of the wrong kind or an impossible path in place of each path argument", async () => {
+  for (const command of commands) {
+    for (const [, name] of (argumentsOf[command.path] ?? "").matchAll(/<(.*?)>/g)) {
+      for (const wrong of ["directory", "garbage", "garbage/below", "x".repeat(300)]) {
+        // Fresh for each run, since commands may write to them.
+        const scratch = at(`scratch-${crypto.randomUUID()}`);
+        mkdirSync(join(scratch, "directory", "occupied"), { recursive: true });
+        cpSync(at("garbage"), join(scratch, "garbage"));
+        const line = lineOf(command, (one) => (one === name ? join(scratch, wrong) : at(one)));
+        const code = await runHere(line);
+        if (command.name !== "save" || wrong !== "garbage") assert.notEqual(code, 0, line.join(" "));
+      }
+    }
+  }
+});
+
+test("a directory in place of standard input", async (t) => {
+  const [directory, output] = [openSync(at("directory"), "r"), openSync("/dev/null", "w")];
+  t.after(() => [directory, output].forEach(closeSync));
+  for (const words of ["put k", "txn", "import", "watch -i", "user add x", "user passwd u", "get k --user=u"]) {
+    const { end } = await runProcess(
+      ["etcdctl", ...words.split(" "), `--endpoints=${rig.endpoint}`],
+      directory,
+      output,
+    );
+    assert.notEqual(end, 0, words);
+  }
+});
+
+test("unusable key and certificate files, and malformed endpoints", async () => {
+  const isOffline = ({ path }: Command): boolean =>
+    /^etcdutl|help|version|options|completion|snapshot (status|restore)/.test(path);
+  const impatient = ["--dial-timeout=1ms", "--command-timeout=1ms"];
+  for (const file of ["directory", "garbage", "empty", "missing"].map(at)) {
+    for (const command of commands) {
+      if ("backup-encryption-key-file" in { ...command.spec.flags, ...command.spec.extensionFlags })
+        assert.notEqual(await runHere([...lineOf(command), `--backup-encryption-key-file=${file}`]), 0, command.path);
+      if (isOffline(command) || /garbage|empty/.test(file)) continue;
+      assert.notEqual(
+        await runHere([...lineOf(command), ...impatient, `--cert=${file}`, `--key=${file}`]),
+        0,
+        command.path,
+      );
+    }
+  }
+  for (const endpoint of ["http://", "127.0.0.1:99999", "[::1", "ftp://127.0.0.1:1"])
+    assert.notEqual(await runHere(["etcdctl", "get", "k", ...impatient, `--endpoints=${endpoint}`]), 0);
+});
+
+for (const signal of ["SIGINT", "SIGTERM"] as const) {
+  test(`etcdutl removes its temporary directory on ${signal}`, async () => {
+    const TMPDIR = at(signal);
+    mkdirSync(TMPDIR);
+    // Concatenated gzip members are one stream, which takes seconds to decompress.
+    const padding = Array<Buffer>(1000).fill(gzipSync(Buffer.alloc(1 << 20)));
+    writeFileSync(at("large.gz"), Buffer.concat([gzipSync(readFileSync(at("snapshot.db"))), ...padding]));
+    const child = spawn(programPath("etcdutl"), ["snapshot", "status", at("large.gz")], {
+      env: { ...programEnv, TMPDIR },
+    });
+    const exited = once(child, "exit");
+    await until(() => readdirSync(TMPDIR).length > 0, "the temporary directory");
+    child.kill(signal);
+    assert.deepEqual(await exited, [null, signal]);
+    await until(() => readdirSync(TMPDIR).length === 0, "its removal");
+  });
+}

@@ -1,0 +1,53 @@
+/** A member of ours in a temporary directory, for tests of the command-line tools. */
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { Member, optionsAlike, ourCommand, packageRoot, temporaryFolder } from "../../support/index.js";
+import { runOwnEtcdctl } from "../own-etcdctl.js";
+import type { ProgramResult } from "../pair.js";
+
+export const programPath = (name: "etcd" | "etcdctl" | "etcdutl"): string => join(packageRoot, "dist", "bin", name);
+
+export class ToolRig {
+  member: Member;
+  readonly directory: string;
+  readonly #remove: () => Promise<void>;
+
+  private constructor(member: Member, directory: string, remove: () => Promise<void>) {
+    this.member = member;
+    this.directory = directory;
+    this.#remove = remove;
+  }
+
+  /** `flagsIn` receives the temporary directory. */
+  static async start(flagsIn: (directory: string) => readonly string[] = () => []): Promise<ToolRig> {
+    const { path, remove } = await temporaryFolder();
+    const flags = ["--unsafe-no-fsync", ...flagsIn(path)];
+    return new ToolRig(await Member.start(await optionsAlike(ourCommand(), join(path, "data"), flags)), path, remove);
+  }
+
+  get endpoint(): string {
+    return `127.0.0.1:${this.member.port}`;
+  }
+
+  /** Runs etcdctl in this process. */
+  run(args: readonly string[], stdin?: string | Uint8Array): Promise<ProgramResult> {
+    return runOwnEtcdctl([`--endpoints=${this.endpoint}`, ...args], stdin);
+  }
+
+  /** Runs etcdctl, which must succeed, and returns its output. */
+  async ctl(...args: readonly string[]): Promise<string> {
+    const { stdout, stderr, code } = await this.run(args);
+    assert.equal(code, 0, stderr);
+    return stdout;
+  }
+
+  async restart(): Promise<void> {
+    await this.member.stop();
+    this.member = await Member.start(this.member.options);
+  }
+
+  async stop(): Promise<void> {
+    await this.member.kill();
+    await this.#remove();
+  }
+}
