@@ -4,7 +4,7 @@
  */
 import type { ClientHttp2Stream, IncomingHttpHeaders, OutgoingHttpHeaders } from "node:http2";
 import { ErrAuthNotEnabled, ErrAuthOldRevision, ErrInvalidAuthToken, ErrUserEmpty } from "../errors/index.js";
-import { errorOf, EtcdError, GrpcCode, grpcCodeNames, type EtcdErrorClass } from "../errors/index.js";
+import { errorOf, EtcdError, GrpcCode, grpcCodeNames } from "../errors/index.js";
 import { decodeAuthenticateResponse, encodeAuthenticateRequest } from "../proto/index.js";
 import { Connector, plainAddress, type Connected, type TlsOptions } from "./connector.js";
 import { framed, MessageTooLongError, messagesOf, readingFailed, statusText } from "./grpc-frames.js";
@@ -86,6 +86,11 @@ export function clientText(error: unknown): string {
   if (error instanceof DeadlineError) return "context deadline exceeded";
   if (!(error instanceof EtcdError)) return error instanceof Error ? error.message : String(error);
   return isEtcdsOwn(error) ? error.message : rpcText(error);
+}
+
+/** Returns whether the server rejected a token that has expired or predates a change of permissions. */
+export function isStaleToken(error: unknown): boolean {
+  return error instanceof ErrInvalidAuthToken || error instanceof ErrAuthOldRevision;
 }
 
 /** With gRPC's code, whoever has said it. */
@@ -182,12 +187,12 @@ export class EtcdClient {
   }
 
   /** Gets the user's token. Throws EtcdError. */
-  async authenticate(deadline: number): Promise<void> {
+  async authenticate(deadline: number, options: CallOptions = {}): Promise<void> {
     const { user } = this.#options;
     if (user === undefined || user.name === "" || user.password === "") return;
     try {
       const request = encodeAuthenticateRequest({ name: user.name, password: user.password });
-      const answer = await this.call("/etcdserverpb.Auth/Authenticate", request, { deadline });
+      const answer = await this.call("/etcdserverpb.Auth/Authenticate", request, { ...options, deadline });
       this.#token = decodeAuthenticateResponse(answer).token;
     } catch (error) {
       if (!(error instanceof ErrAuthNotEnabled)) throw error;
@@ -226,8 +231,17 @@ export class EtcdClient {
     }
   }
 
-  /** Opens a stream. Throws EtcdError when there is no connection in time. */
+  /** Whether the client can replace an expired token. */
+  get hasUser(): boolean {
+    return this.#options.user !== undefined;
+  }
+
+  /**
+   * Opens a stream. Like clientv3, it authenticates first, because a stream cannot be retried transparently if the token
+   * has expired. Throws EtcdError.
+   */
   async open(method: string, options: OpenOptions = {}): Promise<GrpcStream> {
+    await this.authenticate(options.deadline ?? Infinity, { signal: options.signal, isRepeatable: true });
     const connected = await this.#connected(options);
     const call = connected.session.request(this.#headers(method, options.deadline, options.headers));
     connected.keepAlive.began(call);
@@ -249,9 +263,8 @@ export class EtcdClient {
     const { isRepeatable = false, deadline = Infinity, signal, token } = options;
     if (error instanceof DeadlineError || performance.now() >= deadline || signal?.aborted === true) return false;
     if (token !== undefined) return isRepeatable && error.code === GrpcCode.Unavailable;
-    const isAnyOf = (...classes: EtcdErrorClass[]): boolean => classes.some((one) => error instanceof one);
-    const isTokenOld = isAnyOf(ErrInvalidAuthToken, ErrAuthOldRevision);
-    if (this.#options.user !== undefined && (isTokenOld || isAnyOf(ErrUserEmpty))) {
+    const isTokenOld = isStaleToken(error);
+    if (this.hasUser && (isTokenOld || error instanceof ErrUserEmpty)) {
       await this.authenticate(deadline);
       return true;
     }

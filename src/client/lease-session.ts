@@ -8,7 +8,7 @@ import {
   encodeLeaseKeepAliveRequest,
 } from "../proto/index.js";
 import type { LeaseKeepAliveResponse } from "../proto/index.js";
-import type { EtcdClient, GrpcStream } from "./etcd-client.js";
+import { isStaleToken, type EtcdClient, type GrpcStream } from "./etcd-client.js";
 
 const reconnectMs = 500;
 /** How long the first answer is waited for where nothing is known of the lease. */
@@ -65,8 +65,10 @@ export async function* renewals(
         }
       } catch (error) {
         if (signal.aborted) return;
-        if (!(error instanceof EtcdError) || error.code !== GrpcCode.Unavailable) throw error;
-        if (stream !== undefined) client.leave(stream.endpoint);
+        // The server checks the stream's token at each renewal. A new stream has a new token.
+        const needsToken = client.hasUser && isStaleToken(error);
+        if (!needsToken && (!(error instanceof EtcdError) || error.code !== GrpcCode.Unavailable)) throw error;
+        if (!needsToken && stream !== undefined) client.leave(stream.endpoint);
       } finally {
         clearTimeout(timer);
         signal.removeEventListener("abort", stop);

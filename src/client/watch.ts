@@ -1,5 +1,5 @@
 /** One watch, which goes on behind the last event when its connection breaks. */
-import { ErrNoLeader, EtcdError, GrpcCode } from "../errors/index.js";
+import { ErrAuthOldRevision, ErrInvalidAuthToken, ErrNoLeader, EtcdError, GrpcCode } from "../errors/index.js";
 import { decodeWatchResponse, encodeWatchRequest } from "../proto/index.js";
 import type { WatchCreateRequestInit, WatchResponse } from "../proto/index.js";
 import type { EtcdClient, GrpcStream } from "./etcd-client.js";
@@ -12,6 +12,19 @@ export interface WatchOptions {
 }
 
 const reconnectMs = 100;
+
+/**
+ * A watch that runs with another client's token, as in the proxy, could not be resumed because that token has expired.
+ * The code is Unavailable so that the token's owner reconnects, which makes it authenticate and resume by itself.
+ */
+class BorrowedTokenError extends EtcdError {
+  constructor() {
+    super(GrpcCode.Unavailable, "cannot resume the watch because its auth token has expired; reconnect");
+  }
+}
+
+const isStaleTokenReason = (cancelReason: string): boolean =>
+  [new ErrInvalidAuthToken(), new ErrAuthOldRevision()].some(({ message }) => cancelReason.endsWith(message));
 
 export class Watch {
   readonly #client: EtcdClient;
@@ -57,6 +70,13 @@ export class Watch {
         stream.send(encodeWatchRequest({ requestUnion: { case: "createRequest", value } }));
         for await (const message of stream.messages()) {
           const response = decodeWatchResponse(message);
+          if (
+            response.canceled &&
+            this.#isCreated &&
+            "token" in this.#headers &&
+            isStaleTokenReason(response.cancelReason)
+          )
+            throw new BorrowedTokenError();
           this.#advance(response);
           if (response.canceled || !response.created || !this.#isCreated) yield response;
           this.#isCreated ||= response.created;
@@ -65,7 +85,7 @@ export class Watch {
       } catch (error) {
         if (signal.aborted) return;
         const isBroken = error instanceof EtcdError && error.code === GrpcCode.Unavailable;
-        if (!isBroken || error instanceof ErrNoLeader) throw error;
+        if (!isBroken || [ErrNoLeader, BorrowedTokenError].some((final) => error instanceof final)) throw error;
         if (this.#stream !== undefined) this.#client.leave(this.#stream.endpoint);
       } finally {
         this.#stream?.cancel();

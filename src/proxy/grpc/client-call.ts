@@ -36,6 +36,7 @@ export class ClientCall {
   readonly needsLeader: boolean;
   /** Set by who serves a stream, before the call's second record. */
   events: StreamEvents | null = null;
+  readonly #endListeners: (() => void)[] = [];
   readonly #callId: number;
   readonly #output: ReplyOutput;
   #abort: AbortController | null = null;
@@ -67,6 +68,11 @@ export class ClientCall {
   /** How much was sent that the client may not have taken yet. */
   get unsentBytes(): number {
     return this.#unsentBytes;
+  }
+
+  /** Calls `listener` when the call ends, for whatever reason. */
+  onEnd(listener: () => void): void {
+    this.#endListeners.push(listener);
   }
 
   /** The answer of a unary call. */
@@ -115,6 +121,7 @@ export class ClientCall {
     this.#isOver = true;
     this.#abort?.abort(new ErrContextCanceled());
     this.#wake();
+    for (const listener of this.#endListeners) listener();
   }
 
   #status(code: number, text: string): void {
@@ -128,6 +135,7 @@ export class ClientCall {
     this.#output.forget(this.#callId);
     this.#output.flushSoon();
     this.#wake();
+    for (const listener of this.#endListeners) listener();
   }
 
   #wake(): void {

@@ -1,8 +1,9 @@
 /**
- * Keepalives of all clients on one stream of the cluster. A lease that several keep alive at the same time is renewed
- * once for them. They are asked for in nobody's name, as a renewal needs no permission.
+ * Forwards clients' keepalives on one upstream stream per auth token, because the cluster authorizes each renewal. A
+ * lease that several clients of a stream renew at the same time is renewed once.
  */
 import type { EtcdClient, GrpcStream } from "../../client/index.js";
+import { EtcdError, GrpcCode } from "../../errors/index.js";
 import {
   decodeLeaseKeepAliveRequest,
   decodeLeaseKeepAliveResponse,
@@ -19,9 +20,7 @@ interface Renewing {
 
 export class LeaseRenewals {
   readonly #client: EtcdClient;
-  /** Who waits for an answer about a lease; once for each request. */
-  readonly #waiting = new Map<bigint, Renewing[]>();
-  #stream: Promise<GrpcStream> | null = null;
+  readonly #byToken = new Map<string | undefined, SharedStream>();
 
   constructor(client: EtcdClient) {
     this.#client = client;
@@ -29,6 +28,40 @@ export class LeaseRenewals {
 
   /** Serves a client's LeaseKeepAlive. */
   open(call: ClientCall): void {
+    const { token } = call;
+    const shared = this.#byToken.get(token) ?? new SharedStream(this.#client, token);
+    this.#byToken.set(token, shared);
+    shared.add(call);
+    call.onEnd(() => {
+      if (--shared.callCount > 0) return;
+      this.#byToken.delete(token);
+      shared.close();
+    });
+  }
+}
+
+class SharedStream {
+  callCount = 0;
+  readonly #client: EtcdClient;
+  readonly #headers: Readonly<Record<string, string>>;
+  /** The clients that wait for a response about each lease, once per request. */
+  readonly #waiting = new Map<bigint, Renewing[]>();
+  #stream: Promise<GrpcStream> | null = null;
+
+  constructor(client: EtcdClient, token: string | undefined) {
+    this.#client = client;
+    this.#headers = token === undefined ? {} : { token };
+  }
+
+  close(): void {
+    this.#stream?.then(
+      (stream) => stream.cancel(),
+      () => {},
+    );
+  }
+
+  add(call: ClientCall): void {
+    this.callCount++;
     const renewing: Renewing = { call, waits: 0, hasEnded: false };
     call.events = {
       message: (message) => this.#renew(decodeLeaseKeepAliveRequest(message).ID, renewing),
@@ -53,7 +86,7 @@ export class LeaseRenewals {
 
   async #open(): Promise<GrpcStream> {
     try {
-      const stream = await this.#client.open("/etcdserverpb.Lease/LeaseKeepAlive");
+      const stream = await this.#client.open("/etcdserverpb.Lease/LeaseKeepAlive", { headers: this.#headers });
       void this.#read(stream);
       return stream;
     } catch (error) {
@@ -75,7 +108,8 @@ export class LeaseRenewals {
       }
       this.#fail(new Error("the cluster has ended the stream"));
     } catch (error) {
-      this.#client.leave(stream.endpoint);
+      const isBroken = this.callCount > 0 && error instanceof EtcdError && error.code === GrpcCode.Unavailable;
+      if (isBroken) this.#client.leave(stream.endpoint);
       this.#fail(error);
     }
   }
