@@ -3,8 +3,8 @@
  * Thread: main.
  */
 import { resolve } from "node:path";
-import { AlarmBoard, type Logger, profileThread, type ProfileQuestion } from "../base/index.js";
-import { addressText, hasFeature, type Config } from "../config/index.js";
+import { type Environment, AlarmBoard, type Logger, profileThread, type ProfileQuestion } from "../base/index.js";
+import { addressText, hasFeature, type Config, type EtcdUrl } from "../config/index.js";
 import type { EtcdError } from "../errors/index.js";
 import { addProcessMetrics, ProcessMetrics, registry } from "../metrics/index.js";
 import { serverVersionText } from "../membership/index.js";
@@ -27,9 +27,9 @@ import {
   type ServerState,
 } from "./http/index.js";
 import { listenRules, type TlsFiles } from "../tls/index.js";
-import { edgeListeners, sharesPort } from "./listeners.js";
+import { boundUrls, edgeListeners, sharesPort } from "./listeners.js";
 import { RequestLog } from "./request-stats.js";
-import { CallTracer, SpanExporter } from "./tracing/index.js";
+import { CallTracer, exporterSettings, SpanExporter } from "./tracing/index.js";
 
 /** gRPC's own share of a message beyond --max-request-bytes (etcd's grpcOverheadBytes). */
 const grpcOverheadBytes = 512 << 10;
@@ -69,6 +69,8 @@ export interface ApiOptions {
   readonly logger: Logger;
   /** What the process was started with. */
   readonly commandLine: readonly string[];
+  /** Provides the OTEL_* variables. */
+  readonly environment?: Environment;
   /** Ends the member. */
   readonly fatal: (message: string, fields: Readonly<Record<string, unknown>>) => void;
   /** Null: no listener has TLS. */
@@ -116,7 +118,7 @@ class ClientApi implements Api {
     logger.info("configuring client listeners", {
       "listen-client-urls": config.listenClientUrls.map(({ text }) => text),
     });
-    this.#spans = config.enableDistributedTracing ? exporterOf(config, logger) : null;
+    this.#spans = config.enableDistributedTracing ? exporterOf(config, options) : null;
     this.#edge = startEdge(
       {
         listeners: edgeListeners(config, { clients: this.#sockets.clients.path, metrics: this.#sockets.metrics.path }),
@@ -205,16 +207,21 @@ class ClientApi implements Api {
     addProcessMetrics(registry);
     this.stateChanged();
     this.#dispatcher.wake();
-    for (const url of this.#config.listenClientUrls) {
+    this.#logListeners();
+  }
+
+  #logListeners(): void {
+    const { clients, http, metrics } = boundUrls(this.#config, this.#edge.addresses);
+    const logClients = (url: EtcdUrl, traffic: string): void => {
       const isSecure = url.scheme === "https" || url.scheme === "unixs";
-      this.#logger.info(
-        isSecure
-          ? "serving client traffic securely"
-          : "serving client traffic insecurely; this is strongly discouraged!",
-        { traffic: sharesPort(this.#config) ? "grpc+http" : "grpc", address: addressText(url) },
-      );
-    }
-    for (const { text } of this.#config.listenMetricsUrls) this.#logger.info("serving metrics", { address: text });
+      const message = isSecure
+        ? "serving client traffic securely"
+        : "serving client traffic insecurely; this is strongly discouraged!";
+      this.#logger.info(message, { traffic, address: addressText(url) });
+    };
+    for (const url of clients) logClients(url, sharesPort(this.#config) ? "grpc+http" : "grpc");
+    for (const url of http) logClients(url, "http");
+    for (const { text } of metrics) this.#logger.info("serving metrics", { address: text });
   }
 
   wake(): void {
@@ -312,16 +319,20 @@ class ClientApi implements Api {
   }
 }
 
-function exporterOf(config: Config, logger: Logger): SpanExporter {
-  const { distributedTracingAddress: address, distributedTracingServiceName: serviceName } = config;
-  const { distributedTracingInstanceId: instanceId, distributedTracingSamplingRate: rate } = config;
+function exporterOf(config: Config, { logger, environment = {} }: ApiOptions): SpanExporter | null {
+  const settings = exporterSettings(config, environment, logger);
+  if (settings === null) {
+    logger.info("distributed tracing is disabled by OTEL_SDK_DISABLED");
+    return null;
+  }
+  const { address, resource } = settings;
   logger.debug("distributed tracing enabled", {
     address,
-    "service-name": serviceName,
-    "service-instance-id": instanceId,
-    "sampling-rate": rate,
+    "service-name": resource["service.name"],
+    "service-instance-id": resource["service.instance.id"] ?? "",
+    "sampling-rate": config.distributedTracingSamplingRate,
   });
-  return new SpanExporter({ address, serviceName, instanceId, logger });
+  return new SpanExporter(settings, logger);
 }
 
 /** What the HTTP thread shows of the member. */

@@ -16,6 +16,28 @@ type ListenOptions = Pick<
   "listenClientUrls" | "listenClientHttpUrls" | "listenMetricsUrls" | "clientSkipClientSanVerification"
 >;
 
+/** Returns the listen URLs with port 0 replaced by the real port. `addresses` are in the order of `edgeListeners`. */
+export function boundUrls(
+  options: ListenOptions,
+  addresses: readonly string[],
+): Record<"clients" | "http" | "metrics", EtcdUrl[]> {
+  let first = 0;
+  const bound = (urls: readonly EtcdUrl[]): EtcdUrl[] => {
+    const listened = withoutRepeats(urls).map(addressText);
+    const own = addresses.slice(first, (first += listened.length));
+    return urls.map((url) => {
+      if (url.port !== 0 || url.scheme.startsWith("unix")) return url;
+      const port = Number(own[listened.indexOf(addressText(url))]!.split(":").at(-1));
+      return { ...url, port, text: url.text.replace(/:0+$/, `:${port}`) };
+    });
+  };
+  return {
+    clients: bound(options.listenClientUrls),
+    http: bound(options.listenClientHttpUrls),
+    metrics: bound(options.listenMetricsUrls),
+  };
+}
+
 /** Whether HTTP/1.1 is served on the same URLs as gRPC. */
 export function sharesPort({ listenClientHttpUrls }: Pick<Config, "listenClientHttpUrls">): boolean {
   return listenClientHttpUrls.length === 0;

@@ -156,7 +156,13 @@ class Member {
     const surroundings = { logger: this.#logger, expiry: new CertificateExpiry(registry) };
     const peerTls = openPeerTls(config, surroundings);
     const tls = openClientTls(config, surroundings);
-    const api = startApi(config, { logger: this.#logger, commandLine: process.argv.slice(1), fatal, tls });
+    const api = startApi(config, {
+      logger: this.#logger,
+      commandLine: process.argv.slice(1),
+      environment: process.env,
+      fatal,
+      tls,
+    });
     this.#api = api;
     this.#logger.info("starting an etcd server", {
       "etcd-version": serverVersionText,

@@ -4,6 +4,18 @@ import type { ConnectionOptions } from "node:tls";
 import { errorOf, GrpcCode } from "../errors/index.js";
 import { framed, messagesOf, statusText } from "./grpc-frames.js";
 
+interface RequestOptions {
+  readonly headers?: Readonly<Record<string, string>>;
+  readonly isGzipped?: boolean;
+}
+
+function gzipFramed(message: Uint8Array): Buffer {
+  const frame = framed(process.getBuiltinModule("node:zlib").gzipSync(message));
+  // The Compressed-Flag.
+  frame[0] = 1;
+  return frame;
+}
+
 export class GrpcClient {
   readonly #endpoint: string;
   readonly #timeoutMs: number;
@@ -18,22 +30,26 @@ export class GrpcClient {
   }
 
   /** The one message that answers the call. Throws EtcdError. */
-  async unary(path: string, request: Uint8Array): Promise<Uint8Array> {
+  async unary(path: string, request: Uint8Array, options: RequestOptions = {}): Promise<Uint8Array> {
     let answer: Uint8Array | undefined;
-    for await (const message of this.stream(path, request)) answer ??= message;
+    for await (const message of this.stream(path, request, options)) answer ??= message;
     if (answer === undefined) throw errorOf(GrpcCode.Internal, `${path}: an answer without a message`);
     return answer;
   }
 
   /** The messages that answer the call. Throws EtcdError, at the end or in the midst of them. */
-  async *stream(path: string, request: Uint8Array): AsyncGenerator<Uint8Array, void, undefined> {
-    const call = this.#call(path);
+  async *stream(
+    path: string,
+    request: Uint8Array,
+    { headers: metadata, isGzipped = false }: RequestOptions = {},
+  ): AsyncGenerator<Uint8Array, void, undefined> {
+    const call = this.#call(path, { ...metadata, ...(isGzipped && { "grpc-encoding": "gzip" }) });
     let head: IncomingHttpHeaders = {};
     const heard = (headers: IncomingHttpHeaders): void => void (head = headers);
     call.on("response", heard);
     call.on("trailers", heard);
     call.setTimeout(this.#timeoutMs, () => call.destroy(new Error("no answer in time")));
-    call.end(framed(request));
+    call.end(isGzipped ? gzipFramed(request) : framed(request));
     try {
       yield* messagesOf(call);
     } catch (error) {
@@ -50,13 +66,14 @@ export class GrpcClient {
     this.#session = null;
   }
 
-  #call(path: string): ClientHttp2Stream {
+  #call(path: string, metadata: Readonly<Record<string, string>>): ClientHttp2Stream {
     if (this.#session === null || this.#session.destroyed || this.#session.closed) {
       this.#session = connect(this.#endpoint, this.#tls);
       // Each call hears of it by itself.
       this.#session.on("error", () => {});
     }
     return this.#session.request({
+      ...metadata,
       ":method": "POST",
       ":path": path,
       "content-type": "application/grpc",

@@ -57,7 +57,10 @@ export async function listenToPeers(
     try {
       // What stands at a socket's path, mostly one that a killed server has left there, goes.
       if ("path" in address) rmSync(address.path, { force: true });
-      await network.listen(address, url.scheme === "https");
+      const port = await network.listen(address, url.scheme === "https");
+      logger.info("serving peer traffic", {
+        address: "path" in address ? address.path : url.text.replace(/^.*\/\/|:\d+$/g, "") + `:${port}`,
+      });
     } catch (error) {
       await network.close();
       const { code = "", message } = error as NodeJS.ErrnoException;

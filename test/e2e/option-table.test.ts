@@ -422,7 +422,7 @@ describe("a member with many options", () => {
   });
 
   test("--enable-pprof: the paths of net/http/pprof, and profiles in its form", async () => {
-    for (const name of ["", "cmdline", "goroutine", "threadcreate", "block", "mutex", "symbol"])
+    for (const name of ["", "allocs", "cmdline", "goroutine", "threadcreate", "block", "mutex", "symbol"])
       assert.equal((await get(`/debug/pprof/${name}`)).status, 200, name);
     assert.match((await get("/debug/pprof/heap?debug=1")).body.toString(), /^inuse_space\/bytes\n/);
     assert.match((await get("/debug/pprof/trace")).body.toString(), /no Go program/);

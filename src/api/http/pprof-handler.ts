@@ -28,6 +28,7 @@ const descriptions = {
   cmdline: "The command line of this process",
   profile: "CPU profile of JavaScript's threads. Its duration is the seconds parameter.",
   heap: "Memory that JavaScript's threads hold, by who has allocated it.",
+  allocs: "The same as heap, because V8 does not keep samples of freed objects.",
   threadcreate: "The threads of this process, by their names.",
   goroutine: "The same: there are no goroutines.",
   block: "Always empty: no thread of JavaScript waits for another.",
@@ -42,9 +43,9 @@ export function pprofHandlers({ profiles, commandLine }: PprofOptions): readonly
     if (threads === null) return failed("Could not enable CPU profiling: cpu profiling already in use");
     return answer(request, "profile", cpuProfile(threads, seconds));
   };
-  const heap: Handler = async (request) => {
+  const heap: (name: string) => Handler = (name) => async (request) => {
     const threads = await profiles({ kind: "heap" });
-    return threads === null ? failed("Could not read the heaps") : answer(request, "heap", heapProfile(threads));
+    return threads === null ? failed("Could not read the heaps") : answer(request, name, heapProfile(threads));
   };
   const threads: (name: string) => Handler = (name) => (request) => answer(request, name, threadProfile(name));
   const nothing: (name: string) => Handler = (name) => (request) => {
@@ -55,7 +56,8 @@ export function pprofHandlers({ profiles, commandLine }: PprofOptions): readonly
     "": () => ({ status: 200, headers: [["Content-Type", "text/html; charset=utf-8"]], body: index() }),
     cmdline: () => ({ status: 200, headers: [textType], body: commandLine.join("\0") }),
     profile: cpu,
-    heap,
+    heap: heap("heap"),
+    allocs: heap("allocs"),
     threadcreate: threads("threadcreate"),
     goroutine: threads("goroutine"),
     block: nothing("block"),

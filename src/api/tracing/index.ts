@@ -2,11 +2,12 @@
  * Traces of calls for OpenTelemetry (--enable-distributed-tracing). Nothing of it runs when that is off.
  * Thread: main.
  *
- *   const exporter = new SpanExporter({ address: "localhost:4317", … });
+ *   const exporter = new SpanExporter(exporterSettings(config, environment, logger), logger);
  *   const tracer = new CallTracer(exporter);
  *   tracer.begin(record);              // a call with CallFlag.Traced
  *   tracer.committed(callIds);         // its entry goes to apply
  *   tracer.end(callId, facts);         // it is answered
  */
 export { CallTracer, type TracedEnd } from "./call-tracer.js";
+export { exporterSettings } from "./exporter-settings.js";
 export { SpanExporter, type Span } from "./span-exporter.js";

@@ -1,11 +1,12 @@
 /**
- * Sends spans to an OpenTelemetry collector by OTLP over gRPC, in batches, as OpenTelemetry's own exporters do. Spans are
- * few and may be lost: what a collector does not take in time is dropped, and the log says so once.
- * Thread: main. Bound: `spansMax` wait.
+ * Exports spans to an OpenTelemetry collector in batches, by OTLP over gRPC. Spans that the collector does not accept in
+ * time are dropped, which is logged once per outage.
+ * Thread: main.
  */
 import type { Logger } from "../../base/index.js";
 import { GrpcClient } from "../../client/index.js";
 import { encodeOtlpSpan, encodeOtlpTraceRequest, type OtlpAttributeInit } from "../../proto/index.js";
+import type { ExporterSettings } from "./exporter-settings.js";
 
 export const SpanKind = { Internal: 1, Server: 2 } as const;
 
@@ -23,21 +24,6 @@ export interface Span {
   readonly hasFailed?: boolean;
 }
 
-export interface ExporterOptions {
-  /** "host:port" */
-  readonly address: string;
-  readonly serviceName: string;
-  /** "": not told. */
-  readonly instanceId: string;
-  readonly logger: Logger;
-}
-
-/** OpenTelemetry's defaults. */
-const spansMax = 2048;
-const batchMax = 512;
-const batchMs = 5000;
-const timeoutMs = 10_000;
-
 const exportPath = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
 const scopeName = "go.etcd.io/etcd";
 const statusError = 2;
@@ -46,26 +32,29 @@ const startTag = (7 << 3) | 1;
 const endTag = (8 << 3) | 1;
 
 export class SpanExporter {
-  readonly #options: ExporterOptions;
+  readonly #settings: ExporterSettings;
+  readonly #logger: Logger;
   readonly #client: GrpcClient;
   #waiting: Uint8Array[] = [];
   #timer: NodeJS.Timeout | null = null;
   #sending: Promise<void> | null = null;
   #hasFailed = false;
 
-  constructor(options: ExporterOptions) {
-    this.#options = options;
-    this.#client = new GrpcClient(options.address, timeoutMs);
+  constructor(settings: ExporterSettings, logger: Logger) {
+    this.#settings = settings;
+    this.#logger = logger;
+    this.#client = new GrpcClient(settings.address, settings.timeoutMs, settings.tls);
   }
 
   add(span: Span): void {
-    if (this.#waiting.length >= spansMax) return;
+    const { queueMax, batchMax, batchMs } = this.#settings;
+    if (this.#waiting.length >= queueMax) return;
     this.#waiting.push(encodeSpan(span));
     if (this.#waiting.length >= batchMax) void this.flush();
     else this.#timer ??= setTimeout(() => void this.flush(), batchMs).unref();
   }
 
-  /** Resolves once the collector has what had come, or has not taken it. */
+  /** Resolves once the queued spans are exported or dropped. */
   async flush(): Promise<void> {
     if (this.#timer !== null) clearTimeout(this.#timer);
     this.#timer = null;
@@ -81,17 +70,16 @@ export class SpanExporter {
   }
 
   async #send(spans: readonly Uint8Array[]): Promise<void> {
-    const { serviceName, instanceId, logger, address } = this.#options;
-    const resource = { "service.name": serviceName, ...(instanceId !== "" && { "service.instance.id": instanceId }) };
-    const scopeSpans = [{ scope: { name: scopeName }, spans }];
+    const { resource, address, headers, isGzipped, batchMax } = this.#settings;
     try {
-      await this.#client.unary(
-        exportPath,
-        encodeOtlpTraceRequest({ resourceSpans: [{ resource: { attributes: attributesOf(resource) }, scopeSpans }] }),
-      );
+      for (let at = 0; at < spans.length; at += batchMax) {
+        const scopeSpans = [{ scope: { name: scopeName }, spans: spans.slice(at, at + batchMax) }];
+        const resourceSpans = [{ resource: { attributes: attributesOf(resource) }, scopeSpans }];
+        await this.#client.unary(exportPath, encodeOtlpTraceRequest({ resourceSpans }), { headers, isGzipped });
+      }
       this.#hasFailed = false;
     } catch (error) {
-      if (!this.#hasFailed) logger.warn("the collector takes no spans", { address, error, spans: spans.length });
+      if (!this.#hasFailed) this.#logger.warn("failed to export spans", { address, error, spans: spans.length });
       this.#hasFailed = true;
     }
     this.#sending = null;

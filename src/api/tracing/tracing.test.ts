@@ -1,13 +1,15 @@
 /** Spans on their way to a collector, which the test is. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { createServer, type Http2Server, type ServerHttp2Stream } from "node:http2";
+import { createServer, type Http2Server, type IncomingHttpHeaders, type ServerHttp2Stream } from "node:http2";
 import type { AddressInfo } from "node:net";
 import { after, test } from "node:test";
-import { silentLogger } from "../../base/index.js";
+import { gunzipSync } from "node:zlib";
+import { silentLogger, type Environment, type Logger } from "../../base/index.js";
 import { CallBatchReader, callHeaderBytes, callRecord, MetadataTag } from "../../native/index.js";
 import { decodeOtlpSpan, decodeOtlpTraceRequest, type OtlpAttribute } from "../../proto/index.js";
 import { CallTracer } from "./call-tracer.js";
+import { exporterSettings, type ExporterSettings } from "./exporter-settings.js";
 import { SpanExporter, type Span } from "./span-exporter.js";
 
 const servers: Http2Server[] = [];
@@ -16,13 +18,13 @@ after(() => {
 });
 
 /** A collector that takes what it is sent; resolves with its port. */
-async function collect(take: (message: Buffer) => void): Promise<number> {
+async function collect(take: (message: Buffer, headers: IncomingHttpHeaders) => void): Promise<number> {
   const server = createServer();
-  server.on("stream", (stream: ServerHttp2Stream) => {
+  server.on("stream", (stream: ServerHttp2Stream, headers) => {
     const pieces: Buffer[] = [];
     stream.on("data", (piece: Buffer) => pieces.push(piece));
     stream.on("end", () => {
-      take(Buffer.concat(pieces).subarray(5));
+      take(Buffer.concat(pieces).subarray(5), headers);
       stream.respond({ ":status": 200, "content-type": "application/grpc" }, { waitForTrailers: true });
       stream.on("wantTrailers", () => stream.sendTrailers({ "grpc-status": "0" }));
       stream.end(Buffer.alloc(5));
@@ -34,14 +36,27 @@ async function collect(take: (message: Buffer) => void): Promise<number> {
   return (server.address() as AddressInfo).port;
 }
 
+function settingsOf(
+  { address = "localhost:4317", serviceName = "etcd", instanceId = "" },
+  env: Environment = {},
+  logger: Logger = silentLogger,
+): ExporterSettings {
+  const config = {
+    distributedTracingAddress: address,
+    distributedTracingServiceName: serviceName,
+    distributedTracingInstanceId: instanceId,
+  };
+  return exporterSettings(config, env, logger) ?? assert.fail("tracing is disabled");
+}
+
 const plain = (attributes: readonly OtlpAttribute[]): Record<string, unknown> =>
   Object.fromEntries(attributes.map(({ key, value }) => [key, value?.value?.value]));
 
 test("a batch has the service's name, and spans with their times", async () => {
   const taken: Buffer[] = [];
   const port = await collect((message) => taken.push(message));
-  const about = { serviceName: "shop", instanceId: "n1", logger: silentLogger };
-  const exporter = new SpanExporter({ address: `127.0.0.1:${port}`, ...about });
+  const settings = settingsOf({ address: `127.0.0.1:${port}`, serviceName: "shop", instanceId: "n1" });
+  const exporter = new SpanExporter(settings, silentLogger);
   const [traceId, id, parentId] = [Buffer.alloc(16, 1), Buffer.alloc(8, 2), Buffer.alloc(8, 3)];
   const times = { startMs: 1_797_744_226_123.456, endMs: 1_797_744_226_124 };
   exporter.add({
@@ -73,7 +88,7 @@ test("a collector that is not there costs spans and one line", async () => {
   const logger = { ...silentLogger, warn: (message: string) => void lines.push(message) };
   const port = await collect(() => {});
   servers.pop()!.close();
-  const exporter = new SpanExporter({ address: `127.0.0.1:${port}`, serviceName: "s", instanceId: "", logger });
+  const exporter = new SpanExporter(settingsOf({ address: `127.0.0.1:${port}` }), logger);
   const span: Span = {
     traceId: Buffer.alloc(16),
     id: Buffer.alloc(8),
@@ -87,7 +102,7 @@ test("a collector that is not there costs spans and one line", async () => {
     exporter.add(span);
     await exporter.flush();
   }
-  assert.deepEqual(lines, ["the collector takes no spans"]);
+  assert.deepEqual(lines, ["failed to export spans"]);
 });
 
 test("a write has spans from its request to its answer, below the one that its client names", () => {
@@ -133,4 +148,60 @@ test("a write has spans from its request to its answer, below the one that its c
   tracer.end(8, { ...end, path: "/etcdserverpb.Maintenance/Status", code: 14 });
   assert.deepEqual([spans.length, spans[0]!.parentId.length, spans[0]!.hasFailed], [1, 0, true]);
   assert.notEqual(Buffer.from(spans[0]!.traceId).toString("hex"), trace);
+});
+
+test("OTEL_* variables set the endpoint, headers, compression, batch size and resource", async () => {
+  const requests: { message: Buffer; headers: IncomingHttpHeaders }[] = [];
+  const port = await collect((message, headers) => requests.push({ message, headers }));
+  const env = {
+    OTEL_EXPORTER_OTLP_ENDPOINT: `http://127.0.0.1:${port}`,
+    OTEL_EXPORTER_OTLP_HEADERS: "overridden=yes",
+    OTEL_EXPORTER_OTLP_TRACES_HEADERS: "Authorization=Basic%20YQ==, x-tenant = blue",
+    OTEL_EXPORTER_OTLP_COMPRESSION: "gzip",
+    OTEL_BSP_MAX_EXPORT_BATCH_SIZE: "2",
+    OTEL_RESOURCE_ATTRIBUTES: "k8s.cluster.name=a%2Cb,service.name=overridden",
+    OTEL_SERVICE_NAME: "shop",
+  };
+  const exporter = new SpanExporter(settingsOf({}, env), silentLogger);
+  const ids = { traceId: Buffer.alloc(16), id: Buffer.alloc(8), parentId: Buffer.alloc(0) };
+  for (let i = 0; i < 5; i++) exporter.add({ ...ids, name: "put", kind: 2, startMs: 1, endMs: 2 });
+  await exporter.close();
+  const batches = requests.map(({ message }) => decodeOtlpTraceRequest(gunzipSync(message)).resourceSpans[0]!);
+  assert.deepEqual(
+    batches.map(({ scopeSpans }) => scopeSpans[0]!.spans.length),
+    [2, 2, 1],
+  );
+  assert.deepEqual(plain(batches[0]!.resource!.attributes), { "k8s.cluster.name": "a,b", "service.name": "shop" });
+  const names = ["authorization", "x-tenant", "grpc-encoding", "overridden"];
+  assert.deepEqual(
+    names.map((name) => requests[0]!.headers[name]),
+    ["Basic YQ==", "blue", "gzip", undefined],
+  );
+});
+
+test("flags take precedence over OTEL_* variables, and invalid variables are logged without their values", () => {
+  const warnings: unknown[] = [];
+  const logger = { ...silentLogger, warn: (_: string, fields: unknown) => void warnings.push(fields) };
+  const env = {
+    OTEL_EXPORTER_OTLP_ENDPOINT: "http://other:1",
+    OTEL_SERVICE_NAME: "other",
+    OTEL_EXPORTER_OTLP_HEADERS: "a=1,secret,b=%zz,c=x%0Ay",
+    OTEL_BSP_SCHEDULE_DELAY: "5s",
+  };
+  const { address, resource, headers, batchMs } = settingsOf({ address: "given:1", serviceName: "given" }, env, logger);
+  assert.deepEqual([address, resource, headers, batchMs], ["given:1", { "service.name": "given" }, { a: "1" }, 5000]);
+  const variables = ["OTEL_EXPORTER_OTLP_HEADERS", "OTEL_BSP_SCHEDULE_DELAY"];
+  assert.deepEqual(
+    warnings,
+    variables.map((name) => ({ "environment-variable": name })),
+  );
+  assert.throws(() => settingsOf({}, { OTEL_SDK_DISABLED: "TRUE" }), /tracing is disabled/);
+});
+
+test("the collector's address may be a gRPC target", () => {
+  const targets = ["dns:///otel:4317", "dns:otel:4317", "passthrough:///otel:4317", "dns:///otel", "dns:4317"];
+  assert.deepEqual(
+    targets.map((address) => settingsOf({ address }).address),
+    ["otel:4317", "otel:4317", "otel:4317", "otel:443", "dns:4317"],
+  );
 });

@@ -1,13 +1,13 @@
 /** `etcd gateway start`: flags, checks and texts of etcd's etcdmain/gateway.go. */
 import { lookup } from "node:dns/promises";
-import { createServer, type Server } from "node:net";
+import { createServer, type AddressInfo, type Server } from "node:net";
 import { systemReason } from "../../base/index.js";
 import { command, CommandError, duration, ExitCode, print, quoted, text, texts, truth } from "../../cli/index.js";
 import type { Command, Values } from "../../cli/index.js";
 import { discoverEndpoints } from "../discovery.js";
 import { splitHostPort, type HostPort } from "../host-port.js";
 import { Refusal, type Surroundings } from "../surroundings.js";
-import { socketOptions, TcpProxy, type Remote } from "./tcp-proxy.js";
+import { addressOf, socketOptions, TcpProxy, type Remote } from "./tcp-proxy.js";
 
 const flags = {
   "listen-addr": text("listen address", "127.0.0.1:23790"),
@@ -78,6 +78,8 @@ export function gatewayCommand({ commandLine, openLogger, ready, stopped }: Surr
     await refuseLoops(address, own, remotes);
     if (remotes.length === 0) give("no endpoints found\n");
     const server = await listen(address, own);
+    const { address: host, port } = server.address() as AddressInfo;
+    logger.info("listening for gateway client requests", { address: addressOf({ host, port }) });
     ready(logger);
     new TcpProxy(remotes, values["retry-delay"], logger).serve(server);
     await stopped;

@@ -125,12 +125,21 @@ async function start({ flags: options, cleanups }: Call<typeof flags>, surroundi
   const front = open(options, files, httpSocketPath, served);
   addGrpcMetrics(front, served);
   files?.onChange((material) => front.edge.setTls(listenRules(files.settings, material)));
-  logger.info("listening for gRPC proxy client requests", { address: options["listen-addr"] });
+  const [clients = "", metricsAddress = ""] = front.edge.addresses;
+  const address = withBoundPort(options["listen-addr"], clients);
+  logger.info("listening for gRPC proxy client requests", { address });
   if (options["metrics-addr"] !== "")
-    logger.info("gRPC proxy listening for metrics", { address: options["metrics-addr"] });
-  logger.info("started gRPC proxy", { address: options["listen-addr"] });
+    logger.info("gRPC proxy listening for metrics", {
+      address: withBoundPort(options["metrics-addr"], metricsAddress),
+    });
+  logger.info("started gRPC proxy", { address });
   ready(logger);
   await stopped;
+}
+
+/** Replaces port 0 in `given` with the port of the listener's real address. */
+function withBoundPort(given: string, bound: string): string {
+  return given.replace(/:0$/, bound.slice(bound.lastIndexOf(":")));
 }
 
 function addGrpcMetrics({ edge }: Front, served: readonly ServedMethod[]): void {
