@@ -4,7 +4,8 @@ import { Agent as HttpAgent } from "node:http";
 import { Agent as HttpsAgent } from "node:https";
 import type { NodeHttpHandler, NodeHttpHandlerOptions } from "@smithy/node-http-handler";
 import type { Environment } from "../base/index.js";
-import { systemCas } from "../tls/index.js";
+import { rootCertificates } from "node:tls";
+import { systemRoots } from "../native/index.js";
 import { BackupError } from "./backup-error.js";
 import { proxyFor } from "./proxy-settings.js";
 
@@ -27,7 +28,7 @@ export class S3Transport {
 
   static async open(environment: Environment, caFile: string | undefined): Promise<S3Transport> {
     try {
-      return new S3Transport(environment, caFile === undefined ? systemCas() : await readFile(caFile));
+      return new S3Transport(environment, caFile === undefined ? defaultCas(environment) : await readFile(caFile));
     } catch (error) {
       throw new BackupError(`cannot read AWS_CA_BUNDLE: ${(error as Error).message}`);
     }
@@ -59,4 +60,11 @@ async function proxyAgents(proxy: string, ca: Buffer): Promise<Agents> {
   // The constructor's options apply only to the connection with the proxy. These apply to the tunnelled one.
   httpsAgent.options.ca = ca;
   return { httpAgent: new HttpProxyAgent(proxy, { keepAlive: true, ca }), httpsAgent };
+}
+
+/** Returns the system's trust store. Node's bundled CAs replace a missing one, unless the operator has selected it. */
+function defaultCas(environment: Environment): Buffer {
+  const roots = systemRoots();
+  const isSelected = Boolean(environment["SSL_CERT_FILE"] || environment["SSL_CERT_DIR"]);
+  return roots.length > 0 || isSelected ? roots : Buffer.from(rootCertificates.join("\n"));
 }

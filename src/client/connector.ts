@@ -1,14 +1,7 @@
 /** Finds the endpoint that answers: all are tried, one soon after the other, again and again. */
-import type { ClientHttp2Session, SecureClientSessionOptions } from "node:http2";
-
-/** What a TLS connection needs; certificates as PEM. */
-export interface TlsOptions {
-  readonly ca?: SecureClientSessionOptions["ca"];
-  readonly cert?: SecureClientSessionOptions["cert"];
-  readonly key?: SecureClientSessionOptions["key"];
-  readonly serverName?: string | undefined;
-  readonly skipVerify: boolean;
-}
+import type { ClientHttp2Session, ClientSessionOptions } from "node:http2";
+import type { TlsDialer } from "./tls-dialer.js";
+import { loadTlsDialer, type TlsOptions } from "./tls-options.js";
 
 export interface Connected {
   readonly endpoint: string;
@@ -25,6 +18,7 @@ export class Connector {
   /** Where the next connection may lead. */
   endpoints: readonly string[];
   readonly #tls: TlsOptions | undefined;
+  #tlsDialer: TlsDialer | undefined;
   #first = 0;
   #lastError = "";
   #isClosed = false;
@@ -56,11 +50,23 @@ export class Connector {
   /** Waits for as long as it takes, or until it is closed. */
   async connect(): Promise<Connected> {
     for (let pauseMs = pauseMsMin; ; pauseMs = Math.min(pauseMsMax, pauseMs * 2)) {
-      const connected = await this.#tryAll();
+      const connected = await this.#attempt();
       if (connected !== null) return connected;
       if (this.#isClosed) throw new Error("the client is closed");
       await new Promise((resolve) => setTimeout(resolve, pauseMs));
     }
+  }
+
+  async #attempt(): Promise<Connected | null> {
+    const isSecure = (endpoint: string): boolean =>
+      addressOf(endpoint, this.#tls !== undefined).url.startsWith("https:");
+    try {
+      if (this.endpoints.some(isSecure)) this.#tlsDialer ??= await loadTlsDialer(this.#tls);
+    } catch (error) {
+      this.#lastError = (error as Error).message;
+      return null;
+    }
+    return this.#tryAll();
   }
 
   #tryAll(): Promise<Connected | null> {
@@ -100,14 +106,9 @@ export class Connector {
 
   #open(endpoint: string): ClientHttp2Session {
     const { url, path } = addressOf(endpoint, this.#tls !== undefined);
-    const options: SecureClientSessionOptions = { settings: { enablePush: false, initialWindowSize: windowBytes } };
-    if (path !== undefined && !url.startsWith("https:"))
-      options.createConnection = () => process.getBuiltinModule("node:net").connect(path);
-    const { ca, cert, key, serverName, skipVerify } = this.#tls ?? { skipVerify: false };
-    if (url.startsWith("https:")) {
-      Object.assign(options, { ca, cert, key, rejectUnauthorized: !skipVerify, socketPath: path, path });
-      if (serverName !== undefined && serverName !== "") options.servername = serverName;
-    }
+    const options: ClientSessionOptions = { settings: { enablePush: false, initialWindowSize: windowBytes } };
+    if (url.startsWith("https:")) options.createConnection = () => this.#tlsDialer!.connect(url, path);
+    else if (path !== undefined) options.createConnection = () => process.getBuiltinModule("node:net").connect(path);
     // Loaded here, as it takes longer than many commands do.
     const session = process.getBuiltinModule("node:http2").connect(url, options);
     // Each call hears of it by itself.
@@ -134,6 +135,7 @@ export function plainAddress(endpoint: string, hasTls: boolean): string | null {
 /** A connection's failure in Go's words, as operators search for them. */
 function dialText(error: Error): string {
   const { code, syscall, address, port } = error as NodeJS.ErrnoException & { address?: string; port?: number };
+  if (error.message.startsWith("tls: ")) return `authentication handshake failed: ${error.message}`;
   if (syscall !== "connect" || address === undefined) return error.message;
   const words = { ECONNREFUSED: "connection refused", EHOSTUNREACH: "no route to host", ETIMEDOUT: "i/o timeout" };
   const place =

@@ -6,9 +6,10 @@ import type { ClientHttp2Stream, IncomingHttpHeaders, OutgoingHttpHeaders } from
 import { ErrAuthNotEnabled, ErrAuthOldRevision, ErrInvalidAuthToken, ErrUserEmpty } from "../errors/index.js";
 import { errorOf, EtcdError, GrpcCode, grpcCodeNames } from "../errors/index.js";
 import { decodeAuthenticateResponse, encodeAuthenticateRequest } from "../proto/index.js";
-import { Connector, plainAddress, type Connected, type TlsOptions } from "./connector.js";
+import { Connector, plainAddress, type Connected } from "./connector.js";
 import { framed, MessageTooLongError, messagesOf, readingFailed, statusText } from "./grpc-frames.js";
 import { KeepAlive, type KeepAliveOptions } from "./keep-alive.js";
+import type { TlsOptions } from "./tls-options.js";
 import { UnaryCall } from "./unary-call.js";
 
 export interface EtcdClientOptions {

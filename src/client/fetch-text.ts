@@ -1,15 +1,17 @@
 /** What an endpoint answers to HTTP, such as its /metrics. */
 import type { IncomingMessage } from "node:http";
-import type { TlsOptions } from "./connector.js";
+import { loadTlsDialer, type TlsOptions } from "./tls-options.js";
 
 const silentMs = 5000;
 
 /** Throws when there is no answer. */
 export async function fetchText(url: string, tls: TlsOptions | undefined): Promise<string> {
-  const { get } = url.startsWith("https:") ? await import("node:https") : await import("node:http");
-  const { ca, cert, key, skipVerify = false } = tls ?? {};
+  const { get } = await import("node:http");
+  const dialer = url.startsWith("https:") ? await loadTlsDialer(tls, "http/1.1") : null;
+  // The dialer returns the plaintext end of its connection.
+  const secure = dialer && { protocol: "http:", createConnection: () => dialer.connect(url).setTimeout(silentMs) };
   const response = await new Promise<IncomingMessage>((resolve, reject) => {
-    const request = get(url, { ca, cert, key, rejectUnauthorized: !skipVerify, timeout: silentMs }, resolve);
+    const request = get(url, { timeout: silentMs, ...secure }, resolve);
     request.once("timeout", () => request.destroy(new Error(`${url}: no answer in time`)));
     request.once("error", reject);
   });

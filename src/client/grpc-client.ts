@@ -1,8 +1,9 @@
 /** gRPC calls to one endpoint, on one HTTP/2 connection that is made with the first of them. */
 import { connect, type ClientHttp2Session, type ClientHttp2Stream, type IncomingHttpHeaders } from "node:http2";
-import type { ConnectionOptions } from "node:tls";
 import { errorOf, GrpcCode } from "../errors/index.js";
 import { framed, messagesOf, statusText } from "./grpc-frames.js";
+import type { TlsDialer } from "./tls-dialer.js";
+import { loadTlsDialer, type TlsOptions } from "./tls-options.js";
 
 interface RequestOptions {
   readonly headers?: Readonly<Record<string, string>>;
@@ -19,11 +20,12 @@ function gzipFramed(message: Uint8Array): Buffer {
 export class GrpcClient {
   readonly #endpoint: string;
   readonly #timeoutMs: number;
-  readonly #tls: ConnectionOptions;
+  readonly #tls: TlsOptions;
+  #tlsDialer: TlsDialer | undefined;
   #session: ClientHttp2Session | null = null;
 
   /** `endpoint`: an http or https URL, or host:port. `timeoutMs`: how long an answer may be silent. `tls` is for https. */
-  constructor(endpoint: string, timeoutMs: number, tls: ConnectionOptions = {}) {
+  constructor(endpoint: string, timeoutMs: number, tls: TlsOptions = {}) {
     this.#tls = tls;
     this.#endpoint = endpoint.includes("://") ? endpoint : `http://${endpoint}`;
     this.#timeoutMs = timeoutMs;
@@ -43,6 +45,7 @@ export class GrpcClient {
     request: Uint8Array,
     { headers: metadata, isGzipped = false }: RequestOptions = {},
   ): AsyncGenerator<Uint8Array, void, undefined> {
+    if (this.#endpoint.startsWith("https:")) this.#tlsDialer ??= await loadTlsDialer(this.#tls);
     const call = this.#call(path, { ...metadata, ...(isGzipped && { "grpc-encoding": "gzip" }) });
     let head: IncomingHttpHeaders = {};
     const heard = (headers: IncomingHttpHeaders): void => void (head = headers);
@@ -68,7 +71,8 @@ export class GrpcClient {
 
   #call(path: string, metadata: Readonly<Record<string, string>>): ClientHttp2Stream {
     if (this.#session === null || this.#session.destroyed || this.#session.closed) {
-      this.#session = connect(this.#endpoint, this.#tls);
+      const dialer = this.#tlsDialer;
+      this.#session = connect(this.#endpoint, dialer && { createConnection: () => dialer.connect(this.#endpoint) });
       // Each call hears of it by itself.
       this.#session.on("error", () => {});
     }

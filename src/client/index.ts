@@ -9,7 +9,6 @@
  *   const cluster = new EtcdClient({ endpoints, tls, user });          // waits, and goes to another endpoint
  *   const answer = await cluster.call("/etcdserverpb.KV/Range", request, { deadline, isRepeatable: true });
  */
-export type { TlsOptions } from "./connector.js";
 export { copyDatabase } from "./database-copy.js";
 export {
   clientText,
@@ -25,5 +24,6 @@ export { fetchText } from "./fetch-text.js";
 export { GrpcClient } from "./grpc-client.js";
 export { LeaseSession, renewals } from "./lease-session.js";
 export { srvEndpoints, type SrvEndpoint } from "./srv.js";
+export { loadTlsDialer, tlsOptionsFault, type TlsOptions } from "./tls-options.js";
 export { Watch, type WatchOptions } from "./watch.js";
 export { isNoSuchRecord, lookupSrv } from "./srv-lookup.js";

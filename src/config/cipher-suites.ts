@@ -36,15 +36,29 @@ const goAlone: ReadonlySet<string> = new Set([
   "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256",
 ]);
 
-/** Why a name cannot be asked for; undefined: it can. */
-export function cipherSuiteFault(name: string): string | undefined {
-  if (cipherSuiteId(name) !== undefined) return undefined;
-  return goAlone.has(name)
-    ? `cipher suite ${JSON.stringify(name)} is not supported by this version: leave it out`
-    : `unexpected TLS cipher suite ${JSON.stringify(name)}`;
+/** Returns why a list cannot be used: it has an unknown name, or no suite that is implemented. */
+export function cipherSuitesFault(names: readonly string[]): string | undefined {
+  const missing = unsupportedCipherSuites(names);
+  const unknown = missing.find((name) => !goAlone.has(name));
+  if (unknown !== undefined) return `unexpected TLS cipher suite ${JSON.stringify(unknown)}`;
+  if (names.length === 0 || missing.length < names.length) return undefined;
+  return `none of the cipher suites ${missing.join(", ")} is supported: add an ECDHE suite with GCM or CHACHA20_POLY1305`;
 }
 
-export function cipherSuiteId(name: string): number | undefined {
-  // Two have names without their hash from former days.
-  return served[name] ?? (name.endsWith("_CHACHA20_POLY1305") ? served[`${name}_SHA256`] : undefined);
+/** The log message for a list of which only a part is used. */
+export const unsupportedCipherSuitesMessage = "ignoring unsupported cipher suites";
+
+export function unsupportedCipherSuites(names: readonly string[]): string[] {
+  return names.filter((name) => cipherSuiteId(name) === undefined);
+}
+
+/** Returns the IANA numbers of the supported suites in a list. */
+export function cipherSuiteIds(names: readonly string[]): number[] {
+  return names.flatMap((name) => cipherSuiteId(name) ?? []);
+}
+
+function cipherSuiteId(name: string): number | undefined {
+  // Go also knows two suites by older names, without the hash.
+  const id = served[name] ?? (name.endsWith("_CHACHA20_POLY1305") ? served[`${name}_SHA256`] : undefined);
+  return typeof id === "number" ? id : undefined;
 }

@@ -4,7 +4,7 @@
  */
 import { isIP } from "node:net";
 import { autoCompactionRule } from "./auto-compaction.js";
-import { cipherSuiteFault } from "./cipher-suites.js";
+import { cipherSuitesFault } from "./cipher-suites.js";
 import { hasFeature } from "./feature-gates.js";
 import { addressText, type EtcdUrl } from "./go-url.js";
 import { printDuration, type Option } from "./kinds.js";
@@ -204,7 +204,7 @@ function checkTlsWords({ tlsMinVersion, tlsMaxVersion, cipherSuites }: Config): 
     throw new ConfigError(`min version (${tlsMinVersion}) is greater than max version (${tlsMaxVersion})`);
   if (tlsMinVersion === "TLS1.3" && cipherSuites.length > 0)
     throw new ConfigError("cipher suites cannot be configured when only TLS1.3 is enabled");
-  const fault = cipherSuites.map(cipherSuiteFault).find((found) => found !== undefined);
+  const fault = cipherSuitesFault(cipherSuites);
   if (fault !== undefined) throw new ConfigError(fault);
 }
 

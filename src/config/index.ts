@@ -11,7 +11,12 @@
  * An option is one row of `options.ts`: flag, environment variable, file key, help and documentation follow from it.
  */
 export { autoCompactionRule, type AutoCompactionRule } from "./auto-compaction.js";
-export { cipherSuiteFault, cipherSuiteId } from "./cipher-suites.js";
+export {
+  cipherSuiteIds,
+  cipherSuitesFault,
+  unsupportedCipherSuites,
+  unsupportedCipherSuitesMessage,
+} from "./cipher-suites.js";
 export { ConfigError, makeConfig, printConfig, type Config } from "./config.js";
 export { featureGateStates, gateLines, hasFeature, type FeatureGate, type GateName } from "./feature-gates.js";
 export { helpText, usageText } from "./help.js";

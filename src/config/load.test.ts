@@ -78,9 +78,16 @@ describe("refusals, with etcd's text and exit status", () => {
     assert.deepEqual(failure(["--auto-compaction-retention=-5m"]), [1, text]);
   });
 
-  test("a cipher suite that Go has and the library lacks is refused by name", () => {
-    const text = 'cipher suite "TLS_RSA_WITH_AES_128_CBC_SHA" is not supported by this version: leave it out';
-    assert.deepEqual(failure(["--cipher-suites=TLS_RSA_WITH_AES_128_CBC_SHA"]), [1, text]);
+  test("unsupported cipher suites cause a warning, unless none is left or a name is unknown", () => {
+    const [legacy, usable] = ["TLS_RSA_WITH_AES_128_CBC_SHA", "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"];
+    const result = loadConfig([`--cipher-suites=${legacy},${usable}`], {});
+    assert.ok(result.kind === "config");
+    assert.deepEqual(result.warnings.at(-1), {
+      message: "ignoring unsupported cipher suites",
+      fields: { "cipher-suites": [legacy] },
+    });
+    assert.match(failure([`--cipher-suites=${legacy}`]).join(" "), /^1 none of the cipher suites TLS_RSA_\w+ is/);
+    assert.deepEqual(failure([`--cipher-suites=${usable},TLS_X`]), [1, 'unexpected TLS cipher suite "TLS_X"']);
   });
 
   test("a secure URL needs a certificate", () => {

@@ -3,6 +3,7 @@
  * configuration file alone. Says what etcd says when something is wrong, and with its exit codes.
  */
 import type { Environment } from "../base/index.js";
+import { unsupportedCipherSuites, unsupportedCipherSuitesMessage } from "./cipher-suites.js";
 import { advertiseDefaultHost } from "./advertise.js";
 import { ConfigError, makeConfig, type Config } from "./config.js";
 import { readConfigFile } from "./config-file.js";
@@ -91,6 +92,9 @@ function loaded(given: Map<OptionName, unknown>, warnings: ConfigWarning[]): Loa
   given.delete("v2-deprecation");
   const config = makeConfig(given);
   warnings.push(...ignoredSettings(config));
+  const suites = unsupportedCipherSuites(config.cipherSuites);
+  if (suites.length > 0)
+    warnings.push({ message: unsupportedCipherSuitesMessage, fields: { "cipher-suites": suites } });
   if (hasFeature(config, "LeaseCheckpoint") && !hasFeature(config, "LeaseCheckpointPersist")) {
     warnings.push({
       message:

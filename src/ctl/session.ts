@@ -7,6 +7,7 @@ import {
   rpcText,
   type EtcdClientOptions,
   type Failure,
+  tlsOptionsFault,
   type TlsOptions,
 } from "../client/index.js";
 import { askPassword, CommandError, ExitCode, log, printError, readEnvironment } from "../cli/index.js";
@@ -80,6 +81,8 @@ export class Session {
     overrides: Partial<EtcdClientOptions> = {},
   ): Promise<EtcdClient> {
     if (endpoints.length === 0) throw new CommandError(ExitCode.BadConnection, "etcdclient: no available endpoints");
+    const fault = await tlsOptionsFault(target.tls);
+    if (fault !== undefined) throw new CommandError(ExitCode.BadArgs, fault);
     const { flags } = this;
     const client = new EtcdClient({
       endpoints,

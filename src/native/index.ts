@@ -96,7 +96,15 @@ export {
   type RecordState,
 } from "./record-reads.js";
 export { ReplyBatchWriter, ReplyKind } from "./reply-batch.js";
-export { TlsSockets, type TlsNews, type TlsRejected } from "./tls-sockets.js";
+export {
+  systemRoots,
+  tlsDialConfig,
+  TlsSockets,
+  type TlsDestination,
+  type TlsDialConfig,
+  type TlsNews,
+  type TlsRejected,
+} from "./tls-sockets.js";
 export {
   WalFlag,
   createWalDoor,

@@ -35,30 +35,57 @@ export interface TlsNews {
   readonly failed: readonly { readonly dial: number; readonly error: NodeJS.ErrnoException }[];
 }
 
+export interface TlsDestination {
+  readonly host: string;
+  readonly port: number;
+  /** A Unix socket to connect to instead. */
+  readonly path: string | null;
+  /** The host that the server's certificate must be valid for. */
+  readonly serverName: string;
+  readonly localAddress: string | null;
+}
+
+/** A parsed configuration for outgoing connections; an opaque object of the addon. */
+export interface TlsDialConfig {
+  readonly __brand: "TlsDialConfig";
+}
+
 /** As declared in native/addon/src/tls_sockets.rs. */
 interface TlsSocketsDoor {
   listen(host: string, port: number, checksHosts: boolean): string;
-  dial(host: string, port: number, local: string | null): { dial: number; fd: number };
+  dial(destination: TlsDestination, config: TlsDialConfig): { dial: number; fd: number };
   take(): {
     accepted: TlsAccepted[];
     rejected: TlsRejected[];
     failed: { dial: number; errno: number; error: string }[];
   };
-  setTls(listening: TlsRules | null, dialling: TlsRules): void;
+  setTls(listening: TlsRules): void;
   close(): void;
 }
 
 // The addon is built from this tree, or published with this version.
 const native = addon as {
-  TlsSocketsDoor: { start(listening: TlsRules | null, dialling: TlsRules, onWake: () => void): TlsSocketsDoor };
+  TlsSocketsDoor: { start(listening: TlsRules | null, onWake: () => void): TlsSocketsDoor };
+  TlsDialConfig: new (rules: TlsRules, protocols: readonly string[]) => TlsDialConfig;
+  systemRoots(): Buffer;
 };
+
+/** `protocols` are offered by ALPN. Throws if the certificate, the key or the CAs are unusable. */
+export function tlsDialConfig(rules: TlsRules, protocols: readonly string[] = []): TlsDialConfig {
+  return new native.TlsDialConfig(rules, protocols);
+}
+
+/** Reads the system's trust store as Go does, honouring SSL_CERT_FILE and SSL_CERT_DIR. Returns PEM, which may be empty. */
+export function systemRoots(): Buffer {
+  return native.systemRoots();
+}
 
 export class TlsSockets {
   readonly #door: TlsSocketsDoor;
 
   /** `listening` is for clients, if any may come. `onNews` runs when there is something to `take`. */
-  constructor(listening: TlsRules | null, dialling: TlsRules, onNews: () => void) {
-    this.#door = native.TlsSocketsDoor.start(listening, dialling, onNews);
+  constructor(listening: TlsRules | null, onNews: () => void) {
+    this.#door = native.TlsSocketsDoor.start(listening, onNews);
   }
 
   /**
@@ -73,9 +100,9 @@ export class TlsSockets {
     }
   }
 
-  /** A connection's number, and its socket, which takes bytes at once; `local`: from where, if it matters. */
-  dial(host: string, port: number, local: string | null): { readonly dial: number; readonly fd: number } {
-    return this.#door.dial(host, port, local);
+  /** A connection's number, and its socket, which takes bytes at once. */
+  dial(destination: TlsDestination, config: TlsDialConfig): { readonly dial: number; readonly fd: number } {
+    return this.#door.dial(destination, config);
   }
 
   take(): TlsNews {
@@ -84,8 +111,8 @@ export class TlsSockets {
   }
 
   /** For handshakes from now on. Throws when they cannot be used, and then the former ones stay. */
-  setTls(listening: TlsRules | null, dialling: TlsRules): void {
-    this.#door.setTls(listening, dialling);
+  setTls(listening: TlsRules): void {
+    this.#door.setTls(listening);
   }
 
   /** Ends all connections. */

@@ -4,8 +4,8 @@
  */
 import { Socket, type OnReadOpts } from "node:net";
 import { assert, type Logger } from "../base/index.js";
-import { TlsSockets } from "../native/index.js";
-import { dialRules, listenRules, logRejected, strangersDialRules, type TlsFiles } from "../tls/index.js";
+import { tlsDialConfig, TlsSockets, type TlsDialConfig } from "../native/index.js";
+import { dialRules, listenRules, logRejected, anonymousDialRules, type TlsFiles } from "../tls/index.js";
 
 interface Destination {
   readonly host: string;
@@ -18,12 +18,13 @@ export class PeerTls {
   readonly #files: TlsFiles | null;
   readonly #logger: Logger;
   #sockets: TlsSockets | null = null;
+  #dialConfig: TlsDialConfig | null = null;
   /** Who gets the clients of each listener. */
   readonly #accept: ((socket: Socket) => void)[] = [];
   /** Connections that this member has made, by their numbers. */
   readonly #dialled = new Map<number, Socket>();
 
-  /** `files`: what is shown to other members, and who vouches for them; null: nothing, and those whom all trust. */
+  /** `files`: our peer certificate and the CAs that verify peers. If null, present none and use the system CAs. */
   constructor(files: TlsFiles | null, logger: Logger) {
     this.#files = files;
     this.#logger = logger;
@@ -40,7 +41,8 @@ export class PeerTls {
   /** What is written waits until the handshake is over. */
   dial({ host, port, localAddress }: Destination, onread?: OnReadOpts): Socket {
     try {
-      const { dial, fd } = this.#started().dial(host, port, localAddress ?? null);
+      const destination = { host, port, path: null, serverName: host, localAddress: localAddress ?? null };
+      const { dial, fd } = this.#started().dial(destination, this.#dialConfig!);
       const socket = new Socket({ fd, readable: true, writable: true, ...(onread && { onread }) });
       this.#dialled.set(dial, socket);
       return socket.on("close", () => this.#dialled.delete(dial));
@@ -57,10 +59,14 @@ export class PeerTls {
   #started(): TlsSockets {
     if (this.#sockets !== null) return this.#sockets;
     const files = this.#files;
-    if (files === null) return (this.#sockets = new TlsSockets(null, strangersDialRules(), () => this.#take()));
-    const { settings, material } = files;
-    const sockets = new TlsSockets(listenRules(settings, material), dialRules(settings, material), () => this.#take());
-    files.onChange((changed) => sockets.setTls(listenRules(settings, changed), dialRules(settings, changed)));
+    this.#dialConfig = tlsDialConfig(files === null ? anonymousDialRules() : dialRules(files.settings, files.material));
+    const sockets = new TlsSockets(files && listenRules(files.settings, files.material), () => this.#take());
+    files?.onChange((changed) => {
+      // Either call can throw, and then nothing has changed.
+      const dialConfig = tlsDialConfig(dialRules(files.settings, changed));
+      sockets.setTls(listenRules(files.settings, changed));
+      this.#dialConfig = dialConfig;
+    });
     return (this.#sockets = sockets);
   }
 

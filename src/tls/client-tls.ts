@@ -1,40 +1,56 @@
-/** How this member is a client of others: of the members of its cluster, and of a discovery service. Files are read now. */
+/** The TLS options with which a member calls other members' client ports, and a discovery service. */
 import { readFileSync } from "node:fs";
-import type { ConnectionOptions } from "node:tls";
+import { openErrorText } from "../base/index.js";
 import type { Config } from "../config/index.js";
-import { systemCas } from "./system-cas.js";
+import { TlsError } from "./tls-error.js";
 
 interface ClientFiles {
   readonly cert: string;
   readonly key: string;
-  /** Empty: whom the system trusts. */
+  /** If all are empty, the system's trust store is used. */
   readonly cas: readonly string[];
-  readonly skipsCheck: boolean;
+  readonly skipVerify: boolean;
 }
 
-function optionsOf({ cert, key, cas, skipsCheck }: ClientFiles): ConnectionOptions {
-  const given = cas.filter((path) => path !== "").map((path) => readFileSync(path));
+interface ClientTls {
+  readonly ca?: string;
+  readonly cert?: Buffer;
+  readonly key?: Buffer;
+  readonly skipVerify: boolean;
+}
+
+/** Throws TlsError. */
+export function readTlsFile(path: string): Buffer {
+  try {
+    return readFileSync(path);
+  } catch (error) {
+    throw new TlsError(openErrorText(path, error));
+  }
+}
+
+function optionsOf({ cert, key, cas, skipVerify }: ClientFiles): ClientTls {
+  const given = cas.filter((path) => path !== "").map(readTlsFile);
   return {
-    ca: given.length > 0 ? given : systemCas(),
-    ...(cert !== "" && key !== "" && { cert: readFileSync(cert), key: readFileSync(key) }),
-    rejectUnauthorized: !skipsCheck,
+    ...(given.length > 0 && { ca: given.join("\n") }),
+    ...(cert !== "" && key !== "" && { cert: readTlsFile(cert), key: readTlsFile(key) }),
+    skipVerify,
   };
 }
 
-/** For client URLs of other members, whose certificates are as this one's. */
-export function memberClientOptions(config: Config): ConnectionOptions {
+/** For the client URLs of other members, which are assumed to have certificates like this one's. Throws TlsError. */
+export function memberClientOptions(config: Config): ClientTls {
   const own =
     config.clientCertFile === "" ? [config.certFile, config.keyFile] : [config.clientCertFile, config.clientKeyFile];
   const cas = [config.trustedCaFile, config.peerTrustedCaFile];
-  return optionsOf({ cert: own[0]!, key: own[1]!, cas, skipsCheck: config.autoTls && config.certFile === "" });
+  return optionsOf({ cert: own[0]!, key: own[1]!, cas, skipVerify: config.autoTls && config.certFile === "" });
 }
 
-/** For --discovery-endpoints. */
-export function discoveryClientOptions(config: Config): ConnectionOptions {
+/** For --discovery-endpoints. Throws TlsError. */
+export function discoveryClientOptions(config: Config): ClientTls {
   return optionsOf({
     cert: config.discoveryCert,
     key: config.discoveryKey,
     cas: [config.discoveryCacert],
-    skipsCheck: config.discoveryInsecureSkipTlsVerify,
+    skipVerify: config.discoveryInsecureSkipTlsVerify,
   });
 }

@@ -15,9 +15,8 @@ import { TlsFiles, type CertificateExpiry } from "./tls-files.js";
 export { autoTls } from "./auto-tls.js";
 export { discoveryClientOptions, memberClientOptions } from "./client-tls.js";
 export { logRejected } from "./rejected.js";
-export { dialRules, listenRules, strangersDialRules } from "./rules.js";
+export { anonymousDialRules, dialRules, listenRules } from "./rules.js";
 export type { TlsSettings } from "./settings.js";
-export { systemCas } from "./system-cas.js";
 export { TlsError } from "./tls-error.js";
 export { CertificateExpiry, TlsFiles, type TlsMaterial } from "./tls-files.js";
 

@@ -1,7 +1,6 @@
 /** What the addon is told of TLS. */
-import type { TlsRules } from "../native/index.js";
+import { systemRoots, type TlsRules } from "../native/index.js";
 import type { TlsSettings } from "./settings.js";
-import { systemCas } from "./system-cas.js";
 import type { TlsMaterial } from "./tls-files.js";
 
 /** For listeners. */
@@ -22,18 +21,18 @@ export function dialRules(settings: TlsSettings, material: TlsMaterial): TlsRule
     ...commonRules(settings),
     certificate: material.clientCertificate,
     key: material.clientKey,
-    trustedCas: settings.isSelfMade ? null : (material.trustedCas ?? systemCas()),
+    trustedCas: settings.isSelfMade ? null : (material.trustedCas ?? systemRoots()),
     revocationList: null,
     namesUsers: false,
   };
 }
 
 /** The same for a member without a certificate. */
-export function strangersDialRules(): TlsRules {
+export function anonymousDialRules(): TlsRules {
   return {
     certificate: new Uint8Array(),
     key: new Uint8Array(),
-    trustedCas: systemCas(),
+    trustedCas: systemRoots(),
     revocationList: null,
     allowedHostnames: [],
     allowedCommonNames: [],

@@ -1,5 +1,5 @@
 /** What the options say of TLS, on the side of clients and on that of other members. */
-import { cipherSuiteId, type Config } from "../config/index.js";
+import { cipherSuiteIds, type Config } from "../config/index.js";
 
 export interface TlsSettings {
   /** How log lines call this side. */
@@ -28,8 +28,7 @@ function commonSettings(config: Config): Pick<TlsSettings, "allowsTls12" | "allo
   return {
     allowsTls12: config.tlsMinVersion !== "TLS1.3",
     allowsTls13: config.tlsMaxVersion !== "TLS1.2",
-    // The configuration has none that are not served.
-    cipherSuites: config.cipherSuites.map((name) => cipherSuiteId(name)!),
+    cipherSuites: cipherSuiteIds(config.cipherSuites),
   };
 }
 

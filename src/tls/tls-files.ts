@@ -5,13 +5,13 @@
  * Thread: main.
  */
 import { X509Certificate } from "node:crypto";
-import { readFileSync } from "node:fs";
 import { stat } from "node:fs/promises";
-import { openErrorText, type Logger } from "../base/index.js";
+import type { Logger } from "../base/index.js";
 import type { Registry } from "../metrics/index.js";
+import { systemRoots } from "../native/index.js";
+import { readTlsFile } from "./client-tls.js";
 import { listEndMs } from "./revocation-list.js";
 import type { TlsSettings } from "./settings.js";
-import { systemCas } from "./system-cas.js";
 import { TlsError } from "./tls-error.js";
 
 /** Between two looks at the files. */
@@ -74,15 +74,15 @@ export class TlsFiles {
 
   #read(): TlsMaterial {
     const { certFile, keyFile, clientCertFile, clientKeyFile, trustedCaFile, clientCertAuth, crlFile } = this.settings;
-    const certificate = contentOf(certFile);
-    const key = contentOf(keyFile);
+    const certificate = readTlsFile(certFile);
+    const key = readTlsFile(keyFile);
     return {
       certificate,
       key,
-      clientCertificate: clientCertFile === "" ? certificate : contentOf(clientCertFile),
-      clientKey: clientKeyFile === "" ? key : contentOf(clientKeyFile),
-      trustedCas: trustedCaFile !== "" ? authoritiesOf(trustedCaFile) : clientCertAuth ? systemCas() : null,
-      revocationList: crlFile === "" ? null : contentOf(crlFile),
+      clientCertificate: clientCertFile === "" ? certificate : readTlsFile(clientCertFile),
+      clientKey: clientKeyFile === "" ? key : readTlsFile(clientKeyFile),
+      trustedCas: trustedCaFile !== "" ? authoritiesOf(trustedCaFile) : clientCertAuth ? systemRoots() : null,
+      revocationList: crlFile === "" ? null : readTlsFile(crlFile),
     };
   }
 
@@ -157,7 +157,16 @@ export class CertificateExpiry {
 /** When the first certificate of a file does, in milliseconds; Infinity if there is none. */
 function certificatesEndMs(pem: Buffer): number {
   const found = pem.toString("latin1").match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? [];
-  return Math.min(...found.map((one) => Date.parse(new X509Certificate(one).validTo)));
+  return Math.min(...found.map(certificateEndMs));
+}
+
+function certificateEndMs(pem: string): number {
+  try {
+    return Date.parse(new X509Certificate(pem).validTo);
+  } catch {
+    // The addon decides whether a malformed block is skipped or is an error.
+    return Infinity;
+  }
 }
 
 function isSame(one: TlsMaterial, other: TlsMaterial | null): boolean {
@@ -165,16 +174,8 @@ function isSame(one: TlsMaterial, other: TlsMaterial | null): boolean {
   return other !== null && names.every((name) => (one[name] ?? "").toString() === (other[name] ?? "").toString());
 }
 
-function contentOf(path: string): Buffer {
-  try {
-    return readFileSync(path);
-  } catch (error) {
-    throw new TlsError(openErrorText(path, error));
-  }
-}
-
 function authoritiesOf(path: string): Buffer {
-  const content = contentOf(path);
+  const content = readTlsFile(path);
   if (!content.includes("-----BEGIN CERTIFICATE-----")) throw new TlsError(`${path} has no certificate`);
   return content;
 }

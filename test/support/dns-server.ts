@@ -1,4 +1,4 @@
-/** A DNS server for tests of names: it knows SRV and A records, and says of all else that it is not there. */
+/** A DNS server for tests of names: it knows SRV, A and PTR records, and says of all else that it is not there. */
 import { execFile, spawnSync } from "node:child_process";
 import { createSocket, type Socket } from "node:dgram";
 import { writeFile } from "node:fs/promises";
@@ -17,11 +17,14 @@ export interface DnsRecords {
   readonly srv: Readonly<Record<string, readonly SrvRecord[]>>;
   /** IPv4 addresses by name. */
   readonly addresses: Readonly<Record<string, string>>;
+  /** PTR records by reverse name. */
+  readonly pointers?: Readonly<Record<string, readonly string[]>>;
   /** Returns true for a name whose queries get no response at all. */
   readonly ignores?: (name: string) => boolean;
 }
 
 const typeA = 1;
+const typePtr = 12;
 const typeSrv = 33;
 const noSuchName = 3;
 /** Header of 12 bytes; where the question's name begins, which answers refer to. */
@@ -47,7 +50,8 @@ const readQuestion = (query: Buffer): { name: string; type: number; end: number 
   return { name: labels.join(".").toLowerCase(), type: query.readUInt16BE(at + 1), end: at + 5 };
 };
 
-const answersOf = ({ srv, addresses }: DnsRecords, name: string, type: number): readonly Buffer[] => {
+const answersOf = ({ srv, addresses, pointers }: DnsRecords, name: string, type: number): readonly Buffer[] => {
+  if (type === typePtr) return (pointers?.[name] ?? []).map(encodeName);
   if (type === typeSrv)
     return (srv[name] ?? []).map(({ host, port }) => Buffer.concat([uint16(0, 0, port), encodeName(host)]));
   const address = addresses[name];
@@ -57,7 +61,7 @@ const answersOf = ({ srv, addresses }: DnsRecords, name: string, type: number): 
 const replyTo = (query: Buffer, records: DnsRecords): Buffer => {
   const { name, type, end } = readQuestion(query);
   const answers = answersOf(records, name, type);
-  const isKnown = records.srv[name] !== undefined || records.addresses[name] !== undefined;
+  const isKnown = answers.length > 0 || records.srv[name] !== undefined || records.addresses[name] !== undefined;
   // An answer, authoritative, recursion there if it is wanted.
   const flags = 0x8580 | (isKnown ? 0 : noSuchName);
   const encoded = answers.flatMap((data) => [uint16(0xc000 | questionAt, type, 1, 0, 60, data.length), data]);

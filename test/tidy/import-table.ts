@@ -65,7 +65,7 @@ export const importTable: Readonly<Record<string, FolderRule>> = {
   // config: the options of tokens stand in one flag's text.
   auth: { folders: [...state, "config"] },
   membership: { folders: ["proto", "errors", "storage/backend"] },
-  // tls: the CAs by which a store in S3 is known.
+  // tls: certificates for the tests of the S3 store.
   backup: {
     folders: ["native", "tls"],
     packages: [
@@ -89,7 +89,7 @@ export const importTable: Readonly<Record<string, FolderRule>> = {
     folders: ["proto", "errors", "metrics", "config", "native", "auth", "membership", "client", "server", "tls"],
     packages: ["@btc-vision/uwebsockets.js", "@rjweb/uws", "ws"],
   },
-  // native: the call of a command that makes no other.
+  // native: TLS, and the call of a command that makes no other.
   client: { folders: ["proto", "errors", "native"] },
   cli: { folders: [] },
   // config: how URLs of members are read, which is all of it that comes into the command's bundle.

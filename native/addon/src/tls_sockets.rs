@@ -3,9 +3,9 @@
 use crate::edge::{TlsRules, listen_error, tls_settings};
 use crate::wake::wake_function;
 use etcd_core::edge::Address;
-use etcd_core::tls_sockets::{self, Accepted, Destination, Failed, Rejected};
+use etcd_core::tls_sockets::{self, Accepted, Destination, DialRules, Failed, Rejected};
 use napi::Env;
-use napi::bindgen_prelude::{Error, Function, Result, Unknown};
+use napi::bindgen_prelude::{Buffer, Error, Function, Result, Unknown};
 use napi_derive::napi;
 use std::os::fd::IntoRawFd;
 use std::sync::{Arc, OnceLock, Weak};
@@ -47,6 +47,36 @@ pub struct TlsDialled {
     pub fd: i32,
 }
 
+#[napi(object, use_nullable = true)]
+pub struct TlsDestination {
+    pub host: String,
+    pub port: u16,
+    pub path: Option<String>,
+    pub server_name: String,
+    pub local_address: Option<String>,
+}
+
+/// A parsed configuration for outgoing connections.
+#[napi]
+pub struct TlsDialConfig {
+    rules: DialRules,
+}
+
+#[napi]
+impl TlsDialConfig {
+    #[napi(constructor)]
+    pub fn new(rules: TlsRules, protocols: Vec<String>) -> Result<TlsDialConfig> {
+        let protocols = protocols.into_iter().map(String::into_bytes).collect();
+        let rules = DialRules::new(&tls_settings(rules), protocols).map_err(Error::from_reason)?;
+        Ok(TlsDialConfig { rules })
+    }
+}
+
+#[napi]
+pub fn system_roots() -> Buffer {
+    etcd_core::x509::system_roots_pem().into()
+}
+
 /// Running sockets.
 #[napi]
 pub struct TlsSocketsDoor {
@@ -60,7 +90,6 @@ impl TlsSocketsDoor {
     pub fn start(
         env: Env,
         listening: Option<TlsRules>,
-        dialling: TlsRules,
         on_wake: Function<'_, (), Unknown<'static>>,
     ) -> Result<TlsSocketsDoor> {
         let slot: Arc<OnceLock<Weak<tls_sockets::TlsSockets>>> = Arc::default();
@@ -72,8 +101,7 @@ impl TlsSocketsDoor {
         };
         let wake = wake_function(&env, on_wake, forget)?;
         let listening = listening.map(tls_settings);
-        let dialling = tls_settings(dialling);
-        let sockets = tls_sockets::TlsSockets::start(listening.as_ref(), &dialling, wake);
+        let sockets = tls_sockets::TlsSockets::start(listening.as_ref(), wake);
         let sockets = Arc::new(sockets.map_err(Error::from_reason)?);
         // It was empty until now, so this cannot fail.
         let _ = slot.set(Arc::downgrade(&sockets));
@@ -89,11 +117,25 @@ impl TlsSocketsDoor {
     }
 
     #[napi]
-    pub fn dial(&self, host: String, port: u16, local: Option<String>) -> Result<TlsDialled> {
-        let local = local.map(|text| text.parse()).transpose();
-        let local = local.map_err(|error| Error::from_reason(format!("from where: {error}")))?;
-        let destination = Destination { host, port, local };
-        let (dial, plain) = self.sockets.dial(destination)?;
+    pub fn dial(&self, destination: TlsDestination, config: &TlsDialConfig) -> Result<TlsDialled> {
+        let TlsDestination {
+            host,
+            port,
+            path,
+            server_name,
+            local_address,
+        } = destination;
+        let local = local_address.map(|text| text.parse()).transpose();
+        let local = local.map_err(|error| Error::from_reason(format!("local address: {error}")))?;
+        let address = path.map_or(Address::Tcp { host, port }, |path| {
+            Address::Unix(path.into())
+        });
+        let destination = Destination {
+            address,
+            server_name,
+            local,
+        };
+        let (dial, plain) = self.sockets.dial(destination, config.rules.clone())?;
         let fd = plain.into_raw_fd();
         Ok(TlsDialled { dial, fd })
     }
@@ -109,10 +151,9 @@ impl TlsSocketsDoor {
     }
 
     #[napi]
-    pub fn set_tls(&self, listening: Option<TlsRules>, dialling: TlsRules) -> Result<()> {
-        let listening = listening.map(tls_settings);
+    pub fn set_tls(&self, listening: TlsRules) -> Result<()> {
         self.sockets
-            .set_tls(listening.as_ref(), &tls_settings(dialling))
+            .set_tls(&tls_settings(listening))
             .map_err(Error::from_reason)
     }
 
@@ -134,8 +175,12 @@ fn rejected(one: Rejected) -> TlsRejected {
     let (ip_addresses, dns_names) = one
         .certificate
         .map(|certificate| {
-            let addresses = certificate.ip_addresses.iter().map(ToString::to_string);
-            (addresses.collect(), certificate.dns_names)
+            let addresses = certificate
+                .extensions
+                .ip_addresses
+                .iter()
+                .map(ToString::to_string);
+            (addresses.collect(), certificate.extensions.dns_names)
         })
         .unzip();
     TlsRejected {

@@ -18,6 +18,7 @@
 //! * [`fault_end`]: a name for the end of a process whose database cannot be read.
 //! * [`tls_sockets`]: connections by TLS, as plain sockets.
 //! * [`wal`]: the write-ahead log: direct I/O, CRC chain, one fdatasync for all that waits.
+//! * [`x509`]: certificates, keys and revocation lists, by Go's rules.
 //! * [`mailbox`]: bounded byte queues between JavaScript threads.
 //!
 //! Nothing here knows of N-API; the `addon` crate only converts.
@@ -44,3 +45,4 @@ mod protobuf;
 pub mod reads;
 pub mod tls_sockets;
 pub mod wal;
+pub mod x509;

@@ -1,4 +1,4 @@
-//! Connections by TLS of which JavaScript has the plain end, a Unix socket. Members speak with each other so.
+//! Connections by TLS of which JavaScript has the plain end, a Unix socket. Peers and our own clients use them.
 //!
 //! JavaScript's thread uses `TlsSockets`. `Pump`, on a thread of its own, moves the bytes of all connections; clients shake
 //! hands on further ones (`edge/tls/handshakes.rs`), and whoever is dialled on one that ends with that.
@@ -8,8 +8,8 @@
 
 use crate::edge::socket::{Address, ListenError, Listener, Socket, prepare, write_some};
 use crate::edge::tls::{
-    Arrival, DialRules, HANDSHAKE_WITHIN, Handshakes, Outcome, Progress, Rules, RulesDoor,
-    Settings, TlsStream, reason,
+    Arrival, HANDSHAKE_WITHIN, Handshakes, Outcome, Progress, Rules, RulesDoor, Settings,
+    TlsStream, reason,
 };
 use mio::event::Event;
 use mio::{Events, Poll, Token, Waker};
@@ -25,11 +25,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-pub use crate::edge::tls::Rejected;
+pub use crate::edge::tls::{DialRules, Rejected};
 
 /// Clients beyond it wait to be accepted until others have gone.
 const CONNECTIONS_MAX: usize = 1024;
-/// Under way at once; more of them fail.
+/// Maximum number of dials in flight; more of them fail.
 const DIALS_MAX: usize = 64;
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
 /// When clients wait, or the process has no file descriptor left, accepting is tried again after so long.
@@ -88,7 +88,6 @@ struct Shared {
     news: Mutex<News>,
     /// Tells JavaScript that there is news.
     wake: Mutex<Option<Box<dyn Fn() + Send>>>,
-    dial_rules: Mutex<Arc<DialRules>>,
     dialling: AtomicUsize,
     closing: AtomicBool,
 }
@@ -106,8 +105,9 @@ struct OpenListener {
 
 /// Whom to dial.
 pub struct Destination {
-    pub host: String,
-    pub port: u16,
+    pub address: Address,
+    /// The host that the server's certificate must be valid for.
+    pub server_name: String,
     /// From where, if it matters.
     pub local: Option<IpAddr>,
 }
@@ -116,7 +116,6 @@ impl TlsSockets {
     /// `listening` is for clients, if any may come. `wake` is called when there is news. Errors are worded as Go's.
     pub fn start(
         listening: Option<&Settings>,
-        dialling: &Settings,
         wake: Box<dyn Fn() + Send>,
     ) -> Result<TlsSockets, String> {
         let system = |error: io::Error| error.to_string();
@@ -126,7 +125,6 @@ impl TlsSockets {
             inbox: Mutex::default(),
             news: Mutex::default(),
             wake: Mutex::new(Some(wake)),
-            dial_rules: Mutex::new(Arc::new(DialRules::new(dialling)?)),
             dialling: AtomicUsize::new(0),
             closing: AtomicBool::new(false),
         });
@@ -175,7 +173,7 @@ impl TlsSockets {
     }
 
     /// The connection's number and its plain end, which takes bytes at once. `News` tells if it fails.
-    pub fn dial(&self, destination: Destination) -> io::Result<(u32, OwnedFd)> {
+    pub fn dial(&self, destination: Destination, rules: DialRules) -> io::Result<(u32, OwnedFd)> {
         let dial = self.dials.fetch_add(1, Ordering::Relaxed);
         let (near, far) = plain_pair()?;
         let shared = self.shared.clone();
@@ -184,7 +182,6 @@ impl TlsSockets {
             return Err(io::Error::other("too many connections are being made"));
         }
         let run = move || {
-            let rules = lock(&shared.dial_rules).clone();
             match connect(&destination, &rules) {
                 Ok(secure) => {
                     let connection = Connection::new(secure, near, Some(dial));
@@ -212,12 +209,10 @@ impl TlsSockets {
     }
 
     /// For handshakes from now on. Where an error is returned, all stays as it was.
-    pub fn set_tls(&self, listening: Option<&Settings>, dialling: &Settings) -> Result<(), String> {
-        let dialling = DialRules::new(dialling)?;
-        if let (Some(door), Some(settings)) = (&self.rules, listening) {
-            door.set(Rules::new(settings, &[])?);
+    pub fn set_tls(&self, listening: &Settings) -> Result<(), String> {
+        if let Some(door) = &self.rules {
+            door.set(Rules::new(listening, &[])?);
         }
-        *lock(&self.shared.dial_rules) = Arc::new(dialling);
         Ok(())
     }
 
@@ -262,22 +257,49 @@ impl Shared {
 
 /// A connection that has shaken hands; or why there is none, with the system's number for that or 0.
 fn connect(destination: &Destination, rules: &DialRules) -> Result<Socket, (i32, String)> {
-    let Destination { host, port, .. } = destination;
-    let name = ServerName::try_from(host.clone()).map_err(|error| (0, format!("tls: {error}")))?;
-    let socket = connect_plainly(destination).map_err(|error| {
-        let why = format!("dial tcp {host}:{port}: {error}");
+    let Destination {
+        address,
+        server_name,
+        local,
+    } = destination;
+    let name =
+        ServerName::try_from(server_name.clone()).map_err(|error| (0, format!("tls: {error}")))?;
+    let (place, socket) = match address {
+        Address::Tcp { host, port } if host.contains(':') => (
+            format!("tcp [{host}]:{port}"),
+            connect_tcp(host, *port, *local),
+        ),
+        Address::Tcp { host, port } => (
+            format!("tcp {host}:{port}"),
+            connect_tcp(host, *port, *local),
+        ),
+        Address::Unix(path) => (
+            format!("unix {}", path.display()),
+            mio::net::UnixStream::connect(path).map(Socket::Unix),
+        ),
+    };
+    let socket = socket.map_err(|error| {
+        let why = format!("dial {place}: {}", connect_error_text(&error));
         (error.raw_os_error().unwrap_or(0), why)
     })?;
     shake_hands(socket, rules, name).map_err(|why| (0, why))
 }
 
-fn connect_plainly(destination: &Destination) -> io::Result<Socket> {
+/// Words a system error as Go does: "connect: connection refused".
+fn connect_error_text(error: &io::Error) -> String {
+    let text = error.to_string();
+    match text.split_once(" (os error") {
+        Some((cause, _)) => format!("connect: {}", cause.to_lowercase()),
+        None => text,
+    }
+}
+
+fn connect_tcp(host: &str, port: u16, local: Option<IpAddr>) -> io::Result<Socket> {
     let mut failure = io::Error::new(ErrorKind::NotFound, "no such host");
-    let Destination { host, port, local } = destination;
     let addresses = crate::names::addresses_of(host)
         .map_err(|error| io::Error::other(format!("lookup {host}: {error}")))?;
     for address in addresses {
-        match connect_to(SocketAddr::new(address, *port), *local) {
+        match connect_to(SocketAddr::new(address, port), local) {
             Ok(socket) => return Ok(socket),
             Err(error) => failure = error,
         }

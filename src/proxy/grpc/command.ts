@@ -2,7 +2,7 @@
 import { hostname } from "node:os";
 import type { RootLogger } from "../../base/index.js";
 import { command, type Call, type Command } from "../../cli/index.js";
-import { clientText, EtcdClient, type TlsOptions } from "../../client/index.js";
+import { clientText, EtcdClient, tlsOptionsFault, type TlsOptions } from "../../client/index.js";
 import { grpcCodeNames } from "../../errors/index.js";
 import { GrpcSeries, registry as metrics } from "../../metrics/index.js";
 import { edgeCounters, EdgeListenError, type EdgeListener } from "../../native/index.js";
@@ -37,6 +37,8 @@ async function clusterClient(
   tls: TlsOptions | undefined,
   logger: RootLogger,
 ): Promise<EtcdClient> {
+  const fault = await tlsOptionsFault(tls);
+  if (fault !== undefined) throw new Refusal(fault);
   const discovery = {
     domain: options["discovery-srv"],
     service: options["discovery-srv-name"],

@@ -1,7 +1,12 @@
 /** Checks of the flags, and what they say of TLS, in etcd's words. */
 import { openErrorText, type RootLogger } from "../../base/index.js";
 import type { TlsOptions } from "../../client/index.js";
-import { cipherSuiteFault, cipherSuiteId } from "../../config/index.js";
+import {
+  cipherSuiteIds,
+  cipherSuitesFault,
+  unsupportedCipherSuites,
+  unsupportedCipherSuitesMessage,
+} from "../../config/index.js";
 import { registry } from "../../metrics/index.js";
 import { autoTls, CertificateExpiry, TlsError, TlsFiles, type TlsSettings } from "../../tls/index.js";
 import { X509Certificate } from "node:crypto";
@@ -33,7 +38,7 @@ export function checkOptions(options: GrpcProxyOptions): void {
     throw new Refusal(`min version (${min}) is greater than max version (${max})`);
   if (min === "TLS1.3" && suites.length > 0)
     throw new Refusal("cipher suites cannot be configured when only TLS1.3 is enabled");
-  const fault = suites.map(cipherSuiteFault).find((one) => one !== undefined);
+  const fault = cipherSuitesFault(suites);
   if (fault !== undefined) throw new Refusal(fault);
   if (options["experimental-enable-grpc-logging"])
     throw new Refusal("--experimental-enable-grpc-logging is not supported by this version: leave it out");
@@ -44,6 +49,8 @@ export function listenTls(options: GrpcProxyOptions, logger: RootLogger): TlsFil
   const { "cert-file": certFile, "key-file": keyFile, "trusted-ca-file": trustedCaFile } = options;
   const isSelfMade = certFile + keyFile + trustedCaFile === "";
   if (isSelfMade && !options["auto-tls"]) return null;
+  const suites = unsupportedCipherSuites(options["listen-cipher-suites"]);
+  if (suites.length > 0) logger.warn(unsupportedCipherSuitesMessage, { "cipher-suites": suites });
   const settings: TlsSettings = {
     side: "client",
     certFile,
@@ -59,7 +66,7 @@ export function listenTls(options: GrpcProxyOptions, logger: RootLogger): TlsFil
     skipsHosts: true,
     allowsTls12: options["tls-min-version"] !== "TLS1.3",
     allowsTls13: options["tls-max-version"] !== "TLS1.2",
-    cipherSuites: options["listen-cipher-suites"].map((name) => cipherSuiteId(name)!),
+    cipherSuites: cipherSuiteIds(options["listen-cipher-suites"]),
   };
   try {
     const made = isSelfMade ? selfMade(options, logger) : {};

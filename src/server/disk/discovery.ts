@@ -143,6 +143,5 @@ export function discoveryTls(config: Config): TlsOptions | undefined {
     config.discoveryInsecureSkipTlsVerify ||
     discoveryEndpoints.some((endpoint) => endpoint.startsWith("https:"));
   if (!isWanted) return undefined;
-  const { ca, cert, key } = discoveryClientOptions(config);
-  return { ca, cert, key, skipVerify: config.discoveryInsecureSkipTlsVerify };
+  return discoveryClientOptions(config);
 }

@@ -8,7 +8,7 @@ use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
 use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::{
@@ -23,14 +23,12 @@ static CONFIG: OnceLock<Arc<ClientConfig>> = OnceLock::new();
 
 /// All connections have TLS from now on, and show this certificate. Both are paths of PEM.
 pub fn use_tls(certificate: &str, key: &str) {
-    // As in the server.
-    #[allow(deprecated)]
-    let mut provider = ring::default_provider();
-    // As Go's clients offer them.
+    let mut provider = aws_lc_rs::default_provider();
+    // No post-quantum group, so that releases with and without one do the same work.
     provider.kx_groups = vec![
-        ring::kx_group::X25519,
-        ring::kx_group::SECP256R1,
-        ring::kx_group::SECP384R1,
+        aws_lc_rs::kx_group::X25519,
+        aws_lc_rs::kx_group::SECP256R1,
+        aws_lc_rs::kx_group::SECP384R1,
     ];
     let is_short = |suite: &SupportedCipherSuite| format!("{suite:?}").contains("AES_128");
     provider.cipher_suites.sort_by_key(|suite| !is_short(suite));

@@ -122,9 +122,13 @@ impl Server {
         put(tag::SERVER_NAME, &rejected.server_name);
         put(tag::REASON, &rejected.why);
         if let Some(certificate) = &rejected.certificate {
-            let addresses = certificate.ip_addresses.iter().map(ToString::to_string);
+            let addresses = certificate
+                .extensions
+                .ip_addresses
+                .iter()
+                .map(ToString::to_string);
             put(tag::IP_ADDRESSES, &addresses.collect::<Vec<_>>().join(","));
-            put(tag::DNS_NAMES, &certificate.dns_names.join(","));
+            put(tag::DNS_NAMES, &certificate.extensions.dns_names.join(","));
         }
         self.context
             .put_connection_record(0, call_kind::REJECTED, &metadata);

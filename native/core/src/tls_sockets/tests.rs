@@ -28,13 +28,14 @@ struct Rig {
     sockets: TlsSockets,
     woken: Receiver<()>,
     port: u16,
+    dialling: DialRules,
 }
 
 impl Rig {
     fn new(listening: &str, dialling: &str) -> Rig {
         let (wake, woken) = channel();
         let wake = Box::new(move || wake.send(()).expect("the test goes on"));
-        let sockets = TlsSockets::start(Some(&settings(listening)), &settings(dialling), wake);
+        let sockets = TlsSockets::start(Some(&settings(listening)), wake);
         let sockets = sockets.expect("good settings");
         let address = Address::Tcp {
             host: "127.0.0.1".into(),
@@ -45,17 +46,25 @@ impl Rig {
         Rig {
             sockets,
             woken,
+            dialling: DialRules::new(&settings(dialling), vec![]).expect("good settings"),
             port,
         }
     }
 
     fn dial(&self, port: u16) -> UnixStream {
         let destination = Destination {
-            host: "localhost".into(),
-            port,
+            address: Address::Tcp {
+                host: "localhost".into(),
+                port,
+            },
+            server_name: "localhost".into(),
             local: None,
         };
-        self.sockets.dial(destination).expect("a pair").1.into()
+        self.sockets
+            .dial(destination, self.dialling.clone())
+            .expect("a pair")
+            .1
+            .into()
     }
 
     /// What is told next.

@@ -4,12 +4,12 @@
 //! A connection comes here when it is accepted, and goes back when it is known what the client may do, or why it may
 //! nothing. A client has `HANDSHAKE_WITHIN` for its part, whatever it sends.
 
-use super::certificate::Certificate;
 use super::hosts::{self, Answer};
 use super::rules::{Rules, take_asked_for};
 use super::stream::{Progress, TlsStream};
 use super::words::{reason, words};
 use crate::edge::socket::Socket;
+use crate::x509::Certificate;
 use mio::{Events, Poll, Token, Waker};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -357,7 +357,10 @@ impl Worker {
 
     /// The handshake is over: the client may come in, unless its certificate is not good for where it comes from.
     fn welcome(&self, stream: Box<TlsStream>, about: About) -> Option<Outcome> {
-        let certificate = stream.certificate().and_then(Certificate::read);
+        let certificate = match stream.certificate().map(Certificate::parse).transpose() {
+            Ok(certificate) => certificate,
+            Err(why) => return Some(about.rejected(why, None)),
+        };
         let common_name = match &certificate {
             Some(certificate) if about.names_users => certificate.common_name.clone(),
             _ => String::new(),

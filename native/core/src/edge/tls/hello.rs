@@ -3,8 +3,8 @@
 //! are prepared for X25519.
 
 const SUPPORTED_GROUPS: &[u8] = &[0, 10];
-/// P-256 and X25519.
-const QUICK_GROUPS: [&[u8]; 2] = [&[0, 23], &[0, 29]];
+/// P-256, X25519 and X25519MLKEM768.
+const QUICK_GROUPS: [&[u8]; 3] = [&[0, 23], &[0, 29], &[0x11, 0xec]];
 /// A record's head, that of the hello, its version and its random bytes.
 const FIXED_BYTES: usize = 5 + 4 + 2 + 32;
 

@@ -1,69 +1,96 @@
-//! Whether a client's certificate is good for where it comes from: etcd asks so where metrics alone are served. One that
-//! names hosts is good for connections from one of them, by its address, or by a name that leads to it or that it has.
+//! etcd's check of a client's address on the peer and metrics ports: a certificate that names hosts is accepted only
+//! from one of them, identified by IP address, by a name that resolves to the address, or by a reverse lookup.
 
-use super::certificate::Certificate;
-use std::ffi::CStr;
-use std::mem;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use super::reverse_names::names_of;
+use crate::names::{LookupError, addresses_of};
+use crate::x509::Certificate;
+use std::collections::HashMap;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 
-/// What the certificate says by itself.
+/// Maximum number of addresses in `LAST_MATCH`.
+const MATCHES_MAX: usize = 1024;
+
+/// The name that last resolved to each address. It is tried first, because during a DNS outage every other name can
+/// take seconds to fail.
+static LAST_MATCH: LazyLock<Mutex<HashMap<IpAddr, String>>> = LazyLock::new(Mutex::default);
+
+/// The result of the check without DNS.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Answer {
     Good,
-    /// Why it is refused.
+    /// The reason for the rejection.
     Bad(String),
-    /// Its names must be looked up, which may take seconds.
+    /// `look_up` must decide.
     Names,
 }
 
-/// `remote` is "ip:port"; a socket of another kind has no address to compare.
+/// `remote` is "ip:port". Other kinds of socket have no address to check.
 pub fn check(certificate: &Certificate, remote: &str) -> Answer {
-    let Ok(remote) = remote.parse::<SocketAddr>() else {
+    let Some(address) = address_in(remote) else {
         return Answer::Good;
     };
-    let Certificate {
-        ip_addresses,
-        dns_names,
-        ..
-    } = certificate;
-    if ip_addresses.len() + dns_names.len() == 0 || ip_addresses.contains(&remote.ip()) {
-        return Answer::Good;
+    let names = &certificate.extensions;
+    match certificate.verify_address(address) {
+        Err(_) if !names.dns_names.is_empty() => Answer::Names,
+        Err(why) if !names.ip_addresses.is_empty() => Answer::Bad(why),
+        _ => Answer::Good,
     }
-    if !dns_names.is_empty() {
-        return Answer::Names;
-    }
-    let addresses: Vec<String> = ip_addresses.iter().map(ToString::to_string).collect();
-    Answer::Bad(format!(
-        "x509: certificate is valid for {}, not {}",
-        addresses.join(", "),
-        remote.ip()
-    ))
 }
 
-/// Looks the names up: why it is refused, if it is.
+fn address_in(remote: &str) -> Option<IpAddr> {
+    Some(remote.parse::<SocketAddr>().ok()?.ip().to_canonical())
+}
+
+fn last_matches() -> MutexGuard<'static, HashMap<IpAddr, String>> {
+    LAST_MATCH.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Resolves the certificate's names, which can take seconds. Returns the reason if the client is rejected.
 pub fn look_up(certificate: &Certificate, remote: &str) -> Option<String> {
-    let remote: SocketAddr = remote.parse().ok()?;
-    let names = &certificate.dns_names;
-    if name_of(remote.ip()).is_some_and(|name| is_among(&name, names)) {
+    let address = address_in(remote)?;
+    let names = &certificate.extensions.dns_names;
+    let mut is_unavailable = false;
+    let mut resolves_here = |name: &&String| {
+        let found = addresses_of(name);
+        is_unavailable |= found == Err(LookupError::Unavailable);
+        found.is_ok_and(|all| all.contains(&address))
+    };
+    let last = last_matches()
+        .get(&address)
+        .filter(|name| names.contains(name))
+        .cloned();
+    if last.is_some_and(|name| resolves_here(&&name)) {
         return None;
     }
-    let leads_here = |name: &String| {
-        let found = (name.as_str(), 0).to_socket_addrs();
-        found.is_ok_and(|mut all| all.any(|one| one.ip() == remote.ip()))
-    };
-    let mut whole = names.iter().filter(|name| !name.starts_with("*."));
-    if whole.any(leads_here) {
+    let reverse = names_of(address);
+    if reverse.iter().flatten().any(|name| is_among(name, names)) {
+        return None;
+    }
+    if let Some(name) = names
+        .iter()
+        .filter(|name| !name.starts_with("*."))
+        .find(resolves_here)
+    {
+        let mut matches = last_matches();
+        if matches.len() >= MATCHES_MAX {
+            matches.clear();
+        }
+        matches.insert(address, name.clone());
         return None;
     }
     let quoted: Vec<String> = names.iter().map(|name| format!("{name:?}")).collect();
-    Some(format!(
-        "tls: \"{}\" does not match any of DNSNames [{}]",
-        remote.ip(),
+    let mut why = format!(
+        "tls: \"{address}\" does not match any of DNSNames [{}]",
         quoted.join(" ")
-    ))
+    );
+    if is_unavailable || reverse.is_err() {
+        why += &format!(" ({})", LookupError::Unavailable);
+    }
+    Some(why)
 }
 
-/// As etcd compares them: a wildcard stands for any beginning.
+/// Compares as etcd does: here a wildcard matches any number of labels.
 fn is_among(own: &str, names: &[String]) -> bool {
     names.iter().any(|name| match name.strip_prefix('*') {
         Some(end) if end.starts_with('.') => own.ends_with(end),
@@ -71,44 +98,18 @@ fn is_among(own: &str, names: &[String]) -> bool {
     })
 }
 
-/// The name that the resolver has for an address.
-fn name_of(address: IpAddr) -> Option<String> {
-    let address = socket2::SockAddr::from(SocketAddr::new(address, 0));
-    let mut name = [0 as libc::c_char; libc::NI_MAXHOST as usize];
-    // SAFETY: the address and the buffer are as long as is said, and live until the call returns.
-    let status = unsafe {
-        libc::getnameinfo(
-            address.as_ptr().cast(),
-            address.len(),
-            name.as_mut_ptr(),
-            mem::size_of_val(&name) as libc::socklen_t,
-            std::ptr::null_mut(),
-            0,
-            libc::NI_NAMEREQD,
-        )
-    };
-    if status != 0 {
-        return None;
-    }
-    // SAFETY: the call has written a text that ends with a zero.
-    let name = unsafe { CStr::from_ptr(name.as_ptr()) };
-    let name = name.to_str().ok()?;
-    Some(name.strip_suffix('.').unwrap_or(name).to_owned())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn certificate(addresses: &[&str], names: &[&str]) -> Certificate {
-        Certificate {
-            ip_addresses: addresses
-                .iter()
-                .map(|text| text.parse().expect("an address"))
-                .collect(),
-            dns_names: names.iter().map(|&name| name.into()).collect(),
-            ..Certificate::default()
-        }
+        let mut certificate = super::super::tests::client_certificate();
+        let parsed = addresses
+            .iter()
+            .map(|text| text.parse().expect("an address"));
+        certificate.extensions.ip_addresses = parsed.collect();
+        certificate.extensions.dns_names = names.iter().map(|&name| name.into()).collect();
+        certificate
     }
 
     #[test]

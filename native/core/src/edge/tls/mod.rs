@@ -1,18 +1,18 @@
-//! TLS, on the edge's listeners and between members. From the outside in: `handshakes.rs` (threads that let clients in) →
-//! `stream.rs` (a socket with TLS) → `rules.rs` and `dialling.rs` (certificates, keys and who is allowed) →
-//! `signing_leaves.rs`, `hosts.rs`, `hello.rs`, `p521.rs`, `certificate.rs`, `words.rs`.
+//! TLS for the edge's listeners, for peers and for our own clients. From the outside in: `handshakes.rs` (threads that
+//! accept clients), `stream.rs` (a socket with TLS), `rules.rs` and `dialling.rs` (configuration), `verifier.rs` and
+//! `signatures.rs` (adapters from rustls to `crate::x509`), and `hosts.rs` (etcd's check of a peer's address).
 
-mod certificate;
 mod dialling;
 mod handshakes;
 mod hello;
 mod hosts;
-mod p521;
+mod reverse_names;
 mod rules;
-mod signing_leaves;
+mod signatures;
 mod stream;
 #[cfg(test)]
 mod tests;
+mod verifier;
 mod words;
 
 pub use dialling::DialRules;

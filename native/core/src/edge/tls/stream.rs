@@ -6,7 +6,8 @@
 
 use super::dialling::DialRules;
 use super::hello;
-use super::rules::{Refused, Rules, take_refused};
+use super::rules::Rules;
+use super::verifier::{Refused, take_refused};
 use super::words::words;
 use crate::edge::socket::Socket;
 use rustls::client::{ClientConnectionData, UnbufferedClientConnection};

@@ -1,15 +1,14 @@
 //! A client of rustls' own at the other end of a pair of sockets.
 
-use super::certificate::{Certificate, revoked};
 use super::hello::{is_whole, knows_slow_groups_alone};
-use super::rules::{Rules, Settings, Verifier};
+use super::rules::{Rules, Settings};
 use super::stream::{Progress, TlsStream};
+use super::verifier::Verifier;
 use crate::edge::socket::Socket;
-use rustls::crypto::{SupportedKxGroup, ring};
+use crate::x509::{Certificate, RevokedSerials};
+use rustls::crypto::{SupportedKxGroup, aws_lc_rs};
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{
-    CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName, UnixTime,
-};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{
     ClientConfig, ClientConnection, NamedGroup, RootCertStore, StreamOwned, SupportedCipherSuite,
@@ -49,8 +48,7 @@ fn client(socket: UnixStream, groups: Groups) -> Client {
     let mut roots = RootCertStore::empty();
     let ca = CertificateDer::from_pem_slice(CA).expect("PEM");
     roots.add(ca).expect("a certificate");
-    #[allow(deprecated)]
-    let mut provider = ring::default_provider();
+    let mut provider = aws_lc_rs::default_provider();
     provider.kx_groups = groups;
     let config = ClientConfig::builder_with_provider(Arc::new(provider))
         .with_safe_default_protocol_versions()
@@ -70,7 +68,7 @@ fn client(socket: UnixStream, groups: Groups) -> Client {
 fn connected<T: Send + 'static>(
     run: impl FnOnce(Client) -> T + Send + 'static,
 ) -> (TlsStream, JoinHandle<T>) {
-    connected_by(ring::ALL_KX_GROUPS.to_vec(), run)
+    connected_by(aws_lc_rs::ALL_KX_GROUPS.to_vec(), run)
 }
 
 /// The same of a client that knows these groups.
@@ -180,14 +178,19 @@ fn a_quick_group_is_taken_where_the_client_has_one() {
         });
         reader.join().expect("no panic")
     };
-    assert_eq!(taken(ring::ALL_KX_GROUPS.to_vec()), NamedGroup::X25519);
-    let alone: Groups = vec![ring::kx_group::SECP384R1];
+    assert_eq!(
+        taken(aws_lc_rs::ALL_KX_GROUPS.to_vec()),
+        NamedGroup::X25519MLKEM768
+    );
+    let classical: Groups = vec![aws_lc_rs::kx_group::SECP384R1, aws_lc_rs::kx_group::X25519];
+    assert_eq!(taken(classical), NamedGroup::X25519);
+    let alone: Groups = vec![aws_lc_rs::kx_group::SECP384R1];
     assert_eq!(taken(alone), NamedGroup::secp384r1);
 }
 
 #[test]
 fn connections_of_tls_1_2_may_be_busy_for_ever() {
-    let provider = settings().provider(ring::ALL_KX_GROUPS.to_vec());
+    let provider = settings().provider(aws_lc_rs::ALL_KX_GROUPS.to_vec());
     let suites = provider.cipher_suites.iter();
     let limits = Vec::from_iter(suites.filter_map(|suite| match suite {
         SupportedCipherSuite::Tls12(suite) => Some(suite.common.confidentiality_limit),
@@ -206,9 +209,9 @@ fn what_a_client_knows_is_read_from_any_bytes() {
         bytes
     };
     assert!(!knows_slow_groups_alone(&hello(
-        ring::ALL_KX_GROUPS.to_vec()
+        aws_lc_rs::ALL_KX_GROUPS.to_vec()
     )));
-    let slow = hello(vec![ring::kx_group::SECP384R1]);
+    let slow = hello(vec![aws_lc_rs::kx_group::SECP384R1]);
     assert!(knows_slow_groups_alone(&slow) && is_whole(&slow));
     for length in 0..slow.len() {
         assert!(!is_whole(&slow[..length]));
@@ -222,24 +225,48 @@ fn what_a_client_knows_is_read_from_any_bytes() {
     }
 }
 
+pub(super) fn client_certificate() -> Certificate {
+    Certificate::parse(&CertificateDer::from_pem_slice(CLIENT).expect("PEM")).expect("well-formed")
+}
+
 #[test]
-fn names_and_numbers_of_certificates_and_lists() {
-    let certificate = CertificateDer::from_pem_slice(CLIENT).expect("PEM");
-    let read = Certificate::read(&certificate).expect("well-formed");
-    assert_eq!(read.common_name, "client");
-    assert_eq!(read.dns_names, ["localhost", "*.example.com"]);
-    let addresses: Vec<String> = read.ip_addresses.iter().map(ToString::to_string).collect();
-    assert_eq!(addresses, ["127.0.0.1", "fd00::1"]);
-    let list = CertificateRevocationListDer::from_pem_slice(REVOKED).expect("PEM");
-    assert_eq!(revoked(&list), Some(vec![read.serial]));
-    for length in 0..certificate.len() {
-        assert_eq!(Certificate::read(&certificate[..length]), None);
+fn parses_certificates_and_lists_and_survives_damage() {
+    let parsed = client_certificate();
+    assert_eq!(parsed.common_name, "client");
+    assert_eq!(parsed.extensions.dns_names, ["localhost", "*.example.com"]);
+    assert_eq!(parsed.verify_hostname("[fd00::1]"), Ok(()));
+    let revoked = RevokedSerials::parse(REVOKED).expect("a list");
+    assert!(revoked.check(std::slice::from_ref(&parsed)).is_err());
+    for place in 0..parsed.der.len() {
+        assert!(Certificate::parse(&parsed.der[..place]).is_err());
+        for bits in [0x01, 0x80, 0x81, parsed.der[place]] {
+            let mut bytes = parsed.der.clone();
+            bytes[place] ^= bits;
+            // Either result is fine, as long as nothing panics.
+            let _ = (Certificate::parse(&bytes), RevokedSerials::parse(&bytes));
+        }
     }
-    for place in 0..certificate.len() {
-        let mut bytes = certificate.to_vec();
-        bytes[place] ^= 0x81;
-        // Any answer will do, but there must be one.
-        let _ = (Certificate::read(&bytes), revoked(&bytes));
+}
+
+#[test]
+fn rejects_a_chain_whatever_byte_of_the_leaf_is_changed() {
+    let verifier = Verifier::new(&settings()).expect("good");
+    let now = UnixTime::since_unix_epoch(Duration::from_secs(1_900_000_000));
+    let der = client_certificate().der;
+    assert!(
+        verifier
+            .verify_client_cert(&der.clone().into(), &[], now)
+            .is_ok()
+    );
+    for place in 0..der.len() {
+        let mut bytes = der.clone();
+        bytes[place] ^= 1;
+        assert!(
+            verifier
+                .verify_client_cert(&bytes.into(), &[], now)
+                .is_err(),
+            "byte {place}"
+        );
     }
 }
 
@@ -266,9 +293,7 @@ fn what_cannot_be_used_is_refused_by_name() {
 
 #[test]
 fn a_certificate_that_was_good_is_looked_at_again_later() {
-    #[allow(deprecated)]
-    let provider = Arc::new(ring::default_provider());
-    let verifier = Verifier::new(CA, &settings(), &provider).expect("good");
+    let verifier = Verifier::new(&settings()).expect("good");
     let certificate = CertificateDer::from_pem_slice(CLIENT).expect("PEM");
     let mut forged = certificate.to_vec();
     *forged.last_mut().expect("a signature") ^= 1;

@@ -1,15 +1,15 @@
 //! Why a handshake failed, in the words of Go's TLS, which operators look for in etcd's log.
 
-use super::certificate::Certificate;
 use super::stream::Failure;
-use rustls::{AlertDescription, CertificateError, Error, InvalidMessage, PeerIncompatible};
+use crate::x509::Certificate;
+use rustls::{AlertDescription, Error, InvalidMessage, PeerIncompatible};
 
 /// Why a handshake has failed, and the certificate that was refused. `is_first` as below.
 pub fn reason(failure: Failure, is_first: bool) -> (String, Option<Certificate>) {
     match failure {
         Failure::End => ("EOF".into(), None),
         Failure::Socket(error) => (error.to_string(), None),
-        Failure::Refused(refused) => (refused.why, Some(refused.certificate)),
+        Failure::Refused(refused) => (refused.why, refused.certificate),
         Failure::Tls(error) => (words(&error, is_first), None),
     }
 }
@@ -19,7 +19,6 @@ pub fn words(error: &Error, is_first: bool) -> String {
     match error {
         Error::AlertReceived(alert) => format!("remote error: tls: {}", alert_words(*alert)),
         Error::NoCertificatesPresented => "tls: client didn't provide a certificate".into(),
-        Error::InvalidCertificate(error) => certificate_words(error),
         Error::InvalidMessage(
             InvalidMessage::InvalidContentType | InvalidMessage::UnknownProtocolVersion,
         ) if is_first => "tls: first record does not look like a TLS handshake".into(),
@@ -38,24 +37,6 @@ pub fn words(error: &Error, is_first: bool) -> String {
         ) => "tls: no cipher suite supported by both client and server".into(),
         other => format!("tls: {other}"),
     }
-}
-
-fn certificate_words(error: &CertificateError) -> String {
-    let why = match error {
-        CertificateError::Expired
-        | CertificateError::ExpiredContext { .. }
-        | CertificateError::NotValidYet
-        | CertificateError::NotValidYetContext { .. } => {
-            "certificate has expired or is not yet valid".into()
-        }
-        CertificateError::UnknownIssuer => "certificate signed by unknown authority".into(),
-        CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
-            "certificate specifies an incompatible key usage".into()
-        }
-        CertificateError::BadEncoding => "malformed certificate".into(),
-        other => other.to_string(),
-    };
-    format!("tls: failed to verify certificate: x509: {why}")
 }
 
 /// RFC 8446's alerts as Go names them.

@@ -1,0 +1,63 @@
+/**
+ * The peer port's check that a certificate names the host it comes from, with real DNS queries. tls-trust.test.ts runs
+ * this in a network namespace, where it is the system's DNS server.
+ */
+import assert from "node:assert/strict";
+import { EventEmitter, once } from "node:events";
+import { closeSync } from "node:fs";
+import { tlsDialConfig, TlsSockets, type TlsRules } from "../../src/native/index.js";
+import { Authority } from "../../src/tls/authority.test-support.js";
+import { anonymousDialRules } from "../../src/tls/index.js";
+import { serveDns, temporaryFolder } from "../support/index.js";
+
+let isDown = false;
+const dns = await serveDns(
+  {
+    srv: {},
+    addresses: { "two.peers.test": "127.0.0.2" },
+    pointers: { "3.0.0.127.in-addr.arpa": ["three.clients.test", "three.peers.test"] },
+    ignores: () => isDown,
+  },
+  53,
+);
+const directory = await temporaryFolder();
+const authority = new Authority(directory.path);
+
+function rulesFor(...hosts: readonly string[]): TlsRules {
+  const { certificate, key } = authority.issue("member", { hosts });
+  const [own, ownKey, trustedCas] = [certificate, key, authority.certificate].map((text) => Buffer.from(text));
+  return { ...anonymousDialRules(), certificate: own!, key: ownKey!, trustedCas: trustedCas! };
+}
+
+const events = new EventEmitter();
+const sockets: TlsSockets = new TlsSockets(rulesFor("127.0.0.1"), () => {
+  const { accepted, rejected } = sockets.take();
+  for (const { fd } of accepted) closeSync(fd);
+  if (accepted.length + rejected.length > 0) events.emit("verdict", rejected[0]?.error ?? "accepted");
+});
+const port = Number(sockets.listen("127.0.0.1", 0, true).split(":")[1]);
+
+async function verdict(localAddress: string, ...names: readonly string[]): Promise<string> {
+  const destination = { host: "127.0.0.1", port, path: null, serverName: "127.0.0.1", localAddress };
+  const { fd } = sockets.dial(destination, tlsDialConfig(rulesFor(...names)));
+  const [result] = (await once(events, "verdict")) as [string];
+  closeSync(fd);
+  return result;
+}
+
+try {
+  for (isDown of [false, true]) {
+    assert.equal(await verdict("127.0.0.2", "gone.peers.test", "two.peers.test"), "accepted");
+    // Only the second PTR record matches.
+    assert.equal(await verdict("127.0.0.3", "*.peers.test"), "accepted");
+    assert.equal(
+      await verdict("127.0.0.2", "*.peers.test"),
+      'tls: "127.0.0.2" does not match any of DNSNames ["*.peers.test"]',
+    );
+  }
+  assert.match(await verdict("127.0.0.4", "two.peers.test"), /does not match .*temporary failure in name resolution/);
+} finally {
+  sockets.close();
+  dns.close();
+  await directory.remove();
+}
