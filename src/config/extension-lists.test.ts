@@ -42,7 +42,9 @@ for (const [flag, property, a, b] of lists) {
 
 test("every list flag of an extension merges its occurrences, and none of etcd's does", () => {
   for (const [name, option] of Object.entries(options)) {
-    const isExtensionList = Array.isArray(option.default) && /etcd-ts extension/.test(option.help);
+    // That flag behaves like its counterpart in etcd, --peer-cert-allowed-cn.
+    const isExtension = /etcd-ts extension/.test(option.help) && name !== "client-cert-allowed-cn";
+    const isExtensionList = Array.isArray(option.default) && isExtension;
     assert.equal(option.merge !== undefined, isExtensionList, name);
   }
   assert.deepEqual(config("--peer-cert-allowed-cn=a", "--peer-cert-allowed-cn=b, c").peerCertAllowedCn, ["b", " c"]);

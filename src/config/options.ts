@@ -425,13 +425,13 @@ export const options = {
     section: "security",
     yaml: ["client-transport-security", "allowed-cn"],
     default: [],
-    help: "Common names of which a client's certificate must have one; etcd has it in its file alone.",
+    help: "Accept only client certificates with one of these common names. etcd has this setting only in its configuration file. (etcd-ts extension)",
   }),
   "client-skip-client-san-verification": boolean({
     section: "security",
     yaml: ["client-transport-security", "skip-client-san-verification"],
     default: false,
-    help: "On --listen-metrics-urls a client's certificate need not name the host that it comes from; etcd has it in its file alone.",
+    help: "On --listen-metrics-urls, do not require a client's certificate to name the host that it connects from. etcd has this setting only in its configuration file. (etcd-ts extension)",
   }),
   "auto-tls": boolean({
     section: "security",

@@ -92,10 +92,14 @@ test("every flag of etcd's help is there with its default", { skip }, async () =
     if (!isSame) problems.push(`--${flag}: etcd shows ${shown}, our default is ${String(options[name].default)}`);
   }
   assert.deepEqual(problems, []);
+  const [shared = [], extensions = []] = helpText()
+    .split("\netcd-ts extension flags:\n")
+    .map((section) => [...parseHelp(section).keys()]);
   assert.deepEqual(
-    [...parseHelp(helpText()).keys()].filter((flag) => !theirs.has(flag)),
-    onlyOurs,
+    shared.filter((flag) => !theirs.has(flag)),
+    [],
   );
+  assert.deepEqual(extensions.toSorted(), onlyOurs.toSorted());
 });
 
 test("etcd takes each of our flags, with our default", { skip }, async () => {
