@@ -9,7 +9,7 @@ export { DataDirError } from "./disk/data-access.js";
 export { convertInPlace, convertInto, type Conversion } from "./disk/conversion.js";
 export type { Converted } from "./disk/converted.js";
 export { pairIdBytes } from "./disk/data-dir.js";
-export { refuseUnfinished } from "./disk/directory-contents.js";
+export { refuseIncomplete, refuseUnfinished } from "./disk/directory-contents.js";
 export { refuseOverwrittenLegacy } from "./disk/legacy-layout.js";
 export { locateDatabase, memberPaths, type DataFolders, type MemberPaths } from "./disk/member-paths.js";
 export { RestoreError } from "./disk/new-folder.js";

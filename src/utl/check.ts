@@ -5,9 +5,16 @@
 import { checkBolt } from "../bolt/index.js";
 import { command, CommandError, ExitCode, print, text } from "../cli/index.js";
 import { environmentFault } from "../native/index.js";
-import { checkHalvesFit, holdMember, readMemberLog, type DataFolders, type MemberPaths } from "../server/index.js";
+import {
+  checkHalvesFit,
+  holdMember,
+  readMemberLog,
+  refuseIncomplete,
+  type DataFolders,
+  type MemberPaths,
+} from "../server/index.js";
 import { Bucket, decodeUint64, metaKey } from "../storage/backend/index.js";
-import { entriesBehind, readEtcdLog } from "../storage/etcd-log/index.js";
+import { entriesBehind, etcdSegments, readEtcdLog } from "../storage/etcd-log/index.js";
 import { historyFaults } from "../storage/mvcc/index.js";
 import { failureOf, toldPlainly } from "./failure.js";
 import { historyOptions, openHistory } from "./history.js";
@@ -95,8 +102,11 @@ async function checkOwn(folders: DataFolders, report: Report): Promise<void> {
   }
 }
 
-async function checkEtcd({ dbPath: path, walDir }: MemberPaths, report: Report, timeoutMs: number): Promise<void> {
+async function checkEtcd(member: MemberPaths, report: Report, timeoutMs: number): Promise<void> {
+  const { dbPath: path, walDir } = member;
   refuseMissing(path);
+  // A forgotten --wal-dir is not corruption.
+  if (etcdSegments(walDir).length === 0) refuseIncomplete(member);
   const lock = await holdDatabase(path, timeoutMs);
   try {
     await report.part("log", () => {

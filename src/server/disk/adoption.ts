@@ -14,7 +14,7 @@ import { EtcdLogError } from "../../storage/etcd-log/index.js";
 import { checkDigest, databaseBytes, hasDigest, SnapshotFileError } from "../../storage/snap/index.js";
 import { foundCluster, initialMembers } from "./bootstrap.js";
 import { isEtcdMember, removeOwnMarkers, switchFromEtcd } from "./conversion.js";
-import { refuseShortage, type CopyProgress } from "./converted.js";
+import type { CopyProgress } from "./converted.js";
 import { DataDirError } from "./data-access.js";
 import { lockEtcdDatabase, noteWalDir, type HeldDataDir } from "./data-dir.js";
 import { contentsOf, refuseMisplacedWal } from "./directory-contents.js";
@@ -22,6 +22,7 @@ import { keepName, retireFiles, switchFiles } from "./file-switch.js";
 import { directoryFlags, type DataFolders, type MemberPaths } from "./member-paths.js";
 import { makeMember, RestoreError } from "./new-folder.js";
 import { writeNewCluster } from "./restore.js";
+import { requireRoom } from "./staging-room.js";
 import { boltCopyOf } from "./to-etcd.js";
 
 export type AdoptionConfig = Pick<
@@ -129,7 +130,7 @@ async function adoptDatabase(paths: MemberPaths, config: AdoptionConfig, logger:
 /** Returns the path of a verified bbolt file with the database's content. */
 async function boltFileOf(paths: MemberPaths, staging: DataFolders, progress: CopyProgress): Promise<string> {
   const isBolt = contentsOf(paths).database === "bbolt";
-  refuseShortage(staging, databaseBytes(paths.dbPath) * (isBolt ? 1 : 2));
+  requireRoom(staging, databaseBytes(paths.dbPath) * (isBolt ? 1 : 2));
   if (!isBolt) return boltCopyOf(paths.dbPath, staging.dataDir, progress.onProgress);
   if (hasDigest(paths.dbPath)) checkDigest(paths.dbPath);
   return paths.dbPath;

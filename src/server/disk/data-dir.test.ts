@@ -186,7 +186,7 @@ test("a log finds the database it belongs to, and refuses any other", () => {
   const { paths } = held;
   mkdirSync(paths.snapDir, { recursive: true });
   const id = Uint8Array.from({ length: 16 }, (_, i) => 200 + i);
-  assert.throws(() => checkPairId(paths, id), /belong to different members/);
+  assert.throws(() => checkPairId(paths, id), /db.pair is missing/);
   writePairId(paths, id);
   checkPairId(paths, id);
   assert.throws(

@@ -113,6 +113,7 @@ export function needsBootstrap(paths: MemberPaths): boolean {
     if (hasOwnWal && isSetAside(paths)) removeWal(paths);
     if (!Wal.exists(paths.walDir)) {
       refuseMisplacedWal(paths);
+      removeWal(paths);
       return true;
     }
   }
@@ -134,8 +135,14 @@ export function writePairId(paths: MemberPaths, id: Uint8Array): void {
  */
 export function checkPairId(paths: MemberPaths, id: Uint8Array): void {
   const path = existsSync(paths.mendingMark) ? paths.mendingMark : paths.pairFile;
-  const found = existsSync(path) ? readFileSync(path, "utf8") : "";
-  if (found === Buffer.from(id).toString("hex")) return;
+  const expected = Buffer.from(id).toString("hex");
+  if (!existsSync(path)) {
+    throw new DataDirError(
+      `${path} is missing, so the WAL in ${paths.walDir} cannot be matched with the database. Put the file back. If you ` +
+        `are sure that both are this member's, recreate it with "echo ${expected} > ${path}". Nothing was changed.`,
+    );
+  }
+  if (readFileSync(path, "utf8").trim() === expected) return;
   throw new DataDirError(
     `the WAL in ${paths.walDir} and the database ${paths.dbPath} belong to different members: ` +
       `${path} does not name this WAL. Check --data-dir and --wal-dir. Nothing was changed.`,
@@ -212,7 +219,8 @@ export function endMending(paths: MemberPaths, id: Uint8Array): void {
   syncPath(paths.memberDir);
 }
 
-function removeWal({ walDir, walGuard }: MemberPaths): void {
+/** Removes the segments of etcd-ts, including prepared ones, and the guard. */
+export function removeWal({ walDir, walGuard }: MemberPaths): void {
   Wal.removeAll(walDir);
   rmSync(walGuard, { force: true });
 }

@@ -57,6 +57,15 @@ export function refuseUnfinished(paths: MemberPaths): void {
   );
 }
 
+/** Throws DataDirError if --data-dir names the `member` directory of a member, where a new one would start empty. */
+export function refuseMemberDir({ dataDir, memberDir }: MemberPaths): void {
+  if (existsSync(memberDir) || !existsSync(join(dataDir, "snap", "db"))) return;
+  throw new DataDirError(
+    `${dataDir} holds a member's snap/db, which belongs in ${memberDir}. If it is the member directory of a data ` +
+      "directory, pass its parent as --data-dir. Nothing was changed.",
+  );
+}
+
 /** Throws DataDirError if the WAL directory has no WAL but the member has, or had, one elsewhere. */
 export function refuseMisplacedWal(paths: MemberPaths): void {
   const { memberDir, walDir, walDirNote, dataDir } = paths;

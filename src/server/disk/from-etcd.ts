@@ -9,23 +9,22 @@ import { compareMajorMinor, formatConfState, parseMember, parseVersion, type Mem
 import { decodeTenantSettings, emptyConfState, type HardState, type SnapshotMark } from "../../proto/index.js";
 import {
   Bucket,
-  buckets,
   clusterVersionKey,
   decodeUint64,
   metaKey,
-  spaceOf,
   tenantsKey,
   type SmallBucket,
 } from "../../storage/backend/index.js";
 import { entriesBehind, readEtcdLog, type EtcdLogHead } from "../../storage/etcd-log/index.js";
 import { copyFile, databaseBytes, entriesOf, snapshotPath, valueOf } from "../../storage/snap/index.js";
 import type { Wal } from "../../storage/wal/index.js";
-import { refuseShortage, type Converted, type CopyProgress } from "./converted.js";
+import type { Converted, CopyProgress } from "./converted.js";
 import type { HeldDataDir } from "./data-dir.js";
 import { confChangesIn, membershipFault, restoredMembers } from "./etcd-membership.js";
 import type { DataFolders, MemberPaths } from "./member-paths.js";
 import { makeLog, makeMember, quotaFor, RestoreError } from "./new-folder.js";
 import { writeNewCluster } from "./restore.js";
+import { estimatedBytes, requireRoomToConvert } from "./staging-room.js";
 
 /** The files of the etcd member. */
 interface Source {
@@ -49,7 +48,7 @@ export async function stageFromEtcd(
     const source = { file, fileBytes: databaseBytes(path), walDir, head };
     const { index } = positionOf(file);
     checkLog(source, index);
-    refuseShortage(staging, bytesNeeded(source, from.snapDir));
+    requireRoomToConvert(staging, estimatedBytes(file, source.fileBytes, staging));
     const hardState = { ...head.hardState, commit: Math.max(head.hardState.commit, index) };
     const restored = index === head.lastIndex ? restoredMembers(walDir, head) : null;
     await makeMember(staging, (held) =>
@@ -94,18 +93,6 @@ function checkLog({ walDir, head }: Source, index: number): void {
     `the WAL in ${walDir} ends at entry ${head.lastIndex}, but entries up to ${needed} are committed: it has lost ` +
       "entries, or belongs to another member. Replace this member, or restore a snapshot",
   );
-}
-
-/** Upper estimate of how much LMDB's pages take for a byte of keys and values. */
-const pageOverhead = 2;
-
-/** Estimates the new database's size. The file may be mostly free pages, so its data is counted when space is short. */
-function bytesNeeded({ file, fileBytes }: Source, directory: string): number {
-  if (spaceOf(directory).freeBytes > 2 * fileBytes + 2 ** 30) return fileBytes;
-  let bytes = 0;
-  for (const bucket of buckets)
-    for (const { key, value } of entriesOf(file, bucket)) bytes += key.length + value.length;
-  return Math.min(fileBytes, pageOverhead * bytes);
 }
 
 function hasTenantSettings(file: BoltFile): boolean {

@@ -6,12 +6,20 @@
  */
 import { randomBytes } from "node:crypto";
 import { existsSync, readdirSync, renameSync, rmdirSync, rmSync, statSync } from "node:fs";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { silentLogger, syncPath } from "../../base/index.js";
 import { placeholderContent } from "../../storage/snap/index.js";
 import { Wal } from "../../storage/wal/index.js";
 import { encodeLogMetadata, type MemberIdentity } from "./bootstrap.js";
-import { guardWal, holdDataDir, noteWalDir, pairIdBytes, writePairId, type HeldDataDir } from "./data-dir.js";
+import {
+  guardWal,
+  holdDataDir,
+  noteWalDir,
+  pairIdBytes,
+  removeWal,
+  writePairId,
+  type HeldDataDir,
+} from "./data-dir.js";
 import { contentsOf, isUnfinished } from "./directory-contents.js";
 import { makeDirDurably, writeDurably } from "./durable-files.js";
 import { finishSwitch, switchFiles } from "./file-switch.js";
@@ -36,12 +44,18 @@ export async function makeFolders<T>(folders: DataFolders, build: (staging: Data
   refuseUsed(paths);
   const created = [paths.walDir, paths.dataDir].filter((path) => !existsSync(path));
   const isRepeated = isUnfinished(paths);
-  if (!existsSync(paths.memberDir)) writePlaceholder(paths);
+  try {
+    if (!existsSync(paths.memberDir)) writePlaceholder(paths);
+  } catch (error) {
+    if (!isRepeated) removeUnfinished(paths, created);
+    throw new RestoreError(`cannot write to ${paths.dataDir}: ${(error as Error).message}`, { cause: error });
+  }
   const held = holdDataDir(folders, silentLogger);
   try {
     rmSync(paths.makingDir, { recursive: true, force: true });
     finishSwitch(paths);
     refuseUsedWal(paths);
+    removeWal(paths);
     noteWalDir(paths);
     return await switchFiles(paths, null, build);
   } catch (error) {
@@ -52,25 +66,29 @@ export async function makeFolders<T>(folders: DataFolders, build: (staging: Data
   }
 }
 
-/** Like etcd's tools, except that the remains of an interrupted run do not count. */
+/**
+ * Stricter in etcd's tools, which reject a volume's `lost+found` and any existing --wal-dir, and so every mount point.
+ * The remains of an interrupted run do not count either.
+ */
 function refuseUsed(paths: MemberPaths): void {
-  const { dataDir, walDir, isWalExternal } = paths;
-  if (existsSync(dataDir)) {
-    if (statSync(dataDir).isDirectory() && isUnfinished(paths) && hasOnlyUnfinishedFiles(paths)) return;
-    if (!statSync(dataDir).isDirectory() || readdirSync(dataDir).length > 0)
-      throw new RestoreError(`data-dir "${dataDir}" not empty or could not be read`);
-  }
-  if (isWalExternal && existsSync(walDir)) throw new RestoreError(`wal-dir "${walDir}" exists`);
+  const { dataDir } = paths;
+  if (existsSync(dataDir) && !(statSync(dataDir).isDirectory() && isVacant(paths)))
+    throw new RestoreError(`data-dir "${dataDir}" not empty or could not be read`);
+  // A repeated run may find its own segments there, which it removes before it checks again.
+  if (!isUnfinished(paths)) refuseUsedWal(paths);
 }
 
-function hasOnlyUnfinishedFiles(paths: MemberPaths): boolean {
-  return contentsOf(paths).database === "placeholder" || readdirSync(paths.dataDir).length === 1;
+function isVacant(paths: MemberPaths): boolean {
+  const harmless = ["lost+found", basename(paths.makingDir)];
+  return (
+    contentsOf(paths).database === "placeholder" || readdirSync(paths.dataDir).every((name) => harmless.includes(name))
+  );
 }
 
-/** A repeated run may find the WAL directory that it created, but never another member's WAL. */
 function refuseUsedWal(paths: MemberPaths): void {
   const { hasOwnWal, hasEtcdWal } = contentsOf(paths);
-  if (hasOwnWal || hasEtcdWal) throw new RestoreError(`wal-dir "${paths.walDir}" exists`);
+  if (hasOwnWal || hasEtcdWal)
+    throw new RestoreError(`wal-dir "${paths.walDir}" exists and holds a WAL: move its files away first`);
 }
 
 /** `member` appears by a rename, so it never exists without the placeholder. */
@@ -85,8 +103,8 @@ function writePlaceholder({ dataDir, makingDir, memberDir }: MemberPaths): void 
 }
 
 /** `created` lists the directories that did not exist before. */
-function removeUnfinished({ memberDir, walDir }: MemberPaths, created: readonly string[]): void {
-  rmSync(memberDir, { recursive: true, force: true });
+function removeUnfinished({ memberDir, makingDir, walDir }: MemberPaths, created: readonly string[]): void {
+  for (const path of [memberDir, makingDir]) if (existsSync(path)) rmSync(path, { recursive: true });
   if (created.includes(walDir)) rmSync(join(walDir, "lock"), { force: true });
   for (const path of created) if (existsSync(path) && readdirSync(path).length === 0) rmdirSync(path);
 }

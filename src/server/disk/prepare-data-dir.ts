@@ -2,7 +2,7 @@
 import type { Logger } from "../../base/index.js";
 import { adoptDataDir, type AdoptionConfig } from "./adoption.js";
 import { holdDataDir, needsBootstrap, recoverDataDir, type HeldDataDir } from "./data-dir.js";
-import { refuseUnfinished } from "./directory-contents.js";
+import { refuseMemberDir, refuseUnfinished } from "./directory-contents.js";
 import { memberPaths, type DataFolders } from "./member-paths.js";
 
 export interface PreparedDataDir {
@@ -13,13 +13,18 @@ export interface PreparedDataDir {
 
 /** Locks the directory, recovers from interrupted operations, and migrates or adopts it. Throws DataDirError. */
 export async function prepareDataDir(config: DataFolders & AdoptionConfig, logger: Logger): Promise<PreparedDataDir> {
-  // Before the lock, whose directories would make the restore refuse to run again.
-  refuseUnfinished(memberPaths(config.dataDir, config.walDir));
+  // These come before the lock, which creates `member`.
+  const paths = memberPaths(config.dataDir, config.walDir);
+  refuseUnfinished(paths);
+  refuseMemberDir(paths);
   const held = holdDataDir(config, logger);
   try {
     recoverDataDir(held, logger);
     await adoptDataDir(held, config, logger);
-    return { held, isNew: needsBootstrap(held.paths) };
+    const isNew = needsBootstrap(paths);
+    if (isNew && config.forceNewCluster)
+      logger.warn("--force-new-cluster found no data; starting an empty member", { "data-dir": config.dataDir });
+    return { held, isNew };
   } catch (error) {
     held.release();
     throw error;

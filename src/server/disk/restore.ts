@@ -22,6 +22,7 @@ import type { HeldDataDir } from "./data-dir.js";
 import type { DataFolders } from "./member-paths.js";
 import { makeFolders, makeLog, makeMember, quotaFor, RestoreError } from "./new-folder.js";
 import { StartupNames } from "./peer-url-match.js";
+import { estimatedBytes, requireRoom } from "./staging-room.js";
 
 /** The file of a snapshot, open, and the token of the cluster that is made of it. */
 export interface OpenSnapshotFile {
@@ -67,13 +68,16 @@ export async function restoreMember(snapshot: SnapshotSource, options: RestoreOp
     clusterOf("").self,
     new StartupNames(silentLogger),
   );
-  await makeFolders(options, (making) =>
-    snapshot(join(making.dataDir, "snapshot"), async ({ file, fileBytes, token }) => {
+  await makeFolders(options, (making) => {
+    // The source may write files of its own before the snapshot's size is known.
+    requireRoom(making, 0);
+    return snapshot(join(making.dataDir, "snapshot"), async ({ file, fileBytes, token }) => {
+      requireRoom(making, estimatedBytes(file, fileBytes, making));
       const { members, self } = clusterOf(token);
       const cluster = { identity: foundCluster(members, self), members };
       await makeMember(making, (held) => writeNewCluster(held, { file, fileBytes }, cluster, options));
-    }),
-  );
+    });
+  });
 }
 
 /** Writes the database and WAL of a member of a new cluster that starts with the snapshot's data. */

@@ -14,7 +14,7 @@ import { snapshotPath } from "../../storage/snap/index.js";
 import { Wal, WalCorruptError, type WalOptions } from "../../storage/wal/index.js";
 import { ApplyClient, type ApplyEvent, type ApplyReady } from "../requests/apply-client.js";
 import { decodeLogMetadata, encodeLogMetadata, firstEntries, ReplayedLog, type MemberIdentity } from "./bootstrap.js";
-import { LogLossError } from "./data-access.js";
+import { DataDirError, LogLossError } from "./data-access.js";
 import { forceNewCluster } from "./force-new-cluster.js";
 import { checkHalvesFit } from "./halves.js";
 import { planMember } from "./join.js";
@@ -76,11 +76,18 @@ export async function openStorage(surroundings: Surroundings, hooks: StorageHook
   } catch (error) {
     dataDir.release();
     const isLoss = error instanceof LogLossError || error instanceof WalCorruptError;
-    if (!isLoss || !config.rejoinAfterLoss || othersOf(config).length === 0) throw error;
+    if (!isLoss || !config.rejoinAfterLoss || othersOf(config).length === 0) throw withAdvice(error);
     logger.error("the log has lost entries; this member is to come back as a new one", { error: error.message });
     setAside(dataDir.paths);
     return openStorage({ ...surroundings, dataDirHeld: () => {} }, hooks);
   }
+}
+
+function withAdvice(error: unknown): unknown {
+  if (!(error instanceof WalCorruptError)) return error;
+  const advice =
+    "Replace this member, or start it with --rejoin-after-loss; if it is the last one, see docs/recovery.md";
+  return new DataDirError(`${error.message}. ${advice}`, { cause: error });
 }
 
 /** A new member: its first entries are durable and its backend exists before anything else happens. Both are made at a time. */

@@ -15,11 +15,12 @@ import { writeEtcdLog } from "../../storage/etcd-log/index.js";
 import { SnapshotFileWriter, type SnapshotState } from "../../storage/snap/index.js";
 import { v2StoreOf } from "../cluster/snapshot-files.js";
 import type { ReplayedLog } from "./bootstrap.js";
-import { refuseShortage, type Converted, type ProgressListener } from "./converted.js";
+import type { Converted, ProgressListener } from "./converted.js";
 import { refuseLost, type HeldDataDir } from "./data-dir.js";
 import { checkHalvesFit } from "./halves.js";
 import { memberPaths, type DataFolders } from "./member-paths.js";
 import { RestoreError } from "./new-folder.js";
+import { requireRoomToConvert } from "./staging-room.js";
 import { readMemberLog } from "./stopped-member.js";
 
 /** Throws RestoreError, DataDirError, WalError or StoreDamagedError. */
@@ -33,7 +34,9 @@ export async function stageForEtcd(
   checkEnvironment(from.paths.dbPath);
   const { snapDir, walDir, dbPath } = memberPaths(staging.dataDir, staging.walDir);
   mkdirSync(snapDir, { recursive: true, mode: 0o700 });
-  const state = await writeBoltFile(from.paths.dbPath, dbPath, onProgress, (bytes) => refuseShortage(staging, bytes));
+  const state = await writeBoltFile(from.paths.dbPath, dbPath, onProgress, (bytes) =>
+    requireRoomToConvert(staging, bytes),
+  );
   const mark = markOf(state);
   checkHalvesFit(from, log, { consistentIndex: mark.index, term: mark.term });
   if (state.hasTenants && log.lastIndex > mark.index) throw new RestoreError(unappliedTenantEntries);

@@ -215,13 +215,58 @@ test("adoption checks the disk space first, and works with the WAL on another fi
     await succeed(etcdutl, "convert", "--to", "etcd", ...site.flags);
     const before = readdirSync(volume);
     disk.leave(1);
-    assert.match(await site.refusal(ours), /not enough disk space for the conversion: .* are needed in .*wal/);
+    assert.match(await site.refusal(ours), /not enough disk space: .* are needed in .*wal/);
     assert.deepEqual([fileFormatOf(site.paths.dbPath), readdirSync(volume)], ["bbolt", before]);
     disk.resize(100);
     assert.deepEqual(await site.read(ours), summary);
   } finally {
     disk.unmount();
   }
+});
+
+test("a restore fills mount points, and fails cleanly if they are full", async (t) => {
+  const site = await Site.create(t, { hasWalDir: true });
+  const { path, summary } = await site.saveSnapshot();
+  for (const directory of [site.dataDir, site.walDir]) mkdirSync(directory);
+  const disk = SmallDisk.mount(site.dataDir, 20);
+  if (typeof disk === "string") return t.skip(disk);
+  try {
+    for (const directory of [site.dataDir, site.walDir]) mkdirSync(join(directory, "lost+found"));
+    const restore = ["snapshot", "restore", path, ...site.flags, ...asMember];
+    const filler = join(site.dataDir, "lost+found", "filler");
+    for (const freeBytes of [0, 12_288]) {
+      writeFileSync(filler, Buffer.alloc((20 << 20) - freeBytes));
+      assert.match(await rejected(...restore), /cannot write to .*data: .*no space left|not enough disk space/);
+      assert.deepEqual(readdirSync(site.dataDir), ["lost+found"]);
+    }
+    rmSync(filler);
+    await succeed(etcdutl, ...restore);
+    assert.deepEqual(await site.read(ours), summary);
+    assert.match(await rejected(...restore, `--data-dir=${join(site.root, "other")}`), /exists and holds a WAL/);
+  } finally {
+    disk.unmount();
+  }
+});
+
+test("mistaken paths and missing files are named, and the remedies work", async (t) => {
+  const site = await Site.create(t, { hasWalDir: true });
+  const summary = await site.fill(ours);
+  const { memberDir, pairFile, dbPath } = site.paths;
+  assert.match(await site.refusal(ours, `--data-dir=${memberDir}`), /pass its parent as --data-dir/);
+  rmSync(pairFile);
+  const [command = "false"] = /echo [0-9a-f]+ > \S+\.pair/.exec(await site.refusal(ours)) ?? [];
+  await succeed("sh", "-c", command);
+  assert.deepEqual(await site.read(ours), summary);
+  await succeed(etcdutl, "convert", "--to", "etcd", ...site.flags);
+  assert.match(await rejected("check", "--data-dir", site.dataDir), /Start with --wal-dir/);
+  await site.read(ours);
+  const segments = readdirSync(site.walDir)
+    .filter((name) => name.endsWith(".seg"))
+    .map((name) => join(site.walDir, name));
+  writeFileSync(segments[0]!, "");
+  assert.match(await site.refusal(ours), /is damaged at offset .*--rejoin-after-loss/);
+  for (const path of [dbPath, ...segments]) rmSync(path);
+  await (await site.start(ours, "--force-new-cluster")).waitForLog("--force-new-cluster found no data");
 });
 
 test("a member that has lost its directory is told the remedies", async (t) => {

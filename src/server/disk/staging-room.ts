@@ -1,0 +1,48 @@
+/** Checks for disk space before a restore or conversion writes anything large. */
+import { statSync } from "node:fs";
+import { dirname } from "node:path";
+import { bytesText } from "../../base/index.js";
+import type { BoltFile } from "../../bolt/index.js";
+import { buckets, rebuildRoom, spaceOf, volumeShares } from "../../storage/backend/index.js";
+import { entriesOf } from "../../storage/snap/index.js";
+import type { DataFolders } from "./member-paths.js";
+import { RestoreError } from "./new-folder.js";
+
+/** A new WAL starts with one segment in use and one prepared. */
+const walSegments = 2;
+/** Upper estimate of how much LMDB's pages take for a byte of keys and values. */
+const pageOverhead = 2;
+/** With this much to spare, the file's size is a good enough estimate. */
+const ampleBytes = 2 ** 30;
+
+/** Estimates the size of the database built from a file. The file may be mostly free pages, which are not copied. */
+export function estimatedBytes(file: BoltFile, fileBytes: number, staging: DataFolders): number {
+  if (spaceOf(dirname(staging.dataDir)).freeBytes > fileBytes + ampleBytes) return fileBytes;
+  let bytes = 0;
+  for (const bucket of buckets)
+    for (const { key, value } of entriesOf(file, bucket)) bytes += key.length + value.length;
+  return Math.min(fileBytes, pageOverhead * bytes);
+}
+
+/** Throws RestoreError unless a converted member would still have the space that it needs to accept writes. */
+export function requireRoomToConvert(staging: DataFolders, databaseBytes: number): void {
+  requireRoom(staging, rebuildRoom(databaseBytes, spaceOf(dirname(staging.dataDir)).volumeBytes));
+}
+
+/** Throws RestoreError unless there is room for a database of this size and a new WAL. */
+export function requireRoom(staging: DataFolders, databaseBytes: number): void {
+  const [snapDir, walDir] = [dirname(staging.dataDir), dirname(staging.walDir)];
+  const walBytes = walSegments * volumeShares(spaceOf(walDir).volumeBytes).segmentBytes;
+  const isOneVolume = statSync(snapDir).dev === statSync(walDir).dev;
+  const needs = [
+    [snapDir, databaseBytes + (isOneVolume ? walBytes : 0)],
+    [walDir, walBytes],
+  ] as const;
+  for (const [directory, needed] of needs) {
+    const { freeBytes } = spaceOf(directory);
+    if (freeBytes >= needed) continue;
+    throw new RestoreError(
+      `not enough disk space: at least ${bytesText(needed)} are needed in ${directory}, ${bytesText(freeBytes)} are free`,
+    );
+  }
+}
