@@ -1,6 +1,5 @@
 /**
- * etcd's own tests, which drive its program with its clients, on ours. Those of its commands and features are unmodified;
- * the others run without TLS.
+ * etcd's own tests, which drive its program with its clients, on ours. Only the robustness tests run without TLS.
  * They use fixed ports, and so run in network namespaces of their own. LONG=1 runs all of them, which takes a quarter of an hour.
  */
 import { spawnSync } from "node:child_process";
@@ -57,7 +56,7 @@ const chosen: Readonly<Record<"e2e" | "common", Chosen>> = {
   common: {
     short:
       "^Test(Alarm|Auth(Enable|JWTOnly|LeaseLeases|MemberAdd)$|Endpoint|KVGet(NoQuorum|Stream)|MemberList|Role(Add|Delete)|User(Add|List)|WaitLeader|Watch)",
-    skipped: ["PeerAutoTLS"],
+    skipped: [],
     passedMin: 25,
   },
 };

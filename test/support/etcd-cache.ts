@@ -323,17 +323,17 @@ const giveTime = async (folder: string): Promise<void> => {
 /**
  * etcd's own tests that start a program and use it: those of its commands and features (e2e), those that it runs on
  * clusters in one process as well (common), and those that check a history under faults (robustness). Null when Go is
- * missing. The last two run without TLS, which the first one shows.
+ * missing. The robustness tests run without TLS.
  */
 export const etcdTests = (name: "e2e" | "common" | "robustness"): Promise<string | null> =>
-  goTestProgram(name === "e2e" ? "etcd-tests-e2e" : `test-${name}`, join(packageRoot, "test", "e2e", "etcd-tests"), {
+  goTestProgram(`etcd-tests-${name}`, join(packageRoot, "test", "e2e", "etcd-tests"), {
     module: "go.etcd.io/etcd/tests/v3",
     package: name,
     flags: [...buildFlags, "-tags=e2e"],
     change: async (module) => {
       if (name === "robustness") await editRobustness(join(module, "robustness"));
-      if (name === "e2e") return;
       if (name === "common") await giveTime(join(module, name));
+      if (name !== "robustness") return;
       await edit(
         join(module, "framework", "e2e", "cluster.go"),
         [
