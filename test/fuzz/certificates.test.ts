@@ -20,6 +20,7 @@ const stricter: readonly (readonly [RegExp, string])[] = [
   [/time without seconds/, "x509: malformed validity"],
   [/empty key usage/, "parent certificate cannot sign this kind of certificate"],
   [/leaf: key P-224/, "tls: unsupported certificate curve (P-224)"],
+  [/presents 16 old keys/, "certificate signed by unknown authority"],
   [/names with a trailing dot/, "certificate is valid for localhost."],
 ];
 

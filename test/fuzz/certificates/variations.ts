@@ -71,6 +71,9 @@ const chainChanges: Readonly<Record<string, Change>> = {
   "presents an expired issuer first": insert("presented", 1, twin(1, expired)),
   "presents the issuer's old key first": insert("presented", 1, twin(1, { owner: "old" })),
   "presents a cross-signed issuer first": insert("presented", 1, (path) => [[path[1]![0], stranger()]]),
+  "presents 16 old keys of the issuer first": insert("presented", 1, (path) =>
+    Array.from({ length: 16 }, (_, i) => twin(1, { owner: `old${i}` })(path)[0]!),
+  ),
   "presents a cross-signed root": insert("presented", 9, (path) => [[path.at(-1)![0], stranger()]]),
   "trusts only the leaf": set({ trusted: (path) => path.slice(0, 1) }),
   "trusts only the issuer": set({ trusted: (path) => path.slice(1, 2) }),
@@ -205,6 +208,7 @@ const knownCombinations: readonly (readonly string[])[] = [
   ["no key IDs at all", "presents the issuer's old key first"],
   ["no key IDs at all", "leaf has its issuer's name"],
   ["no key IDs at all", "leaf has its issuer's name", "leaf: forged signature"],
+  ["issuer: empty subject", "leaf has its issuer's name"],
   ["leaf: wrong authority key ID", "leaf: forged signature"],
   ["issuer: permits localhost", "leaf: forged signature", "leaf: subject localhost"],
   ["policy A everywhere", "issuer: requires a policy"],

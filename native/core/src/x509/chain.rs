@@ -9,6 +9,10 @@ use super::{Certificate, KeyType, Roots};
 
 /// Maximum number of calls to AWS-LC for one presented chain.
 const ATTEMPTS_MAX: usize = 64;
+/// Maximum number of intermediates that are considered. Any client can send them, and each attempt parses them all.
+const INTERMEDIATES_MAX: usize = 16;
+/// Maximum number of possible causes in one error.
+const HINTS_MAX: usize = 4;
 /// Go's limit in handshakes.
 const RSA_BITS_MAX: usize = 8192;
 const ANY_PURPOSE: &[u8] = &[0x55, 0x1d, 0x25, 0x00];
@@ -69,15 +73,19 @@ impl Roots {
             .chain([leaf])
             .map(|one| one.issuer.as_slice())
             .collect();
-        let mut hint = None;
+        let mut hints = Vec::new();
         let mut is_usable = |candidate: &&Certificate, is_anchor: bool| {
             issuers.contains(&candidate.subject.as_slice())
                 && check_issuer(candidate, is_anchor, now)
-                    .map_err(|error| hint.get_or_insert(error))
+                    .map_err(|error| hints.push(error))
                     .is_ok()
         };
         let anchors: Vec<_> = self.0.iter().filter(|root| is_usable(root, true)).collect();
-        let intermediates: Vec<_> = others.iter().filter(|one| is_usable(one, false)).collect();
+        let intermediates: Vec<_> = others
+            .iter()
+            .filter(|one| is_usable(one, false))
+            .take(INTERMEDIATES_MAX)
+            .collect();
         let mut failure = None;
         for (key_ids, anchor, first) in attempts(&anchors, intermediates.len()).take(ATTEMPTS_MAX) {
             let ordered = [&intermediates[first..], &intermediates[..first]].concat();
@@ -87,16 +95,24 @@ impl Roots {
                     Err(error) => failure = failure.or(Some(error)),
                 },
                 Err(PathError::NoIssuer) => {}
-                Err(PathError::Other(cause)) => hint = hint.or(Some(cause)),
+                Err(PathError::Other(cause)) => hints.push(cause),
             }
         }
-        Err(failure.unwrap_or_else(|| {
-            ChainError::UnknownAuthority(match hint {
-                Some(hint) => format!("{UNKNOWN_AUTHORITY} (possibly because of {hint})"),
-                None => UNKNOWN_AUTHORITY.into(),
-            })
-        }))
+        Err(failure.unwrap_or_else(|| unknown_authority(hints)))
     }
+}
+
+/// `hints` say why candidate issuers were not used.
+fn unknown_authority(mut hints: Vec<String>) -> ChainError {
+    hints.dedup();
+    hints.truncate(HINTS_MAX);
+    ChainError::UnknownAuthority(match hints.as_slice() {
+        [] => UNKNOWN_AUTHORITY.into(),
+        _ => format!(
+            "{UNKNOWN_AUTHORITY} (possibly because of {})",
+            hints.join(", or ")
+        ),
+    })
 }
 
 /// Go uses key identifiers only to order the candidates, so they are ignored in a second round.

@@ -5,9 +5,6 @@ use aws_lc_sys as lc;
 use std::ffi::{CStr, c_int, c_long, c_ulong};
 use std::ptr::{null, null_mut};
 
-/// Maximum number of intermediates in a path.
-const DEPTH_MAX: c_int = 16;
-
 /// A non-null object of AWS-LC, and the function that frees it.
 #[derive(Debug)]
 struct Owned<T>(*mut T, unsafe extern "C" fn(*mut T));
@@ -217,9 +214,7 @@ pub(super) fn validate_path<'a>(
         .map(|one| parse(one))
         .collect::<Result<Vec<_>, _>>()?;
     let out_of_memory = || PathError::Other("\"out of memory\"".into());
-    if leaf.subject == leaf.issuer {
-        clear_subject(&parsed[0]).ok_or_else(out_of_memory)?;
-    }
+    rename_leaf(&parsed[0]).ok_or_else(out_of_memory)?;
     remove_basic_constraints(&parsed[0]);
     let validation = Validation::new(&parsed, key_ids, now).ok_or_else(out_of_memory)?;
     let indexes = validation
@@ -244,13 +239,24 @@ fn parse(certificate: &Certificate) -> Result<Owned<lc::X509>, PathError> {
     })
 }
 
-/// AWS-LC takes a leaf that has its issuer's name for self-signed, and does not look for the issuer. Go does. The
-/// signature is unaffected, because AWS-LC verifies the bytes that it parsed.
-fn clear_subject(leaf: &Owned<lc::X509>) -> Option<()> {
-    // SAFETY: it has no preconditions.
-    let empty = Owned::new(unsafe { lc::X509_NAME_new() }, lc::X509_NAME_free)?;
-    // SAFETY: both are alive, and the name is copied.
-    succeeded(unsafe { lc::X509_set_subject_name(leaf.0, empty.0) })
+/// Makes the leaf's subject differ from its issuer. AWS-LC would otherwise take it for self-signed and not look for the
+/// issuer, as Go does. The signature is unaffected, because AWS-LC verifies the bytes that it parsed.
+fn rename_leaf(leaf: &Owned<lc::X509>) -> Option<()> {
+    // SAFETY: the certificate is alive, and owns the name.
+    let subject = unsafe { lc::X509_get_subject_name(leaf.0) };
+    let (attribute, value) = (lc::NID_description, b"leaf");
+    // SAFETY: the name is alive, and the value, which has the stated length, is copied.
+    succeeded(unsafe {
+        lc::X509_NAME_add_entry_by_NID(
+            subject,
+            attribute,
+            lc::MBSTRING_ASC,
+            value.as_ptr(),
+            4,
+            -1,
+            0,
+        )
+    })
 }
 
 /// Go ignores a leaf's basic constraints, whereas AWS-LC rejects CA:FALSE together with a path length.
@@ -303,8 +309,6 @@ impl<'a> Validation<'a> {
         unsafe { lc::X509_STORE_CTX_set_flags(context.0, flags as c_ulong) };
         // SAFETY: as above.
         unsafe { lc::X509_STORE_CTX_set_time_posix(context.0, 0, now) };
-        // SAFETY: as above.
-        unsafe { lc::X509_STORE_CTX_set_depth(context.0, DEPTH_MAX) };
         // SAFETY: as above.
         unsafe { lc::X509_STORE_CTX_set_verify_cb(context.0, Some(defer_to_caller)) };
         // SAFETY: as above.
