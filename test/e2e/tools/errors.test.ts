@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { closeSync, cpSync, mkdirSync, openSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { closeSync, cpSync, mkdirSync, openSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { after, test } from "node:test";
@@ -162,6 +162,12 @@ test("output to a full disk is reported in one line", async (t) => {
   for (const path of ["hashkv", "check", "snapshot list"]) assert.ok(reported.has(`etcdutl ${path}`), path);
 });
 
+test("a snapshot on a full disk is reported in one line", async () => {
+  symlinkSync("/dev/full", at("full.db.part"));
+  const { stderr, code } = await rig.run(["snapshot", "save", at("full.db")]);
+  assert.deepEqual([code, stderr.trimEnd().split("\n").at(-1)], [5, "Error: write: no space left on device"]);
+});
+
 test("a closed pipe ends the command silently, by SIGPIPE", async (t) => {
   execFileSync("mkfifo", [at("pipe")]);
   const reader = openSync(at("pipe"), "r+");
@@ -212,7 +218,7 @@ test("unusable key and certificate files, and malformed endpoints", async () => 
     for (const command of commands) {
       if ("backup-encryption-key-file" in { ...command.spec.flags, ...command.spec.extensionFlags })
         assert.notEqual(await runHere([...lineOf(command), `--backup-encryption-key-file=${file}`]), 0, command.path);
-      if (isOffline(command) || /garbage|empty/.test(file)) continue;
+      if (isOffline(command)) continue;
       assert.notEqual(
         await runHere([...lineOf(command), ...impatient, `--cert=${file}`, `--key=${file}`]),
         0,
