@@ -10,6 +10,8 @@ import { RestoreError } from "./new-folder.js";
 
 /** A new WAL starts with one segment in use and one prepared. */
 const walSegments = 2;
+/** Room for LMDB's reader table and first pages. The table is mapped, so a write to it on a full disk raises SIGBUS. */
+const emptyDatabaseBytes = 1 << 20;
 /** Upper estimate of how much LMDB's pages take for a byte of keys and values. */
 const pageOverhead = 2;
 /** With this much to spare, the file's size is a good enough estimate. */
@@ -35,7 +37,7 @@ export function requireRoom(staging: DataFolders, databaseBytes: number): void {
   const walBytes = walSegments * volumeShares(spaceOf(walDir).volumeBytes).segmentBytes;
   const isOneVolume = statSync(snapDir).dev === statSync(walDir).dev;
   const needs = [
-    [snapDir, databaseBytes + (isOneVolume ? walBytes : 0)],
+    [snapDir, emptyDatabaseBytes + databaseBytes + (isOneVolume ? walBytes : 0)],
     [walDir, walBytes],
   ] as const;
   for (const [directory, needed] of needs) {
