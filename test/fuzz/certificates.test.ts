@@ -20,6 +20,8 @@ const stricter: readonly (readonly [RegExp, string])[] = [
   [/time without seconds/, "x509: malformed validity"],
   [/empty key usage/, "parent certificate cannot sign this kind of certificate"],
   [/leaf: key P-224/, "tls: unsupported certificate curve (P-224)"],
+  // An intermediate with its issuer's name, which key identifiers do not tell apart from it.
+  [/^(?=.*issuer: (subject of the root|empty subject))(?=.*(key ID|version [12]))/, "certificate signature failure"],
   [/presents 16 old keys/, "certificate signed by unknown authority"],
   [/names with a trailing dot/, "certificate is valid for localhost."],
 ];
