@@ -56,3 +56,45 @@ test("a period without a unit, or below a second, is rejected with the cause", (
 test("an unexpanded ~ is rejected", () => {
   for (const source of sourcesOf("backup-to", "~/backup")) assert.match(failure(...source)[1], /unexpanded ~/);
 });
+
+const messagesOf = (...source: Source): string =>
+  load(...source)
+    .warnings.filter(({ level }) => level !== "info")
+    .map(({ message, fields }) => `${message} ${JSON.stringify(fields)}`)
+    .join("\n");
+
+test("an empty key file is rejected if backups are enabled", () => {
+  const rejected = /--backup-encryption-key-file is empty/;
+  assert.match(failure(["--backup-to=/b", "--backup-encryption-key-file", ""])[1], rejected);
+  assert.match(failure(["--backup-to=/b"], { ETCD_BACKUP_ENCRYPTION_KEY_FILE: "" })[1], rejected);
+  for (const value of ["", '""'])
+    assert.match(failure(...fromFile("backup-to: /b\nbackup-encryption-key-file", value))[1], rejected);
+  assert.equal(messagesOf(["--backup-encryption-key-file="], {}), "");
+});
+
+test("an empty --backup-to or --audit-log disables the feature with a warning", () => {
+  for (const name of ["backup-to", "audit-log"])
+    for (const source of sourcesOf(name, "")) assert.match(messagesOf(...source), new RegExp(`--${name} is empty`));
+  assert.equal(messagesOf([], {}), "");
+});
+
+test("unknown backup and audit keys in the file are reported, and others are not", () => {
+  for (const key of ["backup-encryption-keyfile", "audit-logs", "backup_to"])
+    assert.match(messagesOf(...fromFile(key, "/x")), new RegExp(`unknown key.*"${key}"`));
+  for (const key of ["Backup-To", "something-else"]) assert.equal(messagesOf(...fromFile(key, "/x")), "");
+});
+
+test("a mistyped URL is rejected", () => {
+  for (const place of ["s3:/bkt/q", "s3:bkt", "S3:/bkt", "s3//bkt", "gs:/bkt"])
+    assert.match(failure([`--backup-to=${place}`])[1], /mistyped URL/);
+  for (const place of ["s3://bkt/q", "./s3:/q", "s3", "/mnt/a:/b"])
+    assert.equal(messagesOf([`--backup-to=${place}`], {}), "");
+});
+
+test("a location among the member's files is rejected, and one in the data directory is reported", () => {
+  const args = (place: string): string[] => ["--data-dir=/d/", "--wal-dir=/w", `--backup-to=${place}`];
+  for (const place of ["/d/member", "/d/x/../member/snap/b", "/w", "/w/b/"])
+    assert.match(failure(args(place))[1], /is inside/);
+  for (const place of ["/d", "/d/members"]) assert.match(messagesOf(args(place), {}), /inside the data directory/);
+  for (const place of ["/d2", "/wal", "/"]) assert.equal(messagesOf(args(place), {}), "");
+});

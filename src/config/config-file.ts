@@ -11,8 +11,15 @@ import type { Option } from "./kinds.js";
 import { OptionValueError } from "./option-value-error.js";
 import { options, type OptionName } from "./options.js";
 
+export interface ConfigFile {
+  readonly given: Map<OptionName, unknown>;
+  /** The top-level keys, and those of them that have no value. */
+  readonly keys: readonly string[];
+  readonly nullKeys: readonly string[];
+}
+
 /** Reads the file's option values. Throws ConfigError. */
-export function readConfigFile(path: string): Map<OptionName, unknown> {
+export function readConfigFile(path: string): ConfigFile {
   const { root, occurrences } = readDocument(path);
   const given = new Map<OptionName, unknown>();
   for (const name of Object.keys(options) as OptionName[]) {
@@ -28,7 +35,8 @@ export function readConfigFile(path: string): Map<OptionName, unknown> {
       throw new ConfigError(`${name} in ${path}: ${error.message}`);
     }
   }
-  return given;
+  const keys = Object.keys(root ?? {});
+  return { given, keys, nullKeys: keys.map((key) => key.toLowerCase()).filter((key) => property(root, key) === null) };
 }
 
 function readDocument(path: string): YamlDocument {

@@ -5,6 +5,7 @@
 import type { Environment } from "../base/index.js";
 import { unsupportedCipherSuites, unsupportedCipherSuitesMessage } from "./cipher-suites.js";
 import { advertiseDefaultHost } from "./advertise.js";
+import { checkBackupSettings, emptySafeguards, unknownKeyWarnings } from "./backup-settings.js";
 import { ConfigError, makeConfig, type Config } from "./config.js";
 import { readConfigFile } from "./config-file.js";
 import { hasFeature } from "./feature-gates.js";
@@ -60,12 +61,14 @@ export function loadConfig(args: readonly string[], env: Environment): Loaded {
   const file = special.configFile ?? env[variableOf("config-file")];
   if (file !== undefined && file !== "") {
     warnings.push(otherFlagsIgnored(file, [...given.keys()]));
-    return loaded(readConfigFile(file), warnings);
+    const { given: values, keys, nullKeys } = readConfigFile(file);
+    warnings.push(...unknownKeyWarnings(file, keys));
+    return loaded(values, warnings, (name) => nullKeys.includes(name));
   }
   readEnvironment(env, given, warnings);
   // In a file they may be left out.
   if (given.has("listen-client-urls") && !given.has("advertise-client-urls")) given.set("advertise-client-urls", []);
-  return loaded(given, warnings);
+  return loaded(given, warnings, (name) => env[variableOf(name)] === "");
 }
 
 /** etcd's line, which here also names the flags: whoever gives one beside a file expects something of it. */
@@ -83,7 +86,11 @@ const deprecated: Partial<Record<OptionName, string>> = {
     "--v2-deprecation is deprecated and scheduled for removal in v3.8. The default value is enforced, ignoring user input.",
 };
 
-function loaded(given: Map<OptionName, unknown>, warnings: ConfigWarning[]): Loaded {
+function loaded(
+  given: Map<OptionName, unknown>,
+  warnings: ConfigWarning[],
+  isBlank: (name: OptionName) => boolean,
+): Loaded {
   const host = advertiseDefaultHost(given);
   if (host !== undefined)
     warnings.push({ level: "info", message: "detected default host for advertise", fields: { host } });
@@ -91,7 +98,7 @@ function loaded(given: Map<OptionName, unknown>, warnings: ConfigWarning[]): Loa
     if (given.has(name as OptionName)) warnings.push({ message, fields: {} });
   given.delete("v2-deprecation");
   const config = makeConfig(given);
-  warnings.push(...ignoredSettings(config));
+  warnings.push(...ignoredSettings(config), ...checkBackupSettings(config, emptySafeguards(given, isBlank)));
   const suites = unsupportedCipherSuites(config.cipherSuites);
   if (suites.length > 0)
     warnings.push({ message: unsupportedCipherSuitesMessage, fields: { "cipher-suites": suites } });
