@@ -60,3 +60,17 @@ tests:
           - exp_labels: { severity: warning, job: etcd-a }
             exp_annotations:
               summary: "The backup location of etcd-a holds another history; the cluster may have lost its data"
+  # The leader of etcd-a is etcd, which has no backup metrics. The leader of etcd-b backs up.
+  - interval: 1m
+    input_series:
+      - { series: 'etcd_backup_restorable_timestamp_seconds{job="etcd-a",instance="1"}', values: "0x30" }
+      - { series: 'etcd_backup_restorable_timestamp_seconds{job="etcd-b",instance="1"}', values: "0x30" }
+      - { series: 'etcd_backup_restorable_timestamp_seconds{job="etcd-b",instance="2"}', values: "0+60x30" }
+    alert_rule_test:
+      - alertname: EtcdBackupLate
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: etcd-a }
+            exp_annotations:
+              summary: "The backup of etcd-a lacks at least the last 5 minutes of writes"
+              description: "See the leader's log. Only an etcd-ts leader with --backup-to makes backups."

@@ -147,12 +147,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its file descriptors open"
 
+      # Followers report 0, so this also fires if there is no leader, or if the leader makes no backups.
       - alert: EtcdBackupLate
         expr: time() - max by (job) (etcd_backup_restorable_timestamp_seconds{job=~".*etcd.*"}) > 300
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "The backup of {{ $labels.job }} lacks what was written in the last {{ $value | humanizeDuration }}"
+          summary: "The backup of {{ $labels.job }} lacks at least the last 5 minutes of writes"
+          description: "See the leader's log. Only an etcd-ts leader with --backup-to makes backups."
 
       - alert: EtcdBackupConflict
         expr: max by (job) (etcd_backup_conflict{job=~".*etcd.*"}) == 1

@@ -31,6 +31,9 @@ async function assertCurrent(cluster: ModelCluster): Promise<void> {
   assert.equal(cluster.state.conflict, null);
 }
 
+const verified = async ({ store }: ModelCluster): ReturnType<typeof verifyHistory> =>
+  verifyHistory(store, (await readHistories(store))[0]!);
+
 const sibling = ({ clock, store }: ModelCluster, initial?: ModelState): ModelCluster =>
   new ModelCluster(clock, store, settings, initial);
 
@@ -40,7 +43,7 @@ test("stores a snapshot and all later entries, in few files", async () => {
   await assertCurrent(cluster);
   assert.ok(cluster.store.files.size < 65, `${cluster.store.files.size} files`);
   assert.equal(cluster.state.restorableMs, cluster.clock.wallMs);
-  assert.deepEqual(cluster.failures, []);
+  assert.deepEqual([cluster.failures, cluster.damage], [[], []]);
 });
 
 test("stores the last entries when it is stopped", async () => {
@@ -101,6 +104,20 @@ describe("the same history", () => {
     await assertCurrent(cluster);
     assert.equal(cluster.store.named(".json").length, 1);
   });
+
+  for (const isSameTerm of [true, false]) {
+    test(`an early build's snapshot that is ahead of its log is ${isSameTerm ? "" : "not "}proof`, async () => {
+      const cluster = await backedUp();
+      if (!isSameTerm) cluster.elect(1);
+      const logs = cluster.store.named(".log");
+      await write(cluster, 1, hour);
+      await cluster.sync();
+      const unstored = cluster.store.named(".log").filter((name) => !logs.includes(name));
+      for (const name of [...unstored, ...cluster.store.named(".json")]) cluster.store.files.delete(name);
+      await write(cluster.elect(2), 2);
+      assert.equal((await readHistories(cluster.store)).length, isSameTerm ? 1 : 2);
+    });
+  }
 
   test("is backed up next to the old files if no member can prove that they are its own", async () => {
     const cluster = await backedUp();
@@ -292,12 +309,55 @@ describe("store faults", () => {
     await assertCurrent(cluster);
   });
 
-  for (const suffix of ["", ".db", ".log"]) {
-    test(`the backup recovers after all files named *${suffix} have disappeared`, async () => {
+  for (const suffix of ["", ".db", ".log", ".json"]) {
+    test(`an idle leader reports within a minute that *${suffix} has disappeared, and recovers`, async () => {
       const cluster = await backedUp();
-      for (const name of cluster.store.named(suffix)) cluster.store.files.delete(name);
+      const details = cluster.store.named(suffix);
+      for (const name of details) cluster.store.files.delete(name);
+      await cluster.poll(60_000);
+      assert.deepEqual(
+        cluster.damage.map((damage) => [damage.kind, damage.details.toSorted()]),
+        [["missing", details]],
+      );
+      assert.equal(cluster.state.restorableMs === null, suffix !== ".json");
+      await cluster.sync();
+      await assertCurrent(cluster);
       await write(cluster, 10, 60_000);
       await assertCurrent(cluster);
+      assert.deepEqual([cluster.damage.length, (await verified(cluster)).errors], [1, []]);
     });
   }
+
+  test("a new leader reports and records files that disappeared before its term", async () => {
+    for (const [suffix, warning] of [
+      [".db", /\.db was lost/],
+      [".log", /entries 8 to 9 were lost/],
+    ] as const) {
+      const cluster = await backedUp();
+      cluster.store.files.delete(cluster.store.named(suffix).at(-1)!);
+      assert.equal((await verified(cluster)).errors.length > 0, true);
+      await write(cluster.elect(1), 4, 60_000);
+      await write(cluster.elect(2), 1);
+      const { errors, warnings } = await verified(cluster);
+      assert.deepEqual([cluster.damage.length, errors], [1, []]);
+      assert.match(warnings.join(), warning);
+      await assertCurrent(cluster);
+    }
+  });
+
+  test("a corrupt newest snapshot is replaced after a restart, but not read at other leader changes", async () => {
+    const cluster = await backedUp();
+    const [corrupt = ""] = cluster.store.named(".db");
+    cluster.store.flipByte(corrupt);
+    await cluster.elect(1).sync();
+    assert.equal(cluster.damage.length, 0);
+    await cluster.start().sync();
+    assert.deepEqual(cluster.damage, [
+      { kind: "corrupt", details: [`${corrupt} is corrupt: its SHA-256 does not match`] },
+    ]);
+    await assertCurrent(cluster);
+    cluster.store.files.delete(corrupt);
+    await cluster.poll(60_000);
+    assert.deepEqual((await verified(cluster)).errors, []);
+  });
 });

@@ -5,17 +5,27 @@
  * before each write that nothing else has changed that history. Failed writes are retried with the same bytes. Entries
  * wait here, up to `logBytesMax`, and then in the member's buffer; if that overflows, a new snapshot closes the gap.
  */
-import { createHash } from "node:crypto";
+import { createHash, type Hash } from "node:crypto";
 import { BackupError } from "./backup-error.js";
 import type { BackupStore } from "./backup-store.js";
-import { coverageText, historyName, logName, reachOf, snapshotName, type History } from "./catalog.js";
+import {
+  coverageText,
+  historyName,
+  logName,
+  reachOf,
+  snapshotName,
+  type History,
+  type StoredSnapshot,
+} from "./catalog.js";
 import { readHistories } from "./read-histories.js";
 import type { Point } from "./head.js";
 import { HistoryHead } from "./history-head.js";
 import { readBatches, type EntriesPart } from "./log-file.js";
 import { OwnershipCheck, type MemberLog, type Ownership } from "./ownership.js";
 import { expiredFiles, SnapshotAges } from "./retention.js";
-import { checkSnapshot } from "./snapshot-digest.js";
+import { checkSnapshot } from "./snapshot-check.js";
+import { CorruptFileError } from "./store-errors.js";
+import { TrackedStore, type Survey } from "./tracked-store.js";
 import { VerifiedWriter } from "./verified-writer.js";
 
 /** Poll interval. Must be much shorter than the time it takes to fill the member's entry buffer. */
@@ -28,7 +38,9 @@ const logBytesMax = 16 << 20;
 /** Number of small log files that are merged into one. */
 const filesMergedMax = 60;
 /** Time between listings of the location, which reveal missing files and other histories. */
-const surveyMs = { writing: 5 * 60_000, refused: 10_000 };
+const surveyMs = { writing: 45_000, refused: 10_000, max: 5 * 60_000 };
+/** A slow listing is repeated less often, so that listings take at most this share of the time. */
+const surveyShareMax = 1 / 20;
 const retryMs = 5000;
 /** The delay after a failed snapshot doubles from `min` to `max`, because each attempt may upload the whole database. */
 const snapshotRetryMs = { min: 10_000, max: 30 * 60_000 };
@@ -55,6 +67,12 @@ export interface BackupConflict {
   readonly histories: readonly { readonly id: string; readonly covers: string }[];
 }
 
+/** Stored files that the leader has found missing or corrupt. */
+export interface BackupDamage {
+  readonly kind: "missing" | "corrupt";
+  readonly details: readonly string[];
+}
+
 export interface BackupState {
   /** Everything committed before this time can be restored; null if nothing can be restored yet. */
   readonly restorableMs: number | null;
@@ -75,6 +93,9 @@ export interface BackupOptions {
   /** How far back states can be restored. */
   readonly retentionMs: number;
   readonly onState: (state: BackupState) => void;
+  readonly onDamage: (damage: BackupDamage) => void;
+  /** If given, the job verifies the newest snapshot that it resumes from, and calls this once that is settled. */
+  readonly onSnapshotChecked?: (() => void) | undefined;
   /** Returns a random ID in hex for a new history. */
   readonly randomId: () => string;
   /** The wall clock, which only labels things. */
@@ -99,6 +120,7 @@ interface RecentLog {
 
 export class BackupJob {
   readonly #options: BackupOptions;
+  readonly #store: TrackedStore;
   readonly #ownership: OwnershipCheck;
   readonly #writer: VerifiedWriter;
   /** null: the location has not been read yet, or belongs to another history. */
@@ -115,9 +137,12 @@ export class BackupJob {
   #recent: RecentLog[] = [];
   #restorableMs: number | null = null;
   /** The newest snapshot, and when it was taken by the monotonic clock. */
-  #snapshot: (Point & { readonly takenMs: number }) | null = null;
+  #snapshot: (StoredSnapshot & { readonly takenMs: number }) | null = null;
   /** The newest state can be restored only from a snapshot at this index or later, because of a gap. */
   #snapshotIndexMin = 0;
+  /** The newest snapshot is corrupt or has disappeared. */
+  #isSnapshotLost = false;
+  #isSnapshotChecked = false;
   #snapshotTask: Promise<void> | null = null;
   #snapshotRetry = { atMs: -Infinity, delayMs: snapshotRetryMs.min };
   /** The snapshot task waits for a poll that stores everything. */
@@ -127,8 +152,9 @@ export class BackupJob {
 
   constructor(options: BackupOptions) {
     this.#options = options;
+    this.#store = new TrackedStore(options.store);
     this.#ownership = new OwnershipCheck(options.store, options.source, options.cluster);
-    this.#writer = new VerifiedWriter(options.store, async (ms) => (this.#stopping ? undefined : options.sleep(ms)));
+    this.#writer = new VerifiedWriter(this.#store, async (ms) => (this.#stopping ? undefined : options.sleep(ms)));
   }
 
   /** Resolves after `stop`, once the last entries are stored or have failed to be. */
@@ -191,33 +217,77 @@ export class BackupJob {
 
   /** Reads the location, and decides whether and where to write. */
   async #survey(): Promise<void> {
-    const { store, monotonicMs } = this.#options;
-    const ownership = await this.#ownership.run(await readHistories(store), this.#claim?.id ?? null);
+    const { monotonicMs, onDamage } = this.#options;
+    const startMs = monotonicMs();
+    const survey = await this.#store.survey();
+    const { vanished } = survey;
+    if (vanished.length > 0) onDamage({ kind: "missing", details: vanished });
+    this.#isSnapshotLost ||= vanished.includes(this.#snapshot?.name ?? "");
+    const ownership = await this.#ownership.run(survey.histories, this.#claim?.id ?? null);
+    const writingMs = Math.min(Math.max(surveyMs.writing, (monotonicMs() - startMs) / surveyShareMax), surveyMs.max);
     const { others, isRefused } = ownership;
     const histories = others.map((history) => ({ id: history.id, covers: coverageText(history) }));
     this.#conflict = others.length === 0 ? null : { isRefused, histories };
-    this.#surveyAtMs = monotonicMs() + (isRefused ? surveyMs.refused : surveyMs.writing);
-    if (!isRefused) return this.#resume(ownership);
+    this.#surveyAtMs = monotonicMs() + (isRefused ? surveyMs.refused : writingMs);
+    if (!isRefused) return this.#resume(ownership, survey);
     this.#claim = this.#snapshot = null;
     this.#pending = [];
     this.#recent = [];
   }
 
   /** Continues the first of `own`, or starts a history if there is none. */
-  #resume({ own, clockSteps, others }: Ownership): void {
-    const { store, cluster, retentionMs, wallMs, monotonicMs, randomId } = this.#options;
+  #resume({ own, clockSteps, others }: Ownership, { vanished, isConsistent }: Survey): void {
+    const { cluster, retentionMs, wallMs, monotonicMs, randomId } = this.#options;
     const [history] = own;
     const previous = others.some(({ directories }) => directories.includes(this.#claim?.id ?? "")) ? null : this.#claim;
     const id = history?.id ?? previous?.id ?? historyName(wallMs(), randomId());
     const isSame = previous?.id === id && history !== undefined;
     const ages = isSame ? previous.ages : new SnapshotAges(history, retentionMs, monotonicMs);
-    const head = new HistoryHead({ store, id, cluster, own, clockSteps, ages });
+    const head = new HistoryHead({ store: this.#store, id, cluster, own, clockSteps, ages });
     if (isSame) head.inherit(previous.head);
     else this.#recent = [];
     this.#claim = { id, head, ages };
     this.#pending = this.#pending.filter(({ index }) => index > head.endIndex);
     this.#isHeadDue ||= own.length > 1 || (history !== undefined && history.head === null);
     this.#resumeSnapshots(history, head.endIndex);
+    if (this.#needsSnapshot) this.#restorableMs = null;
+    if (history === undefined) return;
+    this.#store.track(history);
+    if (isConsistent) this.#recordLosses(head, vanished);
+    this.#startSnapshotCheck(history);
+  }
+
+  /** Reports what the head shows to be missing, unless the files have just been `reported` by name. */
+  #recordLosses(head: HistoryHead, reported: readonly string[]): void {
+    const { snapshots, entries } = head.recordLosses();
+    const details = [...snapshots, ...entries.map((gap) => `entries ${gap.firstIndex} to ${gap.lastIndex}`)];
+    this.#isHeadDue ||= details.length > 0;
+    if (details.length > 0 && reported.length === 0) this.#options.onDamage({ kind: "missing", details });
+  }
+
+  #startSnapshotCheck(history: History): void {
+    if (this.#isSnapshotChecked || this.#options.onSnapshotChecked === undefined) return;
+    if (this.#snapshotTask !== null || this.#needsSnapshot || this.#isSnapshotDue()) return;
+    const check = this.#attempt(() => this.#checkSnapshot(history, this.#snapshot!));
+    this.#snapshotTask = check.then(() => void (this.#snapshotTask = null));
+  }
+
+  async #checkSnapshot(history: History, snapshot: StoredSnapshot): Promise<void> {
+    try {
+      await checkSnapshot(history, snapshot, this.#untilStopped(this.#writer.read(snapshot.name)));
+      this.#snapshotChecked();
+    } catch (error) {
+      if (this.#stopping) return;
+      if (!(error instanceof CorruptFileError)) throw error;
+      this.#isSnapshotLost = true;
+      this.#restorableMs = null;
+      this.#options.onDamage({ kind: "corrupt", details: [error.message] });
+    }
+  }
+
+  #snapshotChecked(): void {
+    this.#isSnapshotChecked = true;
+    this.#options.onSnapshotChecked?.();
   }
 
   #resumeSnapshots(history: History | undefined, endIndex: number): void {
@@ -315,13 +385,13 @@ export class BackupJob {
     const errors: Error[] = [];
     for (const name of names) {
       if (errors.length >= failedDeletesMax || this.#stopping) break;
-      await this.#options.store.remove(name).catch((error: Error) => errors.push(error));
+      await this.#store.remove(name).catch((error: Error) => errors.push(error));
     }
     if (errors.length > 0) throw new BackupError(`failed to delete obsolete backup files: ${errors[0]!.message}`);
   }
 
   get #needsSnapshot(): boolean {
-    return this.#snapshot === null || this.#snapshot.index < this.#snapshotIndexMin;
+    return this.#snapshot === null || this.#isSnapshotLost || this.#snapshot.index < this.#snapshotIndexMin;
   }
 
   #isSnapshotDue(): boolean {
@@ -351,26 +421,39 @@ export class BackupJob {
     const point = { index, revision, timeMs: Math.max(timeMs, lastEntryMs) };
     const takenMs = monotonicMs();
     const name = snapshotName(history, point);
-    await this.#writer.write(name, this.#snapshotFile(history, index, pieces), true);
+    const hash = createHash("sha256");
+    await this.#writer.write(name, this.#snapshotFile(history, index, pieces, hash), true);
     if (this.#claim?.id !== history) return;
-    this.#snapshot = { ...point, takenMs };
-    this.#claim.ages.add(name);
+    this.#snapshot = { ...point, name, takenMs };
+    this.#isSnapshotLost = false;
+    this.#claim.head.addSnapshot(name, point, hash.digest("hex"));
+    this.#snapshotChecked();
   }
 
   /**
    * Yields a snapshot followed by its SHA-256. The file is completed only after the log has caught up with it, because
    * the log is what identifies the history.
    */
-  async *#snapshotFile(history: string, index: number, chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-    const hash = createHash("sha256");
-    for await (const chunk of chunks) {
-      this.#throwIfStopping();
+  async *#snapshotFile(
+    history: string,
+    index: number,
+    chunks: AsyncIterable<Uint8Array>,
+    hash: Hash,
+  ): AsyncGenerator<Uint8Array> {
+    for await (const chunk of this.#untilStopped(chunks)) {
       hash.update(chunk);
       yield chunk;
     }
     for (let polls = 0; (await this.#flush(history)).head.endIndex < index; polls++)
       if (polls === catchUpPollsMax) throw new BackupError(`the log did not reach the snapshot at entry ${index}`);
-    yield hash.digest();
+    yield hash.copy().digest();
+  }
+
+  async *#untilStopped(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+    for await (const chunk of chunks) {
+      this.#throwIfStopping();
+      yield chunk;
+    }
   }
 
   /** Waits for a poll that confirms the claim and stores all entries and the head. */
@@ -387,7 +470,7 @@ export class BackupJob {
 
   /** Deletes the files of the job's own history that have expired. */
   async #prune(id: string): Promise<void> {
-    const { head, ages } = await this.#flush(id);
+    const { ages } = await this.#flush(id);
     const history = (await readHistories(this.#options.store)).find((each) => each.id === id);
     const baseName = ages.base;
     const base = history?.snapshots.find(({ name }) => name === baseName);
@@ -395,9 +478,11 @@ export class BackupJob {
     const expired = expiredFiles(history!, base);
     if (expired.length === 0) return;
     // If this snapshot is corrupt, restores within the retention period depend on the older files.
-    await checkSnapshot(base.name, this.#writer.read(base.name));
+    await checkSnapshot(history!, base, this.#writer.read(base.name));
+    // The stored head must not name a deleted snapshot, which would then count as missing.
+    if (ages.forget(expired)) await this.#flush(id);
     await this.#delete(expired);
-    head.forgetUpTo(base.index);
+    this.#claim?.head.forgetUpTo(base.index);
   }
 }
 

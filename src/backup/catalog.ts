@@ -51,6 +51,13 @@ export const timeText = (ms: number): string => new Date(ms).toISOString();
 
 export const pointText = ({ revision, timeMs }: Point): string => `${revision} (${timeText(timeMs)})`;
 
+/** Bytes in the random ID of a new history. Early versions, which wrote no head, used a member ID of 8 bytes. */
+export const historyIdBytes = 12;
+
+/** Returns whether a history had a head that can no longer be read. The end of its log is then unknown. */
+export const isHeadLost = ({ id, head, isHeadCorrupt }: History): boolean =>
+  head === null && (isHeadCorrupt || id.split("-")[1]!.length >= 2 * historyIdBytes);
+
 export const historyName = (timeMs: number, randomHex: string): string => `${nameTime(timeMs)}-${randomHex}`;
 
 export const headName = (history: string): string => `${history}/${headFile}`;
@@ -95,16 +102,28 @@ function filesByDirectory(names: readonly string[]): Map<string, (StoredSnapshot
   const found = new Map<string, (StoredSnapshot | StoredLog)[]>();
   for (const name of names) {
     const [directory = "", file = "", ...rest] = name.split("/");
-    const [, first, last, revision, time, kind] = fileForm.exec(file) ?? [];
-    if (rest.length > 0 || !seriesForm.test(directory) || (time === undefined && file !== headFile)) continue;
+    const stored = parseFileName(name);
+    if (rest.length > 0 || !seriesForm.test(directory) || (stored === null && file !== headFile)) continue;
     const files = found.get(directory) ?? [];
     found.set(directory, files);
-    if (time === undefined) continue;
-    const point = { name, index: Number(last), revision: Number(revision), timeMs: parseNameTime(time) };
-    if (kind === "db" && first === undefined) files.push(point);
-    else if (kind === "log" && first !== undefined) files.push({ ...point, firstIndex: Number(first) });
+    if (stored !== null) files.push(stored);
   }
   return found;
+}
+
+/** Parses the last component of a name. Returns null unless it is a snapshot's or a log file's. */
+export function parseFileName(name: string): StoredSnapshot | StoredLog | null {
+  const [, first, last, revision, time, kind] = fileForm.exec(name.slice(name.lastIndexOf("/") + 1)) ?? [];
+  if (time === undefined || (kind === "db") !== (first === undefined)) return null;
+  const point = { name, index: Number(last), revision: Number(revision), timeMs: parseNameTime(time) };
+  return first === undefined ? point : { ...point, firstIndex: Number(first) };
+}
+
+/** Returns the directories that hold a backup's files but are ignored, because they are not named like a history. */
+export function renamedDirectoriesOf(names: readonly string[]): string[] {
+  const directories = names.filter((name) => parseFileName(name) !== null).map((name) => name.split("/"));
+  const renamed = directories.filter((parts) => parts.length === 2 && !seriesForm.test(parts[0]!));
+  return [...new Set(renamed.map((parts) => parts[0]!))];
 }
 
 const newer = (a: Point | null, b: Point): Point => (a !== null && a.index > b.index ? a : b);
@@ -176,3 +195,6 @@ export function gapsOf(history: History): Gap[] {
   }
   return gaps;
 }
+
+export const isWithin = (gap: Gap, others: readonly Gap[]): boolean =>
+  others.some(({ firstIndex, lastIndex }) => firstIndex <= gap.firstIndex && gap.lastIndex <= lastIndex);

@@ -1,6 +1,6 @@
 /**
  * The head file of a history: where its log ends, and what the names of the other files cannot express. The leader
- * rewrites it after each log file. It is optional: early versions wrote none, and everything can be restored without it.
+ * rewrites it after each log file. Early versions wrote none, and every revision can be restored without it.
  */
 import { BackupError } from "./backup-error.js";
 import { decodeCheckedJson, encodeCheckedJson } from "./checked-json.js";
@@ -34,6 +34,19 @@ export interface SnapshotAge {
   readonly ageMs: number;
 }
 
+/** The SHA-256 of the snapshot with this index and time. */
+export interface SnapshotDigest {
+  readonly index: number;
+  readonly timeMs: number;
+  readonly sha256: string;
+}
+
+/** What was stored, and was then found missing by a leader. */
+export interface Losses {
+  readonly snapshots: readonly string[];
+  readonly entries: readonly Gap[];
+}
+
 export interface Head {
   /** Cluster ID in hex. */
   readonly cluster: string;
@@ -49,6 +62,9 @@ export interface Head {
   readonly skipped: readonly Gap[];
   /** Oldest first. */
   readonly ages: readonly SnapshotAge[];
+  /** Digests of the newest snapshots. */
+  readonly digests?: readonly SnapshotDigest[];
+  readonly lost?: Losses;
 }
 
 const format = 1;

@@ -1,7 +1,7 @@
 /** The head of the history that a leader is writing: what it must say, and whether the stored file says it. */
 import { readWhole, type BackupStore } from "./backup-store.js";
-import { endOf, headName, type History } from "./catalog.js";
-import { encodeHead, type ClockStep, type Gap, type Point } from "./head.js";
+import { endOf, gapsOf, headName, isWithin, parseFileName, type History } from "./catalog.js";
+import { encodeHead, type ClockStep, type Gap, type Losses, type Point, type SnapshotDigest } from "./head.js";
 import { Lineage, newestSegments, type EntryDigest, type Segment } from "./lineage.js";
 import type { TimedBatch } from "./log-file.js";
 import type { SnapshotAges } from "./retention.js";
@@ -11,6 +11,8 @@ import { clockStepsIn, lastRequestIn } from "./tail.js";
 const segmentsMax = 32;
 const clockStepsMax = 64;
 const skippedMax = 64;
+const digestsMax = 32;
+const lostMax = 32;
 
 export interface HistoryHeadOptions {
   readonly store: BackupStore;
@@ -30,6 +32,8 @@ export class HistoryHead {
   #lastRequest: EntryDigest | null;
   #clockSteps: ClockStep[];
   #skipped: Gap[];
+  #digests: readonly SnapshotDigest[];
+  #lost: Losses;
   /** The file as it was last read or written; null if there is none. */
   #stored: Uint8Array | null;
 
@@ -42,6 +46,8 @@ export class HistoryHead {
     this.#clockSteps = own.flatMap((history) => history.head?.clockSteps ?? []);
     for (const step of options.clockSteps) this.#addClockStep(step);
     this.#skipped = own.flatMap((history) => history.head?.skipped ?? []);
+    this.#digests = head?.digests ?? [];
+    this.#lost = head?.lost ?? { snapshots: [], entries: [] };
     this.#stored = head === null ? null : encodeHead(head);
   }
 
@@ -65,6 +71,33 @@ export class HistoryHead {
     this.#end = pointOf(end);
   }
 
+  /** Records a snapshot that has been stored. */
+  addSnapshot(name: string, { index, timeMs }: Point, sha256: string): void {
+    const others = this.#digests.filter((digest) => digest.index !== index || digest.timeMs !== timeMs);
+    this.#digests = [...others, { index, timeMs, sha256 }].slice(-digestsMax);
+    this.#options.ages.add(name);
+  }
+
+  /** Records what the history should hold but does not, and returns the part of it that was not recorded before. */
+  recordLosses(): Losses {
+    const { own, ages } = this.#options;
+    const [history] = own;
+    if (history === undefined) return { snapshots: [], entries: [] };
+    const listed = new Set(own.flatMap(({ snapshots }) => snapshots.map(({ name }) => name)));
+    // A snapshot that the stored head does not name may have been completed after the listing.
+    const isConfirmed = (name: string): boolean => history.head?.ages.some((age) => age.name === name) ?? false;
+    const snapshots = ages.ages.map(({ name }) => name).filter((name) => !listed.has(name) && isConfirmed(name));
+    const known = [...this.#skipped, ...this.#lost.entries];
+    const gaps = gapsOf(history).slice(-lostMax);
+    const entries = gaps.filter((gap) => !isWithin(gap, known));
+    ages.forget(snapshots);
+    this.#lost = {
+      snapshots: [...this.#lost.snapshots, ...snapshots].slice(-lostMax),
+      entries: entries.length === 0 ? this.#lost.entries : gaps.filter((gap) => !isWithin(gap, this.#skipped)),
+    };
+    return { snapshots, entries };
+  }
+
   #addClockStep(step: ClockStep): void {
     this.#clockSteps.push(step);
     if (this.#clockSteps.length <= clockStepsMax) return;
@@ -77,6 +110,10 @@ export class HistoryHead {
   forgetUpTo(index: number): void {
     this.#clockSteps = this.#clockSteps.filter((step) => step.index > index);
     this.#skipped = this.#skipped.filter(({ lastIndex }) => lastIndex > index);
+    this.#lost = {
+      snapshots: this.#lost.snapshots.filter((name) => parseFileName(name)!.index > index),
+      entries: this.#lost.entries.filter(({ lastIndex }) => lastIndex > index),
+    };
   }
 
   /** Returns whether the stored head is the one last seen here. If not, something else has changed the location. */
@@ -99,6 +136,8 @@ export class HistoryHead {
       clockSteps: this.#clockSteps,
       skipped: this.#skipped,
       ages: ages.ages,
+      digests: this.#digests,
+      lost: this.#lost,
     });
     await store.write(headName(id), single(bytes));
     this.#stored = bytes;
@@ -107,6 +146,8 @@ export class HistoryHead {
   /** Keeps what `previous` recorded but failed to store. */
   inherit(previous: HistoryHead): void {
     if (previous.endIndex !== this.endIndex) return;
+    this.#digests = previous.#digests;
+    this.#lost = previous.#lost;
     this.#lastRequest = previous.#lastRequest ?? this.#lastRequest;
     this.#clockSteps = previous.#clockSteps;
     this.#skipped = previous.#skipped;

@@ -17,12 +17,22 @@ export { BackupError } from "./backup-error.js";
 export {
   BackupJob,
   type BackupConflict,
+  type BackupDamage,
   type BackupSource,
   type BackupState,
   type SnapshotStream,
 } from "./backup-job.js";
 export { openBackupStore, type BackupStore, type StoreOptions } from "./backup-store.js";
-export { rangesOf, timeText, type History } from "./catalog.js";
+export { revisionOf } from "./snapshot-content.js";
+export {
+  historyIdBytes,
+  isHeadLost,
+  rangesOf,
+  renamedDirectoriesOf,
+  seriesForm,
+  timeText,
+  type History,
+} from "./catalog.js";
 export { readHistories } from "./read-histories.js";
 export { decodeCheckedJson, encodeCheckedJson } from "./checked-json.js";
 export type { Point } from "./head.js";

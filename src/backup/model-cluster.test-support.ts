@@ -2,8 +2,17 @@
 import { createHash } from "node:crypto";
 import { setImmediate as settle } from "node:timers/promises";
 import { EntryBatch, EntryType } from "../base/index.js";
-import { BackupJob, type BackupSource, type BackupState, type SnapshotStream } from "./backup-job.js";
+import { BoltFile, drive, PageOutput, sizeBuckets, writeBuckets, type BucketSource } from "../bolt/index.js";
+import { Bucket, metaKey, revisionKey } from "../storage/backend/index.js";
+import {
+  BackupJob,
+  type BackupDamage,
+  type BackupSource,
+  type BackupState,
+  type SnapshotStream,
+} from "./backup-job.js";
 import type { BackupStore } from "./backup-store.js";
+import { historyIdBytes } from "./catalog.js";
 import { readHistories } from "./read-histories.js";
 import type { Point } from "./head.js";
 import { Lineage, type Segment } from "./lineage.js";
@@ -90,6 +99,40 @@ function applied({ index, revision, hash }: ModelState, data: Uint8Array): Model
   return { index: index + 1, revision: revision + (isPut ? 1 : 0), hash: next };
 }
 
+function bucketOf(name: string, entries: readonly (readonly [Uint8Array, Uint8Array])[]): BucketSource {
+  const open: BucketSource["open"] = () => {
+    const rest = [...entries];
+    const cursor = { key: entries[0]![0], value: entries[0]![1], keyLength: 0, valueLength: 0, close: () => {} };
+    const next = (): boolean => {
+      const [key, value] = rest.shift() ?? [];
+      if (key !== undefined) Object.assign(cursor, { key, value, keyLength: key.length, valueLength: value!.length });
+      return key !== undefined;
+    };
+    return Object.assign(cursor, { next });
+  };
+  return { name: Buffer.from(name), open };
+}
+
+const uint64 = (value: number): Uint8Array => Buffer.from(value.toString(16).padStart(16, "0"), "hex");
+
+/** Returns a bbolt file whose last record is the state. `records` of 1 MiB each precede it. */
+export function snapshotOf(state: ModelState, term: number, records = 0): Uint8Array {
+  const filler = Array.from({ length: records }, (_, i) => [revisionKey(1, i), new Uint8Array(1 << 20)] as const);
+  const buckets = [
+    bucketOf(Bucket.Key, [...filler, [revisionKey(state.revision, records), Buffer.from(JSON.stringify(state))]]),
+    bucketOf(Bucket.Meta, [
+      [metaKey.consistentIndex, uint64(state.index)],
+      [metaKey.term, uint64(term)],
+    ]),
+  ];
+  const output = new PageOutput();
+  drive(writeBuckets(buckets, drive(sizeBuckets(buckets)), output, Infinity));
+  return output.bytes.subarray(0, output.length);
+}
+
+export const withDigest = (bytes: Uint8Array): Uint8Array =>
+  Buffer.concat([bytes, createHash("sha256").update(bytes).digest()]);
+
 export interface ModelEntry {
   readonly batch: EntryBatch;
   readonly state: ModelState;
@@ -125,6 +168,7 @@ export class ModelCluster implements BackupSource {
   job!: BackupJob;
   state = noState;
   readonly failures: string[] = [];
+  readonly damage: BackupDamage[] = [];
 
   /** Bootstraps a cluster; `elect` starts it. `initial` is the state of a snapshot that it was restored from. */
   constructor(clock: ModelClock, store: MemoryStore, settings: ModelSettings, initial?: ModelState) {
@@ -156,7 +200,7 @@ export class ModelCluster implements BackupSource {
   }
 
   /** Starts a term and a job. The previous job is abandoned, as by kill -9. */
-  elect(leader = 0): this {
+  elect(leader = 0, checksSnapshot = false): this {
     this.leader = leader;
     this.term++;
     this.#append(EntryType.Normal, "");
@@ -171,7 +215,9 @@ export class ModelCluster implements BackupSource {
         this.state = state;
         if (state.failure !== null) this.failures.push(state.failure);
       },
-      randomId: () => clock.nextId(),
+      onDamage: (damage) => this.damage.push(damage),
+      onSnapshotChecked: checksSnapshot ? () => {} : undefined,
+      randomId: () => clock.nextId().padStart(2 * historyIdBytes, "0"),
       wallMs: () => clock.wallMs,
       monotonicMs: () => clock.monotonicMs,
       sleep: () => this.sleep(),
@@ -181,7 +227,7 @@ export class ModelCluster implements BackupSource {
 
   /** Elects a leader and commits a request, as members do when they publish their attributes. */
   start(): this {
-    this.elect().grantLease();
+    this.elect(0, true).grantLease();
     return this;
   }
 
@@ -234,8 +280,9 @@ export class ModelCluster implements BackupSource {
 
   async snapshot(): Promise<SnapshotStream> {
     const { last } = this;
+    const file = snapshotOf(last, this.log.at(-1)!.batch.term);
     async function* pieces(): AsyncGenerator<Uint8Array, void> {
-      yield Buffer.from(JSON.stringify(last));
+      yield file;
     }
     return { index: last.index, revision: last.revision, timeMs: this.clock.wallMs, pieces: pieces() };
   }
@@ -244,10 +291,13 @@ export class ModelCluster implements BackupSource {
 class ModelBuilder implements StateBuilder {
   state!: ModelState;
 
-  async load(_: Point, chunks: AsyncIterable<Uint8Array>): Promise<void> {
+  async load(chunks: AsyncIterable<Uint8Array>): Promise<void> {
     const received: Uint8Array[] = [];
     for await (const chunk of chunks) received.push(chunk);
-    this.state = JSON.parse(Buffer.concat(received).subarray(0, -32).toString()) as ModelState;
+    const bytes = Buffer.concat(received);
+    const file = new BoltFile({ size: bytes.length, read: (at, into) => void bytes.copy(into, 0, at) });
+    const [record] = file.entries(file.bucket(Bucket.Key)!);
+    this.state = JSON.parse(Buffer.from(record!.value).toString()) as ModelState;
   }
 
   async apply(batch: EntryBatch, revisionMax: number): Promise<number> {

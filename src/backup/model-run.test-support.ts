@@ -5,11 +5,14 @@
 import assert from "node:assert/strict";
 import { SeededPrng } from "../base/index.js";
 import { BackupError } from "./backup-error.js";
+import type { BackupDamage } from "./backup-job.js";
 import {
   MemoryStore,
   ModelClock,
   ModelCluster,
   restore,
+  snapshotOf,
+  withDigest,
   type ModelState,
   type Restored,
   type StoreCall,
@@ -36,6 +39,9 @@ export interface ModelCounts {
   deleted: number;
   conflicts: number;
 }
+
+/** Entries can also be missing because a leader stopped before it had recorded an outage. */
+const isFileDamage = ({ details }: BackupDamage): boolean => details.some((detail) => !detail.startsWith("entries"));
 
 const directoryOf = (name: string): string => name.split("/")[0]!;
 
@@ -111,6 +117,8 @@ class ModelRun {
       const { conflict } = cluster.state;
       if (conflict !== null) this.counts.conflicts++;
       const hasOthers = [...this.#directories()].some((name) => this.#writers.get(name) !== cluster);
+      const isHealthy = !this.#enabled.damage && !this.#enabled.strangers;
+      if (isHealthy) assert.deepEqual(cluster.damage.filter(isFileDamage), [], "damage is reported without a cause");
       assert.ok(!hasOthers || conflict !== null || own !== undefined, "a conflict is not reported");
       if (!this.#enabled.strangers) assert.ok(conflict?.isRefused !== true, "the only cluster is refused");
       if (conflict?.isRefused === true) continue;
@@ -141,7 +149,7 @@ class ModelRun {
     this.#clock.wallMs += milliseconds;
   }
 
-  /** Deletes, truncates or corrupts a file; often the newest of its kind. */
+  /** Deletes, truncates, corrupts or replaces a file; often the newest of its kind. */
   #damageFile(): void {
     const names = this.#disk.named(this.#pick([".db", ".db", ".log", ".log", ".log", ".json"])!);
     const name = this.#chance(40) ? names.at(-1) : this.#pick(names);
@@ -149,6 +157,7 @@ class ModelRun {
     const bytes = this.#disk.files.get(name)!;
     const kind = this.#prng.below(4);
     if (kind < 2) this.#disk.files.delete(name);
+    else if (name.endsWith(".db") && this.#chance(50)) this.#replaceSnapshot(name);
     else if (kind === 2) this.#disk.flipByte(name, this.#prng.below(bytes.length - 1));
     else {
       // A log file is cut at the end of a batch if possible, which no checksum notices.
@@ -157,6 +166,13 @@ class ModelRun {
     }
     if (kind >= 2) this.#corrupt.add(name);
     if (name.endsWith(".json")) this.#confirmed.delete(directoryOf(name));
+  }
+
+  /** Replaces a snapshot with a valid one of another state, of any cluster. */
+  #replaceSnapshot(name: string): void {
+    const [, index] = indexesOf(name);
+    const { state, batch } = this.#pick(this.#pick(this.#running)!.log.filter((_, i) => i + 1 !== index))!;
+    this.#disk.files.set(name, withDigest(snapshotOf(state, batch.term)));
   }
 
   /** Starts a cluster with the same flags: empty, restored, from an older copy, or an unrelated one. */
@@ -294,7 +310,9 @@ class ModelRun {
     const newest = Math.max(this.#lastListed(directory), this.#confirmed.get(directory) ?? 0);
     const state = await this.#restoreExact({}, directory);
     assert.ok(state === null || state.index >= newest, "a restore of the newest state returned an older one");
-    const isComplete = this.#directories().size === 1 && this.#restorable(directory).has(source.log.length);
+    const head = `${directory}/0-head.json`;
+    const hasHead = this.#disk.files.has(head) && !this.#corrupt.has(head);
+    const isComplete = hasHead && this.#directories().size === 1 && this.#restorable(directory).has(source.log.length);
     assert.ok(state !== null || !isComplete, "a restore failed although intact files lead to the state");
   }
 

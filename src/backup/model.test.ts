@@ -94,6 +94,15 @@ const mutations: readonly Mutation[] = [
     firstSeed: 1,
   },
   {
+    bug: "a snapshot's name is trusted",
+    edits: [
+      ["snapshot-check", "if (fault !== null)", "if (false)"],
+      ["snapshot-check", "if (recorded !== undefined &&", "if (false &&"],
+    ],
+    foundAs: /differs from the source|misreports its state|failed although intact files/,
+    firstSeed: 1,
+  },
+  {
     bug: "retention follows the wall clock",
     edits: [
       [
@@ -107,9 +116,9 @@ const mutations: readonly Mutation[] = [
   },
   {
     bug: "retention relies on a corrupt snapshot",
-    edits: [["backup-job", "await checkSnapshot(base.name, this.#writer.read(base.name));", ""]],
+    edits: [["backup-job", "await checkSnapshot(history, base, this.#writer.read(base.name));", ""]],
     foundAs: /retention removed a restorable state/,
-    firstSeed: 30,
+    firstSeed: 35,
   },
   {
     bug: "a restore by time ignores that the clock went back",

@@ -2,7 +2,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { readHistories } from "./read-histories.js";
-import { MemoryStore, ModelClock, ModelCluster, restore } from "./model-cluster.test-support.js";
+import {
+  MemoryStore,
+  ModelClock,
+  ModelCluster,
+  restore,
+  snapshotOf,
+  withDigest,
+} from "./model-cluster.test-support.js";
+import { checkSnapshot } from "./snapshot-check.js";
 import { verifyHistory } from "./verify.js";
 
 const hour = 3_600_000;
@@ -116,14 +124,55 @@ test("falls back to an older snapshot, and fails if none is intact", async () =>
   await assert.rejects(restore(store), /no usable snapshot/);
 });
 
-test("verification reports a missing snapshot and a corrupt head, which a restore survives", async () => {
+test("verification reports a missing snapshot and a corrupt head, which a restore of a revision survives", async () => {
   const { store, last } = await backedUp();
   const [older = ""] = store.named(".db");
   store.files.delete(older);
   assert.equal(await errorsOf(store), `${older} is missing`);
   store.flipByte(store.named(".json")[0]!, 60);
   assert.match(await errorsOf(store), /0-head.json is corrupt/);
-  assert.deepEqual((await restore(store)).state, last);
+  await assert.rejects(restore(store), /0-head.json is missing or corrupt/);
+  assert.deepEqual((await restore(store, { revision: 13 })).state, last);
+});
+
+test("without the head and the last file, only an explicit revision is restored", async () => {
+  const { store } = await backedUp();
+  for (const name of [store.named(".json")[0]!, logEndingAt(store, 13)]) store.files.delete(name);
+  assert.match(await errorsOf(store), /0-head.json is missing/);
+  await assert.rejects(restore(store), /newest files may be missing too; .* to 11 .*--to-revision/);
+  assert.equal((await restore(store, { revision: 11 })).state.revision, 11);
+});
+
+test("a valid snapshot of another state counts as corrupt", async () => {
+  const { store, log, last, term } = await backedUp();
+  const [older = "", newer = ""] = store.named(".db");
+  const { state } = log.find((entry) => entry.state.revision === 7)!;
+  const impostors = {
+    "it holds the state at entry 3, not 9": store.files.get(older)!,
+    "it holds revision 6, not 7": withDigest(snapshotOf({ ...state, revision: 6 }, term)),
+    "it holds a state of term 9, not 2": withDigest(snapshotOf(state, 9)),
+    "it is not the file that the leader stored": withDigest(snapshotOf({ ...state, hash: "another cluster" }, term)),
+    "bolt: the file has no sound meta page": withDigest(new Uint8Array(100)),
+  };
+  for (const [fault, bytes] of Object.entries(impostors)) {
+    store.files.set(newer, bytes);
+    assert.equal(await errorsOf(store), `${newer} is corrupt: ${fault}`);
+    assert.deepEqual((await restore(store, { revision: 7 })).state, state);
+    assert.deepEqual((await restore(store)).state, last);
+  }
+});
+
+test("identifies a snapshot that is too large to keep in memory", async () => {
+  const bytes = withDigest(snapshotOf({ index: 9, revision: 7, hash: "" }, 2, 40));
+  async function* chunks(): AsyncGenerator<Uint8Array> {
+    for (let at = 0; at < bytes.length; at += 100_000) yield bytes.subarray(at, at + 100_000);
+  }
+  const snapshot = { name: "large", index: 9, revision: 7, timeMs: 0 };
+  await checkSnapshot({ head: null }, snapshot, chunks());
+  await assert.rejects(
+    checkSnapshot({ head: null }, { ...snapshot, revision: 8 }, chunks()),
+    /holds revision 7, not 8/,
+  );
 });
 
 test("rejects a log file that a clone wrote into the same directory", async () => {

@@ -5,6 +5,8 @@ import { readWhole, type BackupStore } from "./backup-store.js";
 import {
   coverageText,
   endOf,
+  headName,
+  isHeadLost,
   pointText,
   reachOf,
   timeText,
@@ -16,7 +18,7 @@ import { readHistories } from "./read-histories.js";
 import type { ClockStep, Point } from "./head.js";
 import { Lineage } from "./lineage.js";
 import { decodeLog, type TimedBatch } from "./log-file.js";
-import { digestChecked } from "./snapshot-digest.js";
+import { checkedChunks } from "./snapshot-check.js";
 import { readTail } from "./tail.js";
 
 /** The state to restore. With neither field it is the newest. */
@@ -28,7 +30,7 @@ export interface RestoreTarget {
 /** The state machine that a restore drives. */
 export interface StateBuilder {
   /** Replaces the state with a snapshot file. The chunks throw at their end if the file is corrupt. */
-  load(snapshot: Point, chunks: AsyncIterable<Uint8Array>): Promise<void>;
+  load(chunks: AsyncIterable<Uint8Array>): Promise<void>;
   /** Applies entries until the revision reaches `revisionMax`. Returns the index of the last entry applied so far. */
   apply(batch: EntryBatch, revisionMax: number): Promise<number>;
   /** Returns the revision after all entries applied so far. */
@@ -62,15 +64,22 @@ export async function restoreState(options: RestoreOptions): Promise<Point> {
   let failure: Error | undefined;
   for (const snapshot of usableSnapshots(history, target)) {
     try {
-      await builder.load(snapshot, digestChecked(snapshot.name, store.read(snapshot.name)));
+      await builder.load(checkedChunks(history, snapshot, store.read(snapshot.name)));
     } catch (error) {
       failure ??= error as Error;
       onUnusable(snapshot.name, error as Error);
       continue;
     }
-    return replayLog(options, snapshot);
+    return checkedPoint(builder, await replayLog(options, snapshot));
   }
   throw new BackupError(`cannot restore ${targetText(target)}: no usable snapshot leads to it: ${failure!.message}`);
+}
+
+/** Returns `point` if the database confirms the revision, which otherwise comes from the name of a file. */
+async function checkedPoint(builder: StateBuilder, point: Point): Promise<Point> {
+  const revision = await builder.revision();
+  if (revision === point.revision) return point;
+  throw new BackupError(`the restored database has revision ${revision}, but should have ${point.revision}`);
 }
 
 function targetText({ revision, timeMs }: RestoreTarget): string {
@@ -85,8 +94,12 @@ function usableSnapshots(history: History, target: RestoreTarget): StoredSnapsho
   const usable = history.snapshots
     .filter((snapshot) => snapshot.revision <= revision && snapshot.timeMs <= timeMs)
     .filter((snapshot) => isReached(history, target, reachOf(history, snapshot)));
-  if (usable.length > 0) return usable.toReversed();
   const covers = `the backup covers ${coverageText(history)}`;
+  if (revision === Infinity && timeMs === Infinity && isHeadLost(history)) {
+    const lost = `${headName(history.id)} is missing or corrupt, so the newest files may be missing too`;
+    throw fail(`${lost}; ${covers}; choose one with --to-revision`);
+  }
+  if (usable.length > 0) return usable.toReversed();
   if (history.snapshots.length === 0) throw fail("the backup has no snapshot");
   if (target.revision !== undefined || target.timeMs !== undefined) throw fail(covers);
   const missing = `files up to revision ${pointText(endOf(history)!)} were stored, but some are missing`;

@@ -38,6 +38,13 @@ export class SnapshotAges {
     this.#tracked = this.#tracked.slice(Math.max(0, this.#baseAt()));
   }
 
+  /** Stops tracking snapshots that are missing or expired. Returns whether any of them was tracked. */
+  forget(names: readonly string[]): boolean {
+    const count = this.#tracked.length;
+    this.#tracked = this.#tracked.filter(({ name }) => !names.includes(name));
+    return this.#tracked.length < count;
+  }
+
   /** Name of the newest snapshot that is older than the retention period, or null. */
   get base(): string | null {
     return this.#tracked[this.#baseAt()]?.name ?? null;

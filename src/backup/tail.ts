@@ -1,9 +1,10 @@
 /** The end of a history's log. The head lags behind it after a crash or a lost response, or may be missing. */
 import { readWhole, type BackupStore } from "./backup-store.js";
-import type { History, StoredLog } from "./catalog.js";
+import type { History, StoredLog, StoredSnapshot } from "./catalog.js";
 import type { ClockStep, Point } from "./head.js";
 import { digestOf, kindOf, Lineage, type EntryDigest } from "./lineage.js";
 import { decodeLog, type TimedBatch } from "./log-file.js";
+import { checkSnapshot } from "./snapshot-check.js";
 import { CorruptFileError } from "./store-errors.js";
 
 export interface Tail {
@@ -17,7 +18,7 @@ export interface Tail {
 const tailFilesMax = 8;
 
 /** Reads the files that the head does not cover. Without a head, it reads back to the last request. */
-export async function readTail(store: BackupStore, { head, logs }: History): Promise<Tail> {
+export async function readTail(store: BackupStore, { head, logs, snapshots }: History): Promise<Tail> {
   const lineage = new Lineage(head?.segments);
   const unrecorded = logs.filter(({ index }) => index > lineage.lastIndex).toSorted((a, b) => b.index - a.index);
   let batches: TimedBatch[] = [];
@@ -27,7 +28,32 @@ export async function readTail(store: BackupStore, { head, logs }: History): Pro
   }
   for (const { batch } of batches) lineage.add(batch);
   const lastRequest = lastRequestIn(batches) ?? head?.lastRequest ?? null;
-  return { lineage, lastRequest, clockSteps: clockStepsIn(batches, head?.end ?? null) };
+  return {
+    lineage: head === null ? await extendedTo(store, lineage, snapshots.at(-1)) : lineage,
+    lastRequest,
+    clockSteps: clockStepsIn(batches, head?.end ?? null),
+  };
+}
+
+/**
+ * Early versions could store a snapshot before the log that leads to it. If the snapshot has the term of the last stored
+ * request, the same leader wrote the entries in between.
+ */
+async function extendedTo(
+  store: BackupStore,
+  lineage: Lineage,
+  snapshot: StoredSnapshot | undefined,
+): Promise<Lineage> {
+  const last = lineage.segments.at(-1);
+  if (snapshot === undefined || last?.kind !== "request" || snapshot.index <= last.lastIndex) return lineage;
+  const segments = lineage.segments.with(-1, { ...last, lastIndex: snapshot.index });
+  try {
+    await checkSnapshot({ head: { segments } }, snapshot, store.read(snapshot.name));
+    return new Lineage(segments);
+  } catch (error) {
+    if (error instanceof CorruptFileError) return lineage;
+    throw error;
+  }
 }
 
 /** A corrupt file proves nothing either way. */

@@ -1,17 +1,16 @@
 /** Checks every file of a history without restoring it. It may run while a leader is writing that history. */
 import type { BackupStore } from "./backup-store.js";
-import { gapsOf, headName, type History, type StoredSnapshot } from "./catalog.js";
+import { gapsOf, headName, isHeadLost, isWithin, type History, type StoredSnapshot } from "./catalog.js";
 import { readHistories } from "./read-histories.js";
-import type { Gap } from "./head.js";
 import { readLog } from "./restore.js";
-import { checkSnapshot } from "./snapshot-digest.js";
+import { checkSnapshot } from "./snapshot-check.js";
 
 export interface Verification {
   /** The history without its unusable files. */
   readonly intact: History;
   /** Files that are corrupt or missing. */
   readonly errors: readonly string[];
-  /** Entries that were never stored because the destination was unavailable, and limits of the check. */
+  /** Outages and losses that a leader has recorded and recovered from, and limits of the check. */
   readonly warnings: readonly string[];
 }
 
@@ -42,7 +41,8 @@ async function checkFiles(store: BackupStore, history: History, results: Map<str
     const describe = ({ message }: Error): string => (message.includes(name) ? message : `${name}: ${message}`);
     results.set(name, await read().then(() => null, describe));
   };
-  for (const { name } of history.snapshots) await check(name, () => checkSnapshot(name, store.read(name)));
+  for (const snapshot of history.snapshots)
+    await check(snapshot.name, () => checkSnapshot(history, snapshot, store.read(snapshot.name)));
   for (const log of history.logs) await check(log.name, () => readLog(store, history, log));
 }
 
@@ -52,20 +52,21 @@ function report(history: History, results: ReadonlyMap<string, string | null>): 
   const errors = filesOf(history).flatMap(({ name }) => results.get(name) ?? []);
   const warnings: string[] = [];
   if (isHeadCorrupt) errors.push(`${headName(id)} is corrupt`);
+  else if (isHeadLost(history)) errors.push(`${headName(id)} is missing, so the newest files may be missing too`);
   else if (head === null) warnings.push(`${headName(id)} does not exist, so files missing at the end go unnoticed`);
   if (snapshots.length === 0) errors.push(`${id} has no snapshot`);
-  for (const { name } of head?.ages ?? [])
-    if (!snapshots.some((snapshot) => snapshot.name === name)) errors.push(`${name} is missing`);
+  const isMissing = (name: string): boolean => !snapshots.some((snapshot) => snapshot.name === name);
+  for (const { name } of head?.ages ?? []) if (isMissing(name)) errors.push(`${name} is missing`);
+  for (const name of head?.lost?.snapshots ?? []) if (isMissing(name)) warnings.push(`${name} was lost`);
   for (const gap of gapsOf(history)) {
     const entries = `entries ${gap.firstIndex} to ${gap.lastIndex}`;
-    const isKnown = head?.skipped.some((skipped) => contains(skipped, gap)) ?? false;
+    const isSkipped = isWithin(gap, head?.skipped ?? []);
+    const isKnown = isSkipped || isWithin(gap, head?.lost?.entries ?? []);
+    const fate = isSkipped ? "never stored" : "lost";
     const isClosed = snapshots.some(({ index }) => index >= gap.lastIndex);
-    if (isKnown && isClosed) warnings.push(`${id}: ${entries} were never stored; the backup resumed with a snapshot`);
+    if (isKnown && isClosed) warnings.push(`${id}: ${entries} were ${fate}; the backup resumed with a snapshot`);
     else errors.push(`${id}: ${entries} are missing`);
   }
   const intact = { ...history, snapshots: snapshots.filter(isIntact), logs: logs.filter(isIntact) };
   return { intact, errors, warnings };
 }
-
-const contains = (outer: Gap, inner: Gap): boolean =>
-  outer.firstIndex <= inner.firstIndex && inner.lastIndex <= outer.lastIndex;

@@ -1,6 +1,6 @@
 /** What main and the job that makes backups say to each other (structured clone over its port). */
 import type { Environment } from "../base/index.js";
-import type { BackupState, StoreOptions } from "../backup/index.js";
+import type { BackupDamage, BackupState, StoreOptions } from "../backup/index.js";
 
 /** What the job is given. */
 export interface BackupInit {
@@ -14,6 +14,8 @@ export interface BackupInit {
   readonly cluster: string;
   readonly intervalMs: number;
   readonly retentionMs: number;
+  /** Whether to verify the newest stored snapshot. */
+  readonly checksSnapshot: boolean;
 }
 
 /** What the job asks. */
@@ -32,6 +34,8 @@ export type BackupQuestion =
 /** Job → main. */
 export type FromBackup =
   | { readonly type: "question"; readonly id: number; readonly question: BackupQuestion }
+  | { readonly type: "damage"; readonly damage: BackupDamage }
+  | { readonly type: "checked" }
   | { readonly type: "state"; readonly state: BackupState };
 
 /** Main → job. */

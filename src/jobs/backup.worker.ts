@@ -5,6 +5,7 @@ import type { MessagePort } from "node:worker_threads";
 import {
   BackupError,
   BackupJob,
+  historyIdBytes,
   IsolatedStore,
   type BackupSource,
   type EntriesPart,
@@ -79,14 +80,17 @@ export async function work({ init, port }: BackupTask): Promise<void> {
   const { place, environment, member: writer, cluster, intervalMs, retentionMs } = init;
   const member = new Member(port);
   const store = new IsolatedStore(place, { ...init.destination, environment, writer });
+  const post = (message: FromBackup): void => port.postMessage(message);
   const job = new BackupJob({
     store,
     source: member,
     cluster,
     intervalMs,
     retentionMs,
-    onState: (state) => port.postMessage({ type: "state", state } satisfies FromBackup),
-    randomId: () => randomBytes(8).toString("hex"),
+    onState: (state) => post({ type: "state", state }),
+    onDamage: (damage) => post({ type: "damage", damage }),
+    onSnapshotChecked: init.checksSnapshot ? () => post({ type: "checked" }) : undefined,
+    randomId: () => randomBytes(historyIdBytes).toString("hex"),
     wallMs: () => Date.now(),
     monotonicMs: () => performance.now(),
     sleep: (milliseconds) => sleep(milliseconds),

@@ -38,7 +38,7 @@ export const definitions = {
   },
   etcd_backup_late: {
     kind: "gauge",
-    help: "1 if this member leads and its backup lacks what it should have. 0 otherwise.",
+    help: "1 if this member leads and its backup is out of date, or if its leader makes no backups. 0 otherwise.",
   },
   etcd_backup_restorable_timestamp_seconds: {
     kind: "gauge",

@@ -382,7 +382,7 @@ describe("members on real sockets", () => {
       { ...b.member, id: 2n ** 64n - 1n, isLearner: true },
     ];
     b.answers = {
-      version: { value: { server: "3.7.5", cluster: "3.7.0", knowsTenants: true } },
+      version: { value: { server: "3.7.5", cluster: "3.7.0", knowsTenants: true, backsUp: true } },
       members: { value: { clusterId, members } },
       hashKv: { value },
       renewLease: { value: null },

@@ -30,6 +30,7 @@ export interface PeerResponse {
   readonly body: Uint8Array | string;
   /** Methods that the path takes, for who used another. */
   readonly allow?: string;
+  readonly headers?: Readonly<Record<string, string>>;
 }
 
 /** As Go's http.Error. */
@@ -68,10 +69,12 @@ async function members(member: PeerHandler): Promise<PeerResponse> {
 async function version(member: PeerHandler): Promise<PeerResponse> {
   const answer = await ask(member, { topic: "version" });
   if (answer === null || "error" in answer) return internalError;
-  const { server, cluster } = answer.value;
+  const { server, cluster, backsUp } = answer.value;
   // The storage follows the cluster's version.
   const storage = cluster === "not_decided" ? "unknown" : cluster;
-  return jsonBody(JSON.stringify({ etcdserver: server, etcdcluster: cluster, storage }));
+  const response = jsonBody(JSON.stringify({ etcdserver: server, etcdcluster: cluster, storage }));
+  if (backsUp === undefined) return response;
+  return { ...response, headers: { "X-Etcd-Ts-Backup": String(backsUp) } };
 }
 
 async function downgradeEnabled(member: PeerHandler): Promise<PeerResponse> {

@@ -320,13 +320,15 @@ function decoded(bytes: Uint8Array): Message | null {
   }
 }
 
-function respond(answer: ServerResponse, { status, type, body, allow }: PeerResponse, member: PeerHandler): void {
+function respond(answer: ServerResponse, response: PeerResponse, member: PeerHandler): void {
+  const { status, type, body, allow } = response;
   const headers = {
     "X-Etcd-Cluster-Id": memberIdText(member.clusterId),
     ...ownHeaders,
     ...(status !== 204 && { "Content-Type": type ?? "text/plain; charset=utf-8" }),
     ...(status >= 400 && type === undefined && { "X-Content-Type-Options": "nosniff" }),
     ...(allow !== undefined && { Allow: allow }),
+    ...response.headers,
   };
   answer.writeHead(status, headers);
   answer.end(body);

@@ -62,7 +62,10 @@ const forms: { readonly [T in PeerTopic]: Form<T> } = {
       if (status !== 200) return null;
       const { etcdserver, etcdcluster } = json(body);
       const knowsTenants = saysTenants(headers);
-      return { value: { server: textOf(etcdserver), cluster: textOf(etcdcluster), knowsTenants } };
+      // etcd sends none of our headers, and makes no backups.
+      const backup = knowsTenants ? headers["x-etcd-ts-backup"] : "false";
+      const backsUp = backup === undefined ? {} : { backsUp: backup === "true" };
+      return { value: { server: textOf(etcdserver), cluster: textOf(etcdcluster), knowsTenants, ...backsUp } };
     },
   },
   members: {

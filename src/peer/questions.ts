@@ -13,6 +13,8 @@ export interface MemberVersions {
   readonly cluster: string;
   /** It follows tenants' settings; no member of etcd does. */
   readonly knowsTenants: boolean;
+  /** It makes backups while it leads. Absent for early builds of etcd-ts, which do not say. */
+  readonly backsUp?: boolean;
 }
 
 /** GET /members, and the cluster's ID from the answer's head. */

@@ -1,12 +1,16 @@
 /** etcdutl's commands for continuous backups (--backup-to): list, verify, and the state that a restore starts from. */
 import { mkdirSync, statSync } from "node:fs";
+import { basename, dirname } from "node:path";
 import {
   BackupError,
   chooseHistory,
+  isHeadLost,
   openBackupStore,
   rangesOf,
   readHistories,
+  renamedDirectoriesOf,
   restoreState,
+  seriesForm,
   timeText,
   verifyHistory,
   type BackupStore,
@@ -78,9 +82,26 @@ async function openLocation(place: string, call: Call<Flags>): Promise<Location>
   const store = openBackupStore(place, { environment: call.environment, keys: await keysOf(call) });
   if (!isBackup(place)) throw new BackupError(`no backup found at ${place}: no such directory`);
   const histories = await readHistories(store);
-  if (histories.length === 0) throw new BackupError(`no backup found at ${place}`);
+  const renamed = renamedDirectoriesOf(await store.list());
+  if (histories.length === 0) throw new BackupError(`no backup found at ${place}${hintFor(place, renamed)}`);
+  if (renamed.length > 0) log("warn", `ignoring backup files: ${renamedText(renamed)}`, {});
   return { store, histories };
 }
+
+const renamedText = (directories: readonly string[]): string =>
+  `${directories.join(", ")} is not named like a history; restore the original name, or use one of the form ` +
+  "20261220T081735.123Z-5f0c9a71d2e4b83670a1c4de";
+
+/** Suggests why a location appears to be empty. */
+function hintFor(place: string, renamed: readonly string[]): string {
+  if (seriesForm.test(basename(place))) return `: it is one history of a backup; use its parent, ${dirname(place)}`;
+  if (renamed.length > 0) return `: ${renamedText(renamed)}`;
+  return "; expected the location given to --backup-to, which has one subdirectory per history";
+}
+
+const verifyRemedy =
+  "Delete the corrupt files, or replace them from a copy. Within a minute, a running leader records what is missing and " +
+  "takes a new snapshot if one is needed; then verify again. If the cluster is lost, restore a listed range with --to-revision.";
 
 /** A state that has been rebuilt from a backup. */
 export interface BuiltState extends Point {
@@ -99,8 +120,8 @@ export async function buildState(
   const { store, histories } = await openLocation(place, call);
   const history = chooseHistory(histories, target.history);
   log("info", "reading the backup", { history: history.id });
-  if (history.head === null && target.revision === undefined && target.timeMs === undefined)
-    log("warn", "the backup has no usable head file, so files missing at its end go unnoticed", {
+  if (history.head === null && !isHeadLost(history) && target.revision === undefined && target.timeMs === undefined)
+    log("warn", "the backup has no head file, so files missing at its end go unnoticed", {
       history: history.id,
     });
   mkdirSync(directory, { recursive: true, mode: 0o700 });
@@ -170,6 +191,7 @@ export const verifyCommand = command({
         results.map(({ intact }) => intact),
       );
       const errors = results.flatMap((result) => result.errors);
-      if (errors.length > 0) throw new BackupError(`the backup failed verification:\n  ${errors.join("\n  ")}`);
+      if (errors.length > 0)
+        throw new BackupError(`the backup failed verification:\n  ${errors.join("\n  ")}\n${verifyRemedy}`);
     }),
 });

@@ -3,7 +3,7 @@
  * and put c; and the same member after it restarted empty. The hashes are what that build's server reported.
  */
 import assert from "node:assert/strict";
-import { cpSync, existsSync, mkdirSync, readdirSync, rmSync, truncateSync } from "node:fs";
+import { cpSync, existsSync, mkdirSync, readdirSync, renameSync, rmSync, truncateSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { packageRoot, temporaryFolder } from "../support/index.js";
@@ -73,6 +73,25 @@ test("a corrupt snapshot fails verification, and a restore falls back to the old
   assert.match((await assertRestores(5, location)).stderr, /"warn".*cannot use a backup file/);
   rmSync(files[0]!);
   await assertFails(/no usable snapshot/, location);
+});
+
+test("a snapshot that was replaced by another counts as corrupt", async () => {
+  const { location, files } = copyOfHistory();
+  cpSync(files[1]!, files[3]!);
+  const { code, stderr } = await etcdutl("snapshot", "verify", location);
+  assert.equal(code, 1);
+  assert.match(stderr, /\.db is corrupt: it holds the state at entry 4, not 8\nDelete the corrupt files/);
+  assert.match((await assertRestores(3, location, "--to-revision", "3")).stdout, /^Restored revision 3,/);
+  await assertRestores(5, location);
+});
+
+test("explains a history's own directory, and a renamed one", async () => {
+  const { location } = copyOfHistory();
+  await assertFails(new RegExp(`use its parent, ${location}\n`), `${join(location, history)}/`);
+  cpSync(join(location, history), join(location, "old"), { recursive: true });
+  assert.match((await etcdutl("snapshot", "verify", location)).stderr, /"warn".*old is not named like a history/);
+  renameSync(join(location, history), join(location, "older"));
+  await assertFails(/no backup found at .*: old, older is not named like a history/, location);
 });
 
 test("a corrupt log file fails the restore", async () => {

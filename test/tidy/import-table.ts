@@ -67,7 +67,7 @@ export const importTable: Readonly<Record<string, FolderRule>> = {
   membership: { folders: ["proto", "errors", "storage/backend"] },
   // tls: certificates for the tests of the S3 store.
   backup: {
-    folders: ["native", "tls"],
+    folders: ["native", "tls", "bolt", "storage/backend", "storage/snap"],
     packages: [
       "@aws-sdk/client-s3",
       "@smithy/node-http-handler",

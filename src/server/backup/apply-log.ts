@@ -7,7 +7,7 @@ import { createWriteStream, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { ApplyMessageWriter, ApplyThread, type FromApply } from "../../apply/index.js";
-import { BackupError, type Point, type StateBuilder } from "../../backup/index.js";
+import { BackupError, revisionOf, type StateBuilder } from "../../backup/index.js";
 import { silentLogger, type EntryBatch } from "../../base/index.js";
 import { BoltFile } from "../../bolt/index.js";
 import { Registry } from "../../metrics/index.js";
@@ -36,9 +36,14 @@ export class BackupStateBuilder implements StateBuilder {
     this.#dbPath = join(directory, "db");
   }
 
-  async load({ revision }: Point, chunks: AsyncIterable<Uint8Array>): Promise<void> {
+  async load(chunks: AsyncIterable<Uint8Array>): Promise<void> {
     await pipeline(chunks, createWriteStream(this.#snapshotPath, { mode: 0o600 }));
-    this.#snapshotRevision = revision;
+    const file = BoltFile.open(this.#snapshotPath);
+    try {
+      this.#snapshotRevision = revisionOf(file);
+    } finally {
+      file.close();
+    }
   }
 
   async apply(batch: EntryBatch, revisionMax: number): Promise<number> {

@@ -22,7 +22,10 @@ test("a backup that lags behind is late, and said to be so once", async (t) => {
     for (let i = 0; i < seconds; i++) t.mock.timers.tick(1000);
   };
   const lines: string[] = [];
-  const logged = (message: string): void => void lines.push(message);
+  const logged: Logger["warn"] = (message, fields) => {
+    assert.notEqual(fields?.["error"], "");
+    lines.push(message);
+  };
   const logger: Logger = { ...silentLogger, info: logged, warn: logged };
   const registry = new Registry();
   const started: MessagePort[] = [];
@@ -36,7 +39,7 @@ test("a backup that lags behind is late, and said to be so once", async (t) => {
   };
   const directory = mkdtempSync(join(tmpdir(), "backups-"));
   t.after(() => rmSync(directory, { recursive: true }));
-  const raft = { isLeader: false, term: 3, commitIndex: 0, node: { termOf: () => 3 } };
+  const raft = { isLeader: false, leader: 6n, term: 3, commitIndex: 0, node: { termOf: () => 3 } };
   const backups = new Backups(
     {
       config: { backupTo: "/nowhere", backupInterval: 3_600_000, backupRetention: 7_200_000 },
@@ -57,7 +60,7 @@ test("a backup that lags behind is late, and said to be so once", async (t) => {
       ready: { consistentIndex: 0, revision: 1 },
     } as never,
   );
-  backups.begin(raft as unknown as RaftLoop);
+  backups.begin(raft as unknown as RaftLoop, (id, done) => done(id !== 7n));
   const late = (): string => /^etcd_backup_late (\d)$/m.exec(registry.text())![1]!;
   const told = async (state: BackupState): Promise<void> => {
     started[0]!.postMessage({ type: "state", state });
@@ -67,6 +70,10 @@ test("a backup that lags behind is late, and said to be so once", async (t) => {
   };
   pass(120);
   assert.deepEqual([started.length, late()], [0, "0"]);
+  raft.leader = 7n;
+  pass(120);
+  assert.equal(late(), "1");
+  raft.leader = 6n;
   raft.isLeader = true;
   pass(60);
   assert.deepEqual([started.length, late()], [1, "0"]);
@@ -76,10 +83,12 @@ test("a backup that lags behind is late, and said to be so once", async (t) => {
   await told({ restorableMs: Date.now(), snapshotMs: Date.now(), failure: null, conflict: null });
   pass(1);
   assert.equal(late(), "0");
-  assert.match(registry.text(), /^etcd_backup_restorable_timestamp_seconds 1\.797768185e\+09$/m);
+  assert.match(registry.text(), /^etcd_backup_restorable_timestamp_seconds 1\.797768305e\+09$/m);
   pass(70);
   assert.equal(late(), "1");
   assert.deepEqual(lines, [
+    "continuous backup is enabled",
+    "the leader makes no backups; nothing is being backed up",
     "failed to back up; trying again",
     "the backup is late",
     "the backup has a snapshot",

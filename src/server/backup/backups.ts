@@ -5,7 +5,14 @@
  */
 import { MessageChannel, type MessagePort } from "node:worker_threads";
 import type { ApplyProgress } from "../../apply/index.js";
-import { openBackupStore, timeText, type BackupConflict, type BackupState, type Point } from "../../backup/index.js";
+import {
+  openBackupStore,
+  timeText,
+  type BackupConflict,
+  type BackupDamage,
+  type BackupState,
+  type Point,
+} from "../../backup/index.js";
 import type { EntryBatch, Logger, Environment } from "../../base/index.js";
 import type { Config } from "../../config/index.js";
 import type { BackupQuestion, FromBackup, JobPool, SnapshotClient, ToBackup } from "../../jobs/index.js";
@@ -14,6 +21,7 @@ import type { Registry, Value } from "../../metrics/index.js";
 import type { OpenedStorage } from "../disk/storage.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import { CommittedEntries } from "./committed-entries.js";
+import { LeaderCheck, type BackupQuery } from "./leader-check.js";
 import { LineageFile } from "./lineage-file.js";
 import type { DestinationOptions } from "./store-options.js";
 
@@ -26,6 +34,9 @@ const snapshotLateMs = 30 * 60_000;
 const previousBytesMax = 4 << 20;
 /** Maximum time that a shutdown waits for the last entries to be stored. */
 const stopMsMax = 2000;
+
+/** Maximum number of file names in a log line. */
+const loggedFilesMax = 10;
 
 const idle: BackupState = { restorableMs: null, snapshotMs: null, failure: null, conflict: null };
 
@@ -56,7 +67,11 @@ export class Backups {
   #pieces: AsyncGenerator<Uint8Array, void> | null = null;
   #state = idle;
   #sinceMs = 0;
+  #isLate = false;
   #raft: RaftLoop | null = null;
+  #leaderCheck: LeaderCheck | null = null;
+  /** This process has verified or written the newest snapshot once. Later terms of leadership do not read it again. */
+  #isSnapshotChecked = false;
   #timer: NodeJS.Timeout | undefined;
   /** Called when apply has progressed. */
   #progressed: () => void = () => {};
@@ -76,7 +91,13 @@ export class Backups {
     this.#addPrevious(storage);
   }
 
-  begin(raft: RaftLoop): void {
+  begin(raft: RaftLoop, query: BackupQuery): void {
+    const { config, destination, logger } = this.#options;
+    logger.info("continuous backup is enabled", {
+      "backup-to": config.backupTo,
+      encrypted: (destination?.keys?.length ?? 0) > 0,
+    });
+    this.#leaderCheck = new LeaderCheck(query, logger);
     this.#raft = raft;
     this.#timer = setInterval(() => this.#tick(), tickMs);
   }
@@ -113,6 +134,7 @@ export class Backups {
     const leads = this.#leads;
     if (leads && this.#port === null) this.#start();
     if (!leads) this.#post({ type: "stop" });
+    this.#leaderCheck!.tick(this.#raft!.isLeader ? 0n : this.#raft!.leader);
     this.#report(leads);
     void this.#lineage.saveIfChanged();
   }
@@ -132,6 +154,7 @@ export class Backups {
       cluster: memberIdText(clusterId),
       intervalMs: config.backupInterval,
       retentionMs: config.backupRetention,
+      checksSnapshot: !this.#isSnapshotChecked,
     };
     this.#ended = jobs
       .backup(init, port2)
@@ -149,6 +172,8 @@ export class Backups {
 
   #onMessage(message: FromBackup): void {
     if (message.type === "state") return this.#stateChanged(message.state);
+    if (message.type === "damage") return this.#logDamage(message.damage);
+    if (message.type === "checked") return void (this.#isSnapshotChecked = true);
     const { id, question } = message;
     this.#answer(question).then(
       (value) => this.#post({ type: "answer", id, value }, buffersOf(value)),
@@ -190,6 +215,21 @@ export class Backups {
     this.#state = state;
   }
 
+  #logDamage({ kind, details }: BackupDamage): void {
+    const { logger, config } = this.#options;
+    const location = { "backup-to": config.backupTo };
+    if (kind === "corrupt") {
+      const fields = { ...location, error: details.join("; "), remedy: "delete the corrupt file" };
+      return logger.warn("the newest snapshot of the backup is corrupt; taking a new one", fields);
+    }
+    logger.warn("stored backup files have disappeared; earlier revisions may no longer be restorable", {
+      ...location,
+      missing: details.slice(0, loggedFilesMax),
+      count: details.length,
+      remedy: "check that the location is mounted and that nothing else deletes from it; run etcdutl snapshot verify",
+    });
+  }
+
   #logConflict(conflict: BackupConflict | null): void {
     const { logger, config } = this.#options;
     const location = { "backup-to": config.backupTo };
@@ -207,22 +247,23 @@ export class Backups {
   /** Updates the metrics, and logs when the backup becomes late or catches up. */
   #report(leads: boolean): void {
     const { config, logger } = this.#options;
-    const { restorableMs, snapshotMs, failure, conflict } = leads ? this.#state : idle;
+    const { restorableMs, snapshotMs, conflict } = leads ? this.#state : idle;
     const nowMs = Date.now();
     const isBehind = nowMs - Math.max(restorableMs ?? 0, this.#sinceMs) > lateMs;
     const isOld = snapshotMs !== null && nowMs - snapshotMs > config.backupInterval + snapshotLateMs;
     const isLate = leads && (isBehind || isOld);
-    if (isLate !== (this.#late.value === 1)) {
+    if (isLate !== this.#isLate) {
       const about = {
         "backup-to": config.backupTo,
         "restorable-until": restorableMs === null ? "" : timeText(restorableMs),
         "last-snapshot": snapshotMs === null ? "" : timeText(snapshotMs),
       };
-      if (isLate) logger.warn("the backup is late", { ...about, error: failure ?? "" });
+      if (isLate) logger.warn("the backup is late", { ...about, error: causeOf(this.#state) });
       else if (leads) logger.info("the backup is up to date again", about);
     }
     this.#conflict.set(conflict === null ? 0 : 1);
-    this.#late.set(isLate ? 1 : 0);
+    this.#isLate = isLate;
+    this.#late.set(isLate || this.#leaderCheck!.isUnprotected ? 1 : 0);
     this.#restorable.set((restorableMs ?? 0) / 1000);
     this.#snapshotted.set((snapshotMs ?? 0) / 1000);
   }
@@ -252,6 +293,14 @@ export class Backups {
       this.#progressed();
     });
   }
+}
+
+/** Returns why a backup is late. */
+function causeOf({ failure, conflict, restorableMs }: BackupState): string {
+  if (failure !== null) return failure;
+  if (conflict?.isRefused === true) return "the location belongs to another history";
+  if (restorableMs === null) return "the newest state cannot be restored until a new snapshot has been stored";
+  return "the location is slow, or a snapshot is still being stored";
 }
 
 const conflictKey = (conflict: BackupConflict | null): string =>

@@ -16,6 +16,7 @@ import type { ApplyClient } from "../requests/apply-client.js";
 import { Defragmentations } from "../upkeep/defragmentations.js";
 import { markLost } from "../disk/data-dir.js";
 import { Backups } from "../backup/backups.js";
+import { backupQueryOf } from "../backup/leader-check.js";
 import { destinationOptionsOf } from "../backup/store-options.js";
 import { DatabaseLock } from "../disk/database-lock.js";
 import { DiskSpace } from "../disk/disk-space.js";
@@ -171,9 +172,10 @@ export class EtcdServer {
     // A new member has nothing that could be wrong yet.
     if (!storage.isNew && hasFeature(surroundings.config, "InitialCorruptCheck")) await core.corruption?.initial();
     const { apply: hashes, identity } = storage;
-    network.attach(new PeerService({ core, identity, snapshots: files, hashes, tokens, removed }));
+    const backsUp = backups !== undefined;
+    network.attach(new PeerService({ core, identity, snapshots: files, hashes, tokens, backsUp, removed }));
     core.begin();
-    backups?.begin(core.raft);
+    backups?.begin(core.raft, backupQueryOf(network, core.cluster.view));
     const detach = (): void => {
       core = null;
     };

@@ -27,6 +27,8 @@ export interface PeerServiceOptions {
   readonly hashes?: Pick<MemberHashes, "hashAt">;
   /** Identifies callers that are not members. Without it, they are all anonymous. */
   readonly tokens?: Pick<Tokens, "find">;
+  /** Whether --backup-to is set. */
+  readonly backsUp?: boolean;
   /** This member was removed from its cluster. */
   readonly removed: () => void;
 }
@@ -36,8 +38,10 @@ export class PeerService implements PeerHandler {
   readonly clusterId: bigint;
   readonly #options: PeerServiceOptions;
   readonly #answers: Answers = {
-    version: (_question, done) =>
-      done({ value: { server: serverVersionText, cluster: this.#clusterVersion, knowsTenants: true } }),
+    version: (_question, done) => {
+      const { backsUp = false } = this.#options;
+      done({ value: { server: serverVersionText, cluster: this.#clusterVersion, knowsTenants: true, backsUp } });
+    },
     members: (_question, done) => done({ value: { clusterId: this.clusterId, members: this.#members } }),
     hashKv: ({ revision }, done) => this.#tellHash(revision, done),
     promote: (question, done) => this.#promote(question, done),

@@ -1,0 +1,78 @@
+/** Checks a stored snapshot while it is read: the SHA-256 at its end, and that it holds the state that its name promises. */
+import { createHash } from "node:crypto";
+import { BoltError, BoltFile } from "../bolt/index.js";
+import type { StoredSnapshot } from "./catalog.js";
+import { FileEnds, NotRetainedError } from "./file-ends.js";
+import type { Head } from "./head.js";
+import { Lineage } from "./lineage.js";
+import { positionOf, revisionOf } from "./snapshot-content.js";
+import { CorruptFileError } from "./store-errors.js";
+
+const digestBytes = 32;
+
+/** What is known about the history of a snapshot. */
+interface Known {
+  readonly head: Pick<Head, "segments" | "digests"> | null;
+}
+
+/** Passes a snapshot's chunks through. Throws CorruptFileError after the last one if the file is corrupt or another. */
+export async function* checkedChunks(
+  { head }: Known,
+  snapshot: StoredSnapshot,
+  chunks: AsyncIterable<Uint8Array>,
+): AsyncGenerator<Uint8Array, void> {
+  const corrupt = (fault: string): Error => new CorruptFileError(`${snapshot.name} is corrupt: ${fault}`);
+  const hash = createHash("sha256");
+  const ends = new FileEnds();
+  let tail: Uint8Array = new Uint8Array(0);
+  for await (const chunk of chunks) {
+    const bytes = Buffer.concat([tail, chunk]);
+    const content = bytes.subarray(0, Math.max(0, bytes.length - digestBytes));
+    hash.update(content);
+    ends.add(content);
+    tail = bytes.subarray(content.length);
+    yield chunk;
+  }
+  const digest = hash.digest();
+  if (!digest.equals(tail)) throw corrupt("its SHA-256 does not match");
+  const fault = contentFault(ends, snapshot, new Lineage(head?.segments).termAt(snapshot.index));
+  if (fault !== null) throw corrupt(fault);
+  const recorded = head?.digests?.find(({ index, timeMs }) => index === snapshot.index && timeMs === snapshot.timeMs);
+  if (recorded !== undefined && recorded.sha256 !== digest.toString("hex"))
+    throw corrupt("it is not the file that the leader stored");
+}
+
+/** Reads a snapshot to its end. Throws CorruptFileError. */
+export async function checkSnapshot(
+  history: Known,
+  snapshot: StoredSnapshot,
+  chunks: AsyncIterable<Uint8Array>,
+): Promise<void> {
+  for await (const _ of checkedChunks(history, snapshot, chunks));
+}
+
+/** Returns how the database differs from the expected one, or null. `term` is null if it is unknown. */
+function contentFault(ends: FileEnds, { index, revision }: StoredSnapshot, term: number | null): string | null {
+  try {
+    const file = new BoltFile(ends);
+    const found = positionOf(file);
+    if (found.index !== index) return `it holds the state at entry ${found.index}, not ${index}`;
+    if (term !== null && found.term !== term) return `it holds a state of term ${found.term}, not ${term}`;
+    const foundRevision = retainedRevision(file) ?? revision;
+    return foundRevision === revision ? null : `it holds revision ${foundRevision}, not ${revision}`;
+  } catch (error) {
+    if (error instanceof NotRetainedError) return "a backup did not write it";
+    if (error instanceof BoltError) return error.message;
+    throw error;
+  }
+}
+
+/** Returns null if several hundred thousand leases lie between the last key and the end of the file. */
+function retainedRevision(file: BoltFile): number | null {
+  try {
+    return revisionOf(file);
+  } catch (error) {
+    if (error instanceof NotRetainedError) return null;
+    throw error;
+  }
+}

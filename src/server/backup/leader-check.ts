@@ -1,0 +1,56 @@
+/** Lets a follower notice that its leader makes no backups: it is etcd, or runs without --backup-to. Thread: main. */
+import type { Logger } from "../../base/index.js";
+import { memberIdText, type Member } from "../../membership/index.js";
+import type { PeerNetwork } from "../../peer/index.js";
+
+/** Ticks between two queries of the same leader, which may not have responded or may have restarted with other flags. */
+const queryTicks = 10;
+
+/** Queries whether a member backs up while it leads; undefined if it does not respond or does not say. */
+export type BackupQuery = (id: bigint, done: (backsUp: boolean | undefined) => void) => void;
+
+export function backupQueryOf(
+  network: Pick<PeerNetwork, "ask">,
+  view: { readonly others: readonly Member[] },
+): BackupQuery {
+  return (id, done) => {
+    const member = view.others.find((other) => other.id === id);
+    if (member === undefined) return done(undefined);
+    network.ask(member, { topic: "version" }, (response) =>
+      done(response !== null && "value" in response ? response.value.backsUp : undefined),
+    );
+  };
+}
+
+export class LeaderCheck {
+  readonly #query: BackupQuery;
+  readonly #logger: Logger;
+  #leader = 0n;
+  #ticks = 0;
+  #isUnprotected = false;
+
+  constructor(query: BackupQuery, logger: Logger) {
+    this.#query = query;
+    this.#logger = logger;
+  }
+
+  /** Whether the current leader is known to make no backups. */
+  get isUnprotected(): boolean {
+    return this.#isUnprotected;
+  }
+
+  /** `leader` is 0 if there is none, or if it is this member. */
+  tick(leader: bigint): void {
+    if (leader !== this.#leader) [this.#leader, this.#ticks, this.#isUnprotected] = [leader, 0, false];
+    if (leader === 0n || this.#ticks++ % queryTicks !== 0) return;
+    this.#query(leader, (backsUp) => {
+      if (leader !== this.#leader || backsUp === undefined) return;
+      if (!backsUp && !this.#isUnprotected)
+        this.#logger.warn("the leader makes no backups; nothing is being backed up", {
+          "leader-member-id": memberIdText(leader),
+          remedy: "run every member as etcd-ts with --backup-to, or use etcdctl move-leader",
+        });
+      this.#isUnprotected = !backsUp;
+    });
+  }
+}
