@@ -62,15 +62,15 @@ function readSome(file: number, piece: Buffer): number {
   }
 }
 
-/** Asks for a password; what is typed at a terminal is not shown. */
-export function askPassword(prompt: string): string {
-  print(prompt);
+/** Reads a password without echoing it. Like etcdctl, it prompts on standard output unless `write` says otherwise. */
+export function askPassword(prompt: string, write: (text: string) => void = print): string {
+  write(prompt);
   // Loading it takes longer than most commands do.
   const { spawnSync } = process.getBuiltinModule("node:child_process");
   const echo = (mode: string): void => void spawnSync("stty", [mode], { stdio: ["inherit", "ignore", "ignore"] });
   echo("-echo");
   const line = readLastLine();
   echo("echo");
-  print("\n");
+  write("\n");
   return line;
 }

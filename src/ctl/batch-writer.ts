@@ -35,6 +35,8 @@ const half = (count: number): number => Math.ceil(count / 2);
 export class BatchWriter {
   writtenCount = 0;
   uncertainCount = 0;
+  /** The pair that the server rejected even in a transaction of its own. */
+  rejectedPair: Pair | null = null;
   readonly #client: Pick<EtcdClient, "call">;
   readonly #timeoutMs: number;
   readonly #signal: AbortSignal;
@@ -62,6 +64,7 @@ export class BatchWriter {
       } catch (error) {
         if (!this.#shrink(error, batch)) {
           this.uncertainCount = error instanceof EtcdError && rejectionCodes.has(error.code) ? 0 : batch.length;
+          if (this.uncertainCount === 0 && batch.length === 1) this.rejectedPair = batch[0]!;
           throw error;
         }
         if (error instanceof ErrTooManyRequests) await delay(retryPauseMs);

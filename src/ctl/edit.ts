@@ -34,17 +34,21 @@ function withoutAddedNewline(edited: Buffer, before: Uint8Array): Buffer {
   return edited.at(-1) === newline && before.at(-1) !== newline ? edited.subarray(0, -1) : edited;
 }
 
-/** Lets the user edit `before` in `file`. Returns null if the file was not saved. */
-function editInFile(file: string, before: Uint8Array, environment: Environment): Buffer | null {
+/** Lets the user edit `before` in `file`. `value` is null if the file was not saved. */
+function editInFile(
+  file: string,
+  before: Uint8Array,
+  environment: Environment,
+): { value: Buffer | null; failure: string | null } {
   writeFileSync(file, before, { mode: 0o600 });
   // Backdated, so that a save is visible even where timestamps are coarse.
   const past = new Date(Date.now() - backdateMs);
   utimesSync(file, past, past);
   const { mtimeMs } = statSync(file);
   const failure = runEditor(file, environment);
-  if (failure !== null) throw new CommandError(ExitCode.Error, failure);
   const edited = readFileSync(file);
-  return statSync(file).mtimeMs === mtimeMs && edited.equals(before) ? null : withoutAddedNewline(edited, before);
+  const isSaved = statSync(file).mtimeMs !== mtimeMs || !edited.equals(before);
+  return { value: isSaved ? withoutAddedNewline(edited, before) : null, failure };
 }
 
 export const editCommand = command({
@@ -69,9 +73,11 @@ export const editCommand = command({
     const file = join(directory, "value");
     let hasUnstoredEdit = false;
     call.cleanups.push(() => hasUnstoredEdit || rmSync(directory, { recursive: true, force: true }));
-    const value = editInFile(file, before, call.environment);
-    if (value === null || (kv !== undefined && value.equals(before))) return print("not changed\n");
-    hasUnstoredEdit = true;
+    const { value, failure } = editInFile(file, before, call.environment);
+    hasUnstoredEdit = value !== null && !(kv !== undefined && value.equals(before));
+    if (failure !== null)
+      throw new CommandError(ExitCode.Error, hasUnstoredEdit ? `${failure}; your value is in ${file}` : failure);
+    if (value === null || !hasUnstoredEdit) return print("not changed\n");
     const targetUnion = { case: "modRevision", value: kv?.modRevision ?? 0 } as const;
     const request = encodeTxnRequest({
       compare: [{ key, result: CompareResult.EQUAL, target: CompareTarget.MOD, targetUnion }],

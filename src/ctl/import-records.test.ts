@@ -73,7 +73,7 @@ test("plain text is rejected unless --encoding=text is given, even if it is vali
     [b64("enabled"), "true"],
     [b64("port"), "8080"],
   ] as const) {
-    const input = lines([{ key, value }]);
+    const input = lines([{ key, value, version: 1 }]);
     await assert.rejects(read(input), /line 1: .*--encoding=text/);
     assert.deepEqual(await read(input, "text"), [[key, value]]);
   }
@@ -83,6 +83,19 @@ test("binary data is accepted with etcd's metadata or with --encoding=base64", a
   const record = { key: b64("\0"), value: b64("\x01") };
   assert.deepEqual(await read(lines([{ ...record, mod_revision: 2 }])), [["\0", "\x01"]]);
   assert.deepEqual(await read(lines([record]), "base64"), [["\0", "\x01"]]);
+});
+
+test("--encoding=text is rejected for the output of export", async () => {
+  await assert.rejects(
+    read(lines([{ key: b64("a"), mod_revision: 2 }]), "text"),
+    /does not apply to the output of export/,
+  );
+});
+
+test("warns if no record has a value", () => {
+  const reader = new RecordReader("auto");
+  reader.pairsOf({ value: { key: b64("a"), mod_revision: 2 }, line: 1 });
+  assert.match(reader.warnings.join(), /no record has a value/);
 });
 
 test("malformed input is rejected with its line number", async () => {
@@ -97,6 +110,8 @@ test("malformed input is rejected with its line number", async () => {
     ['{"key":"YQ==","value":8080}', /"value" must be a string/],
     ['{"value":"YQ=="}', /"key" must be a non-empty string/],
     ['{"key":"YQ==","version":1,"value":"edited by hand"}', /"value" is not base64/],
+    ['{"key":"YQ==","mod_revision":2,"value":"edited by hand"}', /"value" is not base64; encode it/],
+    [`${good}{"export_failed":true}`, /line 3: the export that wrote this input failed/],
     ['{"key":"a","flags":0,"value":"plain"}', /"value" is not base64/],
     ['{"key":"\\ud800","flags":0}', /"key" is not valid Unicode/],
     ['{"header":{},"kvs":[{"key":"YQ==","version":1}],"count":1}', /--keys-only/],

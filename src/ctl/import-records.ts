@@ -16,11 +16,16 @@ export interface Pair {
 
 type JsonObject = Readonly<Record<string, unknown>>;
 
-/** Fields that only etcd writes, so that key and value are known to be base64. */
-const etcdFields = ["create_revision", "mod_revision", "version", "lease"];
-const knownFields = new Set(["key", "value", "flags", ...etcdFields]);
+const knownFields = new Set(["key", "value", "flags", "create_revision", "mod_revision", "version", "lease"]);
 
-const encodingHint = "use --encoding=text for plain text, or --encoding=base64 for base64";
+/** The only field of the line with which a failed export ends. */
+export const failedExportField = "export_failed";
+
+/** Only etcd writes this field, so key and value are known to be base64. */
+const isFromEtcd = (record: JsonObject): boolean => "mod_revision" in record;
+
+const plainTextHint = "use --encoding=text for plain text";
+const encodingHint = `${plainTextHint}, or --encoding=base64 for base64`;
 
 const isObject = (value: unknown): value is JsonObject =>
   typeof value === "object" && value !== null && !Array.isArray(value);
@@ -36,6 +41,8 @@ export class RecordReader {
   #leasedCount = 0;
   #flaggedCount = 0;
   #isPartial = false;
+  #recordCount = 0;
+  #hasValues = false;
 
   constructor(encoding: Encoding) {
     this.#encoding = encoding;
@@ -47,6 +54,9 @@ export class RecordReader {
       this.#leasedCount > 0 && `${this.#leasedCount} keys had a lease; they are imported without one and never expire`,
       this.#flaggedCount > 0 && `${this.#flaggedCount} keys have Consul flags, which are not imported`,
       this.#isPartial && 'the input is an incomplete result of get ("more": true)',
+      this.#recordCount > 0 &&
+        !this.#hasValues &&
+        "no record has a value, as with --keys-only; all values are set to empty",
     ].filter((warning) => warning !== false);
   }
 
@@ -66,6 +76,7 @@ export class RecordReader {
 
   #pairOf(record: unknown): Pair {
     if (!isObject(record)) return this.#reject('expected an object with "key" and "value"');
+    if (failedExportField in record) this.#reject("the export that wrote this input failed, so it is incomplete");
     const unknown = Object.keys(record).find((name) => !knownFields.has(name));
     if (unknown !== undefined) this.#reject(`unknown field ${JSON.stringify(unknown)}; expected "key" and "value"`);
     const { key, value = "" } = record;
@@ -73,11 +84,16 @@ export class RecordReader {
     if (typeof value !== "string") return this.#reject('"value" must be a string');
     if (isSet(record["lease"])) this.#leasedCount++;
     if (isSet(record["flags"])) this.#flaggedCount++;
+    this.#recordCount++;
+    this.#hasValues ||= "value" in record;
+    if (this.#encoding === "text" && isFromEtcd(record))
+      this.#reject("--encoding=text does not apply to the output of export or get, whose keys and values are base64");
     if (this.#encoding === "text") return { key: this.#text("key", key), value: this.#text("value", value) };
     // Consul encodes only the value.
     if ("flags" in record) return { key: this.#text("key", key), value: this.#base64("value", value) };
-    const pair = { key: this.#base64("key", key), value: this.#base64("value", value) };
-    if (this.#encoding === "auto" && !etcdFields.some((name) => name in record)) this.#requireText(pair);
+    const remedy = isFromEtcd(record) ? "encode it, as in the other records" : plainTextHint;
+    const pair = { key: this.#base64("key", key, remedy), value: this.#base64("value", value, remedy) };
+    if (this.#encoding === "auto" && !isFromEtcd(record)) this.#requireText(pair);
     return pair;
   }
 
@@ -87,10 +103,10 @@ export class RecordReader {
       if (!isText(pair[field])) this.#reject(`"${field}" could be plain text or base64; ${encodingHint}`);
   }
 
-  #base64(field: string, text: string): Buffer {
+  #base64(field: string, text: string, remedy = plainTextHint): Buffer {
     // Node's decoder skips invalid characters, so the result is checked by encoding it again.
     const bytes = Buffer.from(text, "base64");
-    if (bytes.toString("base64") !== text) this.#reject(`"${field}" is not base64; use --encoding=text for plain text`);
+    if (bytes.toString("base64") !== text) this.#reject(`"${field}" is not base64; ${remedy}`);
     return bytes;
   }
 

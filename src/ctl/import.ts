@@ -1,6 +1,6 @@
 /** etcdctl import (an etcd-ts extension): validates the whole input, and then writes it. */
 import { closeSync, openSync } from "node:fs";
-import { systemErrorText } from "../base/index.js";
+import { quoteBytes, systemErrorText } from "../base/index.js";
 import { clientText } from "../client/index.js";
 import { bytesOf, command, CommandError, ExitCode, printable, printError, readChunks } from "../cli/index.js";
 import { standard, text, unsigned } from "../cli/index.js";
@@ -10,7 +10,7 @@ import { InputError, jsonValues } from "./json-values.js";
 import { PairSpool } from "./pair-spool.js";
 import { Session } from "./session.js";
 
-const stopSignals = ["SIGINT", "SIGTERM"] as const;
+const stopSignals = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 
 /** Yields the content of a file; "-" is standard input. */
 function* chunksOf(path: string): Generator<Buffer, void, undefined> {
@@ -41,10 +41,15 @@ async function validate(path: string, reader: RecordReader, skip: number, spool:
   return count;
 }
 
-function resumeText({ writtenCount, uncertainCount }: BatchWriter, skip: number, total: number): string {
+function resumeText({ writtenCount, uncertainCount, rejectedPair }: BatchWriter, skip: number, total: number): string {
   const done = skip + writtenCount;
   const uncertain = uncertainCount === 0 ? "" : `, and possibly the next ${uncertainCount}`;
-  return `${done} of ${total} keys were written${uncertain}. To resume, import the same input with --skip=${done}.`;
+  const rejected =
+    rejectedPair === null
+      ? ""
+      : `The server rejected the key ${quoteBytes(rejectedPair.key)} with a value of ${rejectedPair.value.length} bytes. ` +
+        `Fix the cause, or leave the key out with --skip=${done + 1}.\n`;
+  return `${rejected}${done} of ${total} keys were written${uncertain}. To resume, import the same input with --skip=${done}.`;
 }
 
 async function write(session: Session, spool: PairSpool, skip: number, total: number): Promise<void> {

@@ -60,7 +60,11 @@ export class Session {
     const endpoints = await endpointsOf(flags);
     const tls = tlsOf(flags, (name) => set.isChanged(name));
     const isTimeoutGiven = set.isChanged("command-timeout");
-    return new Session(flags, { endpoints, target: { tls, ...whoOf(flags) }, isTimeoutGiven }, cleanups);
+    return new Session(
+      flags,
+      { endpoints, target: { tls, ...whoOf(flags, command.isExtension) }, isTimeoutGiven },
+      cleanups,
+    );
   }
 
   /** When a short command has to be done; the time runs from its start. */
@@ -162,17 +166,26 @@ function readPem(path: string): Buffer | undefined {
   }
 }
 
-function whoOf(flags: Values<typeof globalFlags>): Pick<Target, "user" | "token"> {
+/** Extension commands prompt on standard error, because their output is meant to be redirected. */
+function whoOf(flags: Values<typeof globalFlags>, isExtension: boolean): Pick<Target, "user" | "token"> {
   if (flags["auth-jwt-token"] !== "") return { user: undefined, token: flags["auth-jwt-token"] };
-  return { user: userOf(flags.user, flags.password, "Password: "), token: undefined };
+  return {
+    user: userOf(flags.user, flags.password, "Password: ", isExtension ? printError : undefined),
+    token: undefined,
+  };
 }
 
 /** "name:password", or a name whose password is given elsewhere or asked for. */
-export function userOf(user: string, password: string, prompt: string): EtcdClientOptions["user"] {
+export function userOf(
+  user: string,
+  password: string,
+  prompt: string,
+  write?: (text: string) => void,
+): EtcdClientOptions["user"] {
   if (user === "") return undefined;
   if (password !== "") return { name: user, password };
   const colon = user.indexOf(":");
-  if (colon === -1) return { name: user, password: askPassword(prompt) };
+  if (colon === -1) return { name: user, password: askPassword(prompt, write) };
   return { name: user.slice(0, colon), password: user.slice(colon + 1) };
 }
 

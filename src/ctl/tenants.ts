@@ -80,6 +80,8 @@ const quotaSetCommand = command({
     await failing(session.ask(changeMethod, encodeTenantChangeRequest({ setting: { quota: { prefix, ...flags } } })));
     const limits = limitNames.map((name) => `${flags[name] || "unlimited"} ${name}`);
     print(`Quota of ${printable(textOf(prefix))} set: ${limits.join(", ")}\n`);
+    if (prefix.length === 0)
+      printError('Warning: the prefix is empty, so this quota limits all keys; to undo it, run quota delete ""\n');
     for (const name of limitNames) {
       const limit = previous?.[name] ?? 0;
       if (limit > 0 && flags[name] === 0)

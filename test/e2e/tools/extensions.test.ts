@@ -1,6 +1,6 @@
 /** The extension commands of etcdctl, and how users find the extensions of all three programs. */
 import assert from "node:assert/strict";
-import { mkdirSync, readdirSync } from "node:fs";
+import { mkdirSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { candidates, execute, type Command } from "../../../src/cli/index.js";
@@ -87,6 +87,14 @@ test("edit creates a key only if the file was saved, and leaves no temporary fil
   assert.deepEqual(await edit("true"), ["not changed\n", ""]);
   assert.deepEqual(await edit("false"), ["Error: the editor failed: false\n", ""]);
   assert.deepEqual(await edit("touch"), ["OK\n", "/new\n\n"]);
+  const [message = "", stored] = await edit('f() { echo important > "$1"; false; }; f');
+  assert.equal(readFileSync(/your value is in (\S+)/.exec(message)?.[1] ?? "", "utf8"), "important\n");
+  assert.equal(stored, "/new\n\n");
+});
+
+test("quota set warns that an empty prefix limits all keys", async () => {
+  assert.match((await rig.run(["quota", "set", "", "--keys=100000"])).stderr, /this quota limits all keys/);
+  await rig.ctl("quota", "delete", "");
 });
 
 test("quota set prints the resulting limits, and warns when it removes one", async () => {

@@ -8,7 +8,7 @@ import { text } from "node:stream/consumers";
 import { after, test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { base64, until } from "../../support/index.js";
-import { programEnv } from "../pair.js";
+import { programEnv, runProgram } from "../pair.js";
 import { programPath, ToolRig } from "./rig.js";
 
 const rig = await ToolRig.start(() => ["--max-txn-ops=5", "--max-request-bytes=3000000", "--prefix-rates=/slow/=4"]);
@@ -70,7 +70,21 @@ test("an error at the end of the input means that nothing is written", async () 
   assert.equal(await exported("/cut/"), "");
 });
 
-test("warns about empty input, which is what a failed export leaves", async () => {
+test("the output of a failed export cannot be imported", async () => {
+  const failed = await runProgram(programPath("etcdctl"), ["--endpoints=127.0.0.1:9", "export"], {
+    env: { ETCDCTL_DIAL_TIMEOUT: "100ms", ETCDCTL_COMMAND_TIMEOUT: "100ms", PATH: programEnv["PATH"] },
+  });
+  assert.notEqual(failed.code, 0);
+  assert.match((await rig.run(["import"], failed.stdout)).stderr, /the export that wrote this input failed/);
+});
+
+test("export keeps the password prompt out of its output, and warns if no key matches", async () => {
+  const { stdout, stderr } = await rig.run(["--user=root", "export", "out.jsonl"], "secret\n");
+  assert.equal(stdout, "");
+  assert.match(stderr, /^Password: [^]*Warning: no keys begin with "out.jsonl"/);
+});
+
+test("warns about empty input", async () => {
   assert.match((await rig.run(["import"], "")).stderr, /^Warning: the input has no keys/);
 });
 
@@ -79,7 +93,10 @@ test("a failure reports how many keys were written, and --skip resumes there", a
   await rig.ctl("quota", "set", "/quota/", "--keys=17");
   const failed = await rig.run(["import"], input);
   assert.equal(failed.code, 1);
-  assert.match(failed.stderr, /quota.*\n17 of 40 keys were written\. To resume, .* with --skip=17\.\n$/);
+  assert.match(
+    failed.stderr,
+    /quota.*\n.*key "\/quota\/0017".*--skip=18\.\n17 of 40 keys were written\. To resume, .* with --skip=17\.\n$/,
+  );
   assert.equal(await exported("/quota/"), records("/quota/", 17));
   await rig.ctl("quota", "delete", "/quota/");
   assert.equal((await rig.run(["import", "--skip=17"], input)).stderr, "imported 23 keys\n");
