@@ -216,8 +216,9 @@ describe("a start that fails", () => {
     return { code, line: JSON.parse(member.log.at(-1)!) as Record<string, unknown> };
   };
 
-  test("says what failed, and why", bounded, async () => {
+  test("says what failed, and why", bounded, async (t) => {
     const taken = createServer();
+    t.after(() => taken.close());
     await new Promise<void>((resolve) => taken.listen(0, "127.0.0.1", resolve));
     const { port } = taken.address() as AddressInfo;
     const file = join(folder.path, "file");
@@ -232,6 +233,5 @@ describe("a start that fails", () => {
       assert.deepEqual([code, line["level"], line["msg"]], [1, "fatal", message]);
       assert.match(String(line["error"]), reason);
     }
-    taken.close();
   });
 });

@@ -39,7 +39,7 @@ export interface HeldDataDir {
 /** Creates or checks the directories and locks them. Throws DataDirError. */
 export function holdDataDir({ dataDir, walDir }: DataFolders, logger: Logger): HeldDataDir {
   const paths = memberPaths(dataDir, walDir);
-  refuseUnusable(placesOf(paths));
+  checkAccess(paths);
   makePrivateDir(dataDir, logger);
   makePrivateDir(paths.memberDir, logger);
   const locks: DirLock[] = [];
@@ -62,6 +62,11 @@ export function holdDataDir({ dataDir, walDir }: DataFolders, logger: Logger): H
 /** Locks the database file as a running etcd does. Throws DataDirError if an etcd has it open. */
 export function lockEtcdDatabase({ dbPath, dataDir }: MemberPaths): DirLock {
   return lock(dbPath, dataDir);
+}
+
+/** Throws DataDirError if this process could not use the directories. Changes nothing. */
+export function checkAccess(paths: MemberPaths): void {
+  refuseUnusable(placesOf(paths));
 }
 
 /** Everything that a member opens for writing, now or later. */

@@ -1,7 +1,7 @@
 /** The first step of a start: brings the data directory into a state that the member can open. Thread: main. */
 import type { Logger } from "../../base/index.js";
 import { adoptDataDir, type AdoptionConfig } from "./adoption.js";
-import { holdDataDir, needsBootstrap, recoverDataDir, type HeldDataDir } from "./data-dir.js";
+import { checkAccess, holdDataDir, needsBootstrap, recoverDataDir, type HeldDataDir } from "./data-dir.js";
 import { refuseMemberDir, refuseUnfinished } from "./directory-contents.js";
 import { memberPaths, type DataFolders } from "./member-paths.js";
 
@@ -15,6 +15,7 @@ export interface PreparedDataDir {
 export async function prepareDataDir(config: DataFolders & AdoptionConfig, logger: Logger): Promise<PreparedDataDir> {
   // These come before the lock, which creates `member`.
   const paths = memberPaths(config.dataDir, config.walDir);
+  checkAccess(paths);
   refuseUnfinished(paths);
   refuseMemberDir(paths);
   const held = holdDataDir(config, logger);
