@@ -239,5 +239,7 @@ export const topCommand = command({
       const separator = isLive ? "\x1b[H\x1b[J" : polls > 0 ? "\n" : "";
       print(`${separator}${membersText(members, paint, width)}\n${changes}`);
     }
+    if (members.every(({ status }) => status === undefined))
+      throw new CommandError(ExitCode.Error, "could not get the status of any endpoint");
   },
 });

@@ -6,7 +6,7 @@ import { after, test } from "node:test";
 import { candidates, execute, type Command } from "../../../src/cli/index.js";
 import { etcdctl } from "../../../src/ctl/index.js";
 import { etcdutl } from "../../../src/utl/index.js";
-import { base64, callAt } from "../../support/index.js";
+import { base64, callAt, freePorts } from "../../support/index.js";
 import { inFiles } from "../in-files.js";
 import { runOwnEtcdctl } from "../own-etcdctl.js";
 import { programEnv, runProgram } from "../pair.js";
@@ -54,6 +54,13 @@ test("top fits 80 columns with long endpoints and keys", async () => {
   const lines = (await topWhileWriting(`/${"k".repeat(200)}`, longEndpoint)).split("\n");
   assert.match(lines[1]!, /^http:\/\/127.*….* leader /);
   assert.equal(Math.max(...lines.map((line) => line.length)), 80);
+});
+
+test("top fails if it gets the status of no endpoint", async () => {
+  const closed = `127.0.0.1:${(await freePorts(1))[0]}`;
+  const args = [`--endpoints=${closed}`, "top", "--interval=10ms", "--command-timeout=200ms"];
+  const { code, stderr } = await runProgram(programPath("etcdctl"), args, { env: { PATH: programEnv["PATH"] } });
+  assert.deepEqual([code, stderr.trimEnd().split("\n").at(-1)], [1, "Error: could not get the status of any endpoint"]);
 });
 
 test("--tree honours --limit and -w json, and rejects flags that it cannot honour", async () => {
