@@ -6,15 +6,15 @@
  *   dist/src/apply/apply.worker.js → dist/bundle/apply/apply.worker.js and apply.worker.code.js, …
  *
  * The first of the two has the second run from compiled code (src/bin/run-bundle.ts), and is where its source was below
- * its folder, since threads are found by that (src/base/threads.ts). They are CommonJS, which starts without Node's
+ * its folder, since threads are found by that (src/platform/base/threads.ts). They are CommonJS, which starts without Node's
  * loader of modules. Beside the code lie a source map, for profilers, and a table of lines, for log lines and stacks
- * (src/base/source-lines.ts).
+ * (src/platform/base/source-lines.ts).
  */
 import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { builtinModules, SourceMap } from "node:module";
 import { dirname, join, relative, resolve } from "node:path";
 import { build, type BuildOptions, type Plugin } from "esbuild";
-import { lineTable, packageRoot, type LinePlace } from "../src/base/index.js";
+import { lineTable, packageRoot, type LinePlace } from "../src/platform/base/index.js";
 
 /** Packages that go into the bundle; others are rarely needed. */
 const inlined = ["lmdb", "pino", "prom-client"];
@@ -32,7 +32,7 @@ const replacements: Readonly<Record<string, string>> = {
   // The backend stores bytes as they are.
   msgpackr: "export const Encoder = undefined;",
   // The package starts Node's part for child processes to find out.
-  "detect-libc": `import { addonPlatform } from ${JSON.stringify(join(compiled, "base", "addon-file.js"))};
+  "detect-libc": `import { addonPlatform } from ${JSON.stringify(join(compiled, "platform", "base", "addon-file.js"))};
     export const MUSL = "musl";
     export const familySync = () => (addonPlatform().endsWith("-musl") ? MUSL : "glibc");`,
   // Where lmdb finds its native part: beside itself, and not beside the bundle.

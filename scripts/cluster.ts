@@ -8,7 +8,7 @@ import { closeSync, fstatSync, mkdirSync, openSync, readFileSync } from "node:fs
 import { createServer } from "node:net";
 import { join, relative } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { packageRoot } from "../src/base/index.js";
+import { packageRoot } from "../src/platform/base/index.js";
 
 const usage = `npm run cluster -- [options] [flags of etcd, for each member]
   --folder PATH    where data and logs are (default: etcd-cluster)

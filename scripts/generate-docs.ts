@@ -7,9 +7,9 @@
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { servedMethods } from "../src/api/grpc/methods.js";
-import { packageRoot } from "../src/base/index.js";
-import { options, type OptionName } from "../src/config/index.js";
-import { definitions, type MetricName } from "../src/metrics/index.js";
+import { packageRoot } from "../src/platform/base/index.js";
+import { options, type OptionName } from "../src/platform/config/index.js";
+import { definitions, type MetricName } from "../src/platform/metrics/index.js";
 
 const sectionTitles = {
   member: "Member",

@@ -11,7 +11,7 @@
  */
 import { chmodSync, cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { addonFile, addonName, addonPackage, addonPlatforms, packageRoot } from "../src/base/index.js";
+import { addonFile, addonName, addonPackage, addonPlatforms, packageRoot } from "../src/platform/base/index.js";
 
 interface Manifest {
   readonly name: string;

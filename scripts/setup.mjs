@@ -267,13 +267,15 @@ function wasNativeBuilt() {
 }
 
 async function findAddon() {
-  const { addonFile } = await import(pathToFileURL(join(root, "dist", "src", "base", "addon-file.js")).href);
+  const { addonFile } = await import(
+    pathToFileURL(join(root, "dist", "src", "platform", "base", "addon-file.js")).href
+  );
   return addonFile();
 }
 
 const ownTargetFolder = join(root, "native", "target");
 
-/** Builds the addon in release mode and puts it where src/native/addon.ts looks. */
+/** Builds the addon in release mode and puts it where src/platform/native/addon.ts looks. */
 function buildAddon(addon) {
   const targetFolder = resolve(process.env.CARGO_TARGET_DIR || ownTargetFolder);
   progress("building the native addon (cargo; the first time takes a few minutes)");
@@ -314,7 +316,7 @@ require(\`../bundle/bin/\${isProxy ? "proxy" : "etcd"}.js\`);`;
 
 /**
  * Variables that Node and its packages obey are not etcd's, and may be there for another program. Its debugger, which
- * SIGUSR1 starts, gets an address that there cannot be. Programs that etcdctl runs get them back (src/ctl/program.ts).
+ * SIGUSR1 starts, gets an address that there cannot be. Programs that etcdctl runs get them back (src/tools/etcdctl/program.ts).
  */
 const onItsOwn = `set -f
 for word in $(export -p); do

@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { parse } from "yaml";
-import { definitions } from "../src/metrics/index.js";
+import { definitions } from "../src/platform/metrics/index.js";
 import { packageRoot } from "./support/index.js";
 
 const read = (name: string): string => readFileSync(join(packageRoot, "scripts", "monitoring", name), "utf8");

@@ -8,8 +8,8 @@ import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, w
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, describe, test } from "node:test";
-import { packageRoot } from "../src/base/index.js";
-import { options } from "../src/config/index.js";
+import { packageRoot } from "../src/platform/base/index.js";
+import { options } from "../src/platform/config/index.js";
 import { importTable, roomOrder } from "./tidy/import-table.js";
 import { cycleFindings, importFindings, roomFindings } from "./tidy/imports.js";
 import * as rules from "./tidy/rules.js";
@@ -18,7 +18,7 @@ import { readTree, type Tree } from "./tidy/tree.js";
 const tree = readTree(packageRoot());
 
 const table = {
-  base: { folders: [] },
+  "platform/base": { folders: [] },
   core: { folders: [], pure: true },
   low: { folders: [], packages: ["yaml"] },
   "low/deep": { folders: ["low"] },
@@ -51,7 +51,10 @@ describe("imports", () => {
     assert.equal(find("src/high/a.ts", 'import { x } from "../low/x.js";').length, 1);
     assert.equal(find("test/a.ts", 'import { x } from "../src/low/x.js";').length, 1);
     assert.deepEqual(find("test/a.ts", 'import { x } from "../src/high/index.js";'), []);
-    assert.deepEqual(find("src/low/a.ts", 'import { x } from "../base/index.js"; import { y } from "./y.js";'), []);
+    assert.deepEqual(
+      find("src/low/a.ts", 'import { x } from "../platform/base/index.js"; import { y } from "./y.js";'),
+      [],
+    );
   });
 
   test("nothing imports test, bench and scripts", () => {

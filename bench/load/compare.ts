@@ -5,7 +5,7 @@
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { performance } from "node:perf_hooks";
-import { packageRoot } from "../../src/base/index.js";
+import { packageRoot } from "../../src/platform/base/index.js";
 import { etcdBinaries, etcdVersion, ourCommand } from "../../test/support/index.js";
 import { describeMachine, isMemoryFileSystem, type Machine } from "./machine.js";
 import type { BenchOptions } from "./options.js";

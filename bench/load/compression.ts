@@ -12,7 +12,7 @@ import { open } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { writeThrough } from "../../src/native/index.js";
+import { writeThrough } from "../../src/platform/native/index.js";
 import { ourCommand, packageRoot } from "../../test/support/index.js";
 import { Server } from "./server.js";
 import { median } from "./statistics.js";

@@ -41,17 +41,17 @@ const engineRules: readonly Rule[] = [rule("garbage collection", /Heap::CollectG
 /** By the source file of the innermost JavaScript frame: natives count for who calls them. */
 const folderRules: readonly Rule[] = [
   rule("dispatch and check calls", /src\/api\/|src\/proto\//),
-  rule("edge: drain", /src\/native\/(edge|call-batch)/),
-  rule("replies: write and hand over", /src\/native\/reply-batch|src\/apply\/response/),
-  rule("mailboxes", /src\/native\/mailbox|src\/apply\/messages|src\/server\/apply-client/),
-  rule("WAL: records and hand over", /src\/storage\/wal|src\/native\/wal/),
+  rule("edge: drain", /src\/platform\/native\/(edge|call-batch)/),
+  rule("replies: write and hand over", /src\/platform\/native\/reply-batch|src\/apply\/response/),
+  rule("mailboxes", /src\/platform\/native\/mailbox|src\/apply\/messages|src\/server\/requests\/apply-client/),
+  rule("WAL: records and hand over", /src\/storage\/wal|src\/platform\/native\/wal/),
   rule("Raft", /src\/raft\//),
   rule("proposals, waiters, Ready loop", /src\/server\//),
   rule("apply: entries and requests", /src\/apply\//),
   rule("key index", /src\/storage\/mvcc\/key-index/),
   rule("MVCC store and records", /src\/storage\/mvcc\//),
   rule("backend: segments, commits", /src\/storage\/backend\/|node_modules\/lmdb/),
-  rule("metrics", /src\/metrics\//),
+  rule("metrics", /src\/platform\/metrics\//),
 ];
 
 const scriptFrame = /^\t\s*[0-9a-f]+ (.*)$/;

@@ -4,7 +4,7 @@ import { delimiter, join } from "node:path";
 import { homedir } from "node:os";
 import { existsSync } from "node:fs";
 import { promisify } from "node:util";
-import { packageRoot } from "../../src/base/index.js";
+import { packageRoot } from "../../src/platform/base/index.js";
 
 const outputBytesMax = 64 << 20;
 const run = promisify(execFile);

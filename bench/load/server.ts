@@ -2,7 +2,7 @@
 import { performance } from "node:perf_hooks";
 import { join } from "node:path";
 import { mkdtempSync, rmSync } from "node:fs";
-import { Authority } from "../../src/tls/authority.test-support.js";
+import { Authority } from "../../src/platform/tls/authority.test-support.js";
 import { freePorts, Member, until, type MemberOptions } from "../../test/support/index.js";
 import { Subject, type Contestant, type Target } from "./subject.js";
 

@@ -3,7 +3,7 @@
  * `node wal-append.js <new folder> <milliseconds>`; prints JSON in µs. A program of its own, started by wal.ts.
  */
 import { performance } from "node:perf_hooks";
-import { EntryBatch, EntryType } from "../../src/base/index.js";
+import { EntryBatch, EntryType } from "../../src/platform/base/index.js";
 import { Wal } from "../../src/storage/wal/index.js";
 import { latencyOf, newHistogram, recordMs } from "./statistics.js";
 

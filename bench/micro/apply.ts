@@ -10,9 +10,9 @@ import { join } from "node:path";
 import { performance } from "node:perf_hooks";
 import { parseArgs } from "node:util";
 import { ApplyMessageWriter, ApplyThread, emptyProgress, readProgress, type FromApply } from "../../src/apply/index.js";
-import { copyOf, EntryBatch, SeededPrng, silentLogger } from "../../src/base/index.js";
-import { Registry } from "../../src/metrics/index.js";
-import { callHeaderBytes, mailboxPrefixBytes } from "../../src/native/index.js";
+import { copyOf, EntryBatch, SeededPrng, silentLogger } from "../../src/platform/base/index.js";
+import { Registry } from "../../src/platform/metrics/index.js";
+import { callHeaderBytes, mailboxPrefixBytes } from "../../src/platform/native/index.js";
 import {
   encodeInternalRaftRequest,
   encodeRangeRequest,

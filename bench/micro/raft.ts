@@ -7,7 +7,7 @@
  */
 import os from "node:os";
 import { PerformanceObserver } from "node:perf_hooks";
-import { EntryBatch, SeededPrng } from "../../src/base/index.js";
+import { EntryBatch, SeededPrng } from "../../src/platform/base/index.js";
 import {
   localAppendThread,
   localApplyThread,

@@ -3,12 +3,18 @@
  * Thread: main.
  */
 import { resolve } from "node:path";
-import { type Environment, AlarmBoard, type Logger, profileThread, type ProfileQuestion } from "../base/index.js";
-import { addressText, hasFeature, type Config, type EtcdUrl } from "../config/index.js";
-import type { EtcdError } from "../errors/index.js";
-import { addProcessMetrics, ProcessMetrics, registry } from "../metrics/index.js";
-import { serverVersionText } from "../membership/index.js";
-import { auditUser, Mailbox, setGatewayMailbox, startEdge, type Edge } from "../native/index.js";
+import {
+  type Environment,
+  AlarmBoard,
+  type Logger,
+  profileThread,
+  type ProfileQuestion,
+} from "../platform/base/index.js";
+import { addressText, hasFeature, type Config, type EtcdUrl } from "../platform/config/index.js";
+import type { EtcdError } from "../proto/errors/index.js";
+import { addProcessMetrics, ProcessMetrics, registry } from "../platform/metrics/index.js";
+import { serverVersionText } from "../state/membership/index.js";
+import { auditUser, Mailbox, setGatewayMailbox, startEdge, type Edge } from "../platform/native/index.js";
 import type { EtcdServer } from "../server/index.js";
 import { AuditLog } from "./audit-log.js";
 import { auditRules } from "./audit-rules.js";
@@ -26,7 +32,7 @@ import {
   type HttpWorkerData,
   type ServerState,
 } from "./http/index.js";
-import { listenRules, type TlsFiles } from "../tls/index.js";
+import { listenRules, type TlsFiles } from "../platform/tls/index.js";
 import { boundUrls, edgeListeners, sharesPort } from "./listeners.js";
 import { RequestLog } from "./request-stats.js";
 import { CallTracer, exporterSettings, SpanExporter } from "./tracing/index.js";

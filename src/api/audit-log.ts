@@ -2,10 +2,10 @@
  * Maintenance of the audit log, which native code writes: its metrics, warnings about dropped lines, removal of old
  * files, and the final flush. Thread: main.
  */
-import { tidyBackups, type Logger } from "../base/index.js";
-import type { Config } from "../config/index.js";
-import { registry } from "../metrics/index.js";
-import { auditCounts, closeAudit } from "../native/index.js";
+import { tidyBackups, type Logger } from "../platform/base/index.js";
+import type { Config } from "../platform/config/index.js";
+import { registry } from "../platform/metrics/index.js";
+import { auditCounts, closeAudit } from "../platform/native/index.js";
 import { auditRotation } from "./audit-rules.js";
 
 const maintenanceIntervalMs = 60_000;

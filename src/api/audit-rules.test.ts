@@ -1,8 +1,8 @@
 /** What the audit log shows of requests, and what never. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { loadConfig, type Config } from "../config/index.js";
-import { AuditKind, type EdgeAudit } from "../native/index.js";
+import { loadConfig, type Config } from "../platform/config/index.js";
+import { AuditKind, type EdgeAudit } from "../platform/native/index.js";
 import { auditRules } from "./audit-rules.js";
 import { servedMethods } from "./grpc/methods.js";
 

@@ -2,9 +2,9 @@
  * The rules of the audit log (docs/audit.md): which methods and keys are audited, and which fields of a request are
  * logged. A field that is not listed here, such as a value or a password, is never logged.
  */
-import type { Rotation } from "../base/index.js";
-import { readRotation, type Config } from "../config/index.js";
-import { AuditKind, type AuditPart, type EdgeAudit } from "../native/index.js";
+import type { Rotation } from "../platform/base/index.js";
+import { readRotation, type Config } from "../platform/config/index.js";
+import { AuditKind, type AuditPart, type EdgeAudit } from "../platform/native/index.js";
 import type { FieldDescriptor, MessageDescriptor, MethodDescriptor } from "../proto/index.js";
 
 /** Numbers that etcd's tools print in hexadecimal. */

@@ -3,7 +3,7 @@
  * there. Of Go's memory statistics those are given that V8 has, too; they are of the main thread, but for Sys.
  * Thread: main.
  */
-import { openFilesMax } from "../metrics/index.js";
+import { openFilesMax } from "../platform/metrics/index.js";
 
 /** The answer's text. `raftStatus` is null before there is a member. */
 export function debugVars(commandLine: readonly string[], raftStatus: object | null): string {

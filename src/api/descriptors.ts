@@ -3,7 +3,7 @@
  * log that cannot open its next segment ends the member.
  * Thread: main.
  */
-import { openFilesMax } from "../metrics/index.js";
+import { openFilesMax } from "../platform/metrics/index.js";
 
 /** Kept for all but clients, etcd's number. */
 const descriptorsReserved = 150;

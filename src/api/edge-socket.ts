@@ -7,7 +7,7 @@
 import { closeSync, existsSync, mkdtempSync, openSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
-import { holdSocket } from "../native/index.js";
+import { holdSocket } from "../platform/native/index.js";
 
 const descriptors = "/proc/self/fd";
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { parseUrls } from "../config/index.js";
+import { parseUrls } from "../platform/config/index.js";
 import { edgeListeners } from "./listeners.js";
 
 const paths = { clients: "/http", metrics: "/metrics" };

@@ -2,8 +2,8 @@
  * Where clients come in: the URLs of the --listen options as listeners of the edge. An option says what is spoken on
  * its URLs, and a URL's scheme how they are listened on.
  */
-import { addressText, type Config, type EtcdUrl } from "../config/index.js";
-import type { EdgeAddress, EdgeListener } from "../native/index.js";
+import { addressText, type Config, type EtcdUrl } from "../platform/config/index.js";
+import type { EdgeAddress, EdgeListener } from "../platform/native/index.js";
 
 /** Unix sockets of the HTTP servers that stand behind the edge. */
 export interface HttpSocketPaths {

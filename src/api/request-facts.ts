@@ -1,5 +1,5 @@
 /** What is known of a unary call when it is answered: its request's beginning, and what the log says of the answer. */
-import type { CallBatchReader } from "../native/index.js";
+import type { CallBatchReader } from "../platform/native/index.js";
 import { decodeResponseHeader, WireReader } from "../proto/index.js";
 
 /** Where the request begins in a Slow record's message. */

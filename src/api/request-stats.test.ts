@@ -1,7 +1,7 @@
 /** The lines of calls that take long; test/e2e/slow-requests.test.ts compares `request stats` with etcd's. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { LogFields, Logger } from "../base/index.js";
+import type { LogFields, Logger } from "../platform/base/index.js";
 import {
   encodeCompactionRequest,
   encodeDeleteRangeRequest,

@@ -3,7 +3,7 @@
  * --warning-unary-request-duration or longer, at level debug about each; and its line `trace` about KV's calls of 100 ms
  * or more. Counts and contents are of KV's calls alone, as in etcd.
  */
-import { clockText, durationText, LogSampler, nowMs, type Logger } from "../base/index.js";
+import { clockText, durationText, LogSampler, nowMs, type Logger } from "../platform/base/index.js";
 import type { RequestStats } from "./request-facts.js";
 import { logTrace, tracedAfterMs } from "./request-trace.js";
 import { isMalformed, requestText, txnOpBytes } from "../proto/index.js";

@@ -2,7 +2,7 @@
  * etcd's line `trace` about a call of KV that took long, under its name for the operation and with its details. Of
  * etcd's steps there are none: a request is not timed on its way.
  */
-import { clockText, durationText, nowMs, type Logger } from "../base/index.js";
+import { clockText, durationText, nowMs, type Logger } from "../platform/base/index.js";
 import {
   CompactionRequestDescriptor,
   DeleteRangeRequestDescriptor,

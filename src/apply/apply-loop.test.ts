@@ -1,8 +1,8 @@
 /** The loop with stand-ins for mailboxes: messages in, answers and progress out, by turns. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { copyOf, EntryBatch, EntryType } from "../base/index.js";
-import { CallKind, inboxBytesUsual } from "../native/index.js";
+import { copyOf, EntryBatch, EntryType } from "../platform/base/index.js";
+import { CallKind, inboxBytesUsual } from "../platform/native/index.js";
 import {
   decodeDeleteRangeResponse,
   decodePutResponse,

@@ -7,8 +7,8 @@
  *
  * Driven by its mailboxes and by `schedule`, so that tests run it without a thread.
  */
-import { copyOf } from "../base/index.js";
-import { InboxBuffer, inboxBytesUsual, mailboxPrefixBytes, type ReplyBatchWriter } from "../native/index.js";
+import { copyOf } from "../platform/base/index.js";
+import { InboxBuffer, inboxBytesUsual, mailboxPrefixBytes, type ReplyBatchWriter } from "../platform/native/index.js";
 import type { Backend } from "../storage/backend/index.js";
 import type { MvccStore } from "../storage/mvcc/index.js";
 import type { Applier } from "./write/applier.js";
@@ -24,7 +24,7 @@ import {
   type CallsHeader,
 } from "./messages/messages.js";
 import type { Calls } from "./calls.js";
-import type { SnapshotInstaller } from "./upkeep/snapshot-installer.js";
+import type { SnapshotInstaller } from "./maintenance/snapshot-installer.js";
 import type { Watches } from "./watch/index.js";
 
 /** So much comes of a few small requests. */

@@ -2,11 +2,11 @@
  * The apply thread from start to end: opens the backend and the store, tells main that it is ready, runs turns,
  * and closes when main says so. `apply.worker.ts` gives it its surroundings.
  */
-import { AlarmBoard, type Clock, type Logger, type Prng, SeededPrng } from "../base/index.js";
-import { AuthStore } from "../auth/index.js";
-import { MembershipStore } from "../membership/index.js";
-import type { Registry } from "../metrics/index.js";
-import { ReplyBatchWriter } from "../native/index.js";
+import { AlarmBoard, type Clock, type Logger, type Prng, SeededPrng } from "../platform/base/index.js";
+import { AuthStore } from "../state/auth/index.js";
+import { MembershipStore } from "../state/membership/index.js";
+import type { Registry } from "../platform/metrics/index.js";
+import { ReplyBatchWriter } from "../platform/native/index.js";
 import {
   LmdbBackend,
   lmdbBackendDefaults,
@@ -20,19 +20,19 @@ import { AlarmStore } from "./write/alarm-store.js";
 import { TenantStore } from "./write/tenant-store.js";
 import { Applier } from "./write/applier.js";
 import { ApplyLoop, type Inbox, type Outbox } from "./apply-loop.js";
-import { Checkpointer, checkpointLimits } from "./upkeep/checkpointer.js";
-import { Compactor, type CompactorOptions } from "./upkeep/compactor.js";
+import { Checkpointer, checkpointLimits } from "./maintenance/checkpointer.js";
+import { Compactor, type CompactorOptions } from "./maintenance/compactor.js";
 import { type ApplyInit, defaultQuotaBytes, type FromApply, type ToApply } from "./messages/control.js";
-import { defragmentAtStart, Defragmenter } from "./upkeep/defragmenter.js";
+import { defragmentAtStart, Defragmenter } from "./maintenance/defragmenter.js";
 import { LeaseEvents } from "./leases/lease-events.js";
 import { Judge } from "./requests/judge.js";
 import { ApplyMetrics, type KvCounts } from "./requests/metrics.js";
 import { Calls } from "./calls.js";
 import { HeaderWriter } from "./requests/response.js";
-import { loadCheckpoint, openStore, type OpenedStore } from "./upkeep/open-store.js";
-import { installAtStart, SnapshotInstaller, type SnapshotInstallerOptions } from "./upkeep/snapshot-installer.js";
+import { loadCheckpoint, openStore, type OpenedStore } from "./maintenance/open-store.js";
+import { installAtStart, SnapshotInstaller, type SnapshotInstallerOptions } from "./maintenance/snapshot-installer.js";
 import { Watches } from "./watch/index.js";
-import { OneAtATime } from "./upkeep/one-at-a-time.js";
+import { OneAtATime } from "./maintenance/one-at-a-time.js";
 
 /** etcd's defaults, where nothing is said. */
 const progressIntervalMs = 600_000;

@@ -1,8 +1,8 @@
 /** The apply worker: gives `ApplyThread` its mailboxes, the port to main, a clock and the addon's functions. */
 import { parentPort } from "node:worker_threads";
-import { registry } from "../metrics/index.js";
-import { bulkReplyBatch, crc32c, Mailbox, pageWaits, pendingReplyBytes, replyBatch } from "../native/index.js";
-import { nameThread, profileThread, sampleHeap, SeededPrng, threadTask } from "../base/index.js";
+import { registry } from "../platform/metrics/index.js";
+import { bulkReplyBatch, crc32c, Mailbox, pageWaits, pendingReplyBytes, replyBatch } from "../platform/native/index.js";
+import { nameThread, profileThread, sampleHeap, SeededPrng, threadTask } from "../platform/base/index.js";
 import { rebuildOver } from "../jobs/index.js";
 import { ApplyThread, postFatal } from "./apply-thread.js";
 import type {

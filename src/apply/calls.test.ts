@@ -1,7 +1,7 @@
 /** Reads: waiting for an index, slices, turns, bounds, and the answers that are not about keys. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CallKind } from "../native/index.js";
+import { CallKind } from "../platform/native/index.js";
 import {
   decodeHashKVResponse,
   decodeMemberListResponse,

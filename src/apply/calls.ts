@@ -10,24 +10,24 @@
  * A response may be as long as gRPC allows (2 GiB − 1); it exists twice while the edge takes its copy, so memory is
  * bounded by (longReadsMax + 1) × that, and in practice by the largest range that clients ask for.
  */
-import { type Clock, copyOf, type Logger } from "../base/index.js";
-import { ErrAuthOldRevision, ErrTooManyRequests, type EtcdErrorClass } from "../errors/index.js";
-import type { AuthStore } from "../auth/index.js";
-import type { LeaseTable } from "../lease/index.js";
-import { CallBatchReader, CallKind, ReplyBatchWriter, ReplyKind } from "../native/index.js";
+import { type Clock, copyOf, type Logger } from "../platform/base/index.js";
+import { ErrAuthOldRevision, ErrTooManyRequests, type EtcdErrorClass } from "../proto/errors/index.js";
+import type { AuthStore } from "../state/auth/index.js";
+import type { LeaseTable } from "../state/lease/index.js";
+import { CallBatchReader, CallKind, ReplyBatchWriter, ReplyKind } from "../platform/native/index.js";
 import type { Backend } from "../storage/backend/index.js";
 import type { SliceLimits } from "../storage/mvcc/index.js";
-import type { Compactor } from "./upkeep/compactor.js";
+import type { Compactor } from "./maintenance/compactor.js";
 import type { FromApply } from "./messages/control.js";
-import type { Defragmenter } from "./upkeep/defragmenter.js";
-import { Hashes } from "./upkeep/hashes.js";
+import type { Defragmenter } from "./maintenance/defragmenter.js";
+import { Hashes } from "./maintenance/hashes.js";
 import { LeaseAnswers } from "./leases/lease-answers.js";
 import { judgedCallMethod } from "./leases/judged-calls.js";
 import { LeaseKeyLists } from "./leases/lease-key-lists.js";
 import { LeaseLists } from "./leases/lease-lists.js";
 import { Permissions } from "./leases/permissions.js";
 import type { CallsHeader } from "./messages/messages.js";
-import { AuthAnswers, type AuthQuestion } from "./upkeep/auth-answers.js";
+import { AuthAnswers, type AuthQuestion } from "./maintenance/auth-answers.js";
 import type { Judge } from "./requests/judge.js";
 import type { ApplyMetrics, KvCounts } from "./requests/metrics.js";
 import { RangeStreams } from "./read/range-streams.js";
@@ -36,7 +36,7 @@ import { Lists } from "./read/lists.js";
 import { ReadCall, ReadMethod, type LongRead } from "./read/read-call.js";
 import { ReplyPressure, type ReplyPressureOptions } from "./read/reply-pressure.js";
 import type { HeaderWriter } from "./requests/response.js";
-import { encodeMemberList, encodeStatus, encodeTenantList, type StatusSources } from "./upkeep/status.js";
+import { encodeMemberList, encodeStatus, encodeTenantList, type StatusSources } from "./maintenance/status.js";
 import type { Watches } from "./watch/index.js";
 import { loggedRequest, RangeFields } from "../proto/index.js";
 

@@ -2,12 +2,20 @@
  * Drives the applier and the reads without a thread, on the memory backend: requests in as messages, answers out
  * decoded. Only tests import it.
  */
-import { AlarmBoard, copyOf, EntryBatch, EntryType, SeededPrng, silentLogger, type Logger } from "../base/index.js";
-import { AuthStore } from "../auth/index.js";
-import { LeaseTable } from "../lease/index.js";
-import { MembershipStore } from "../membership/index.js";
-import { Registry } from "../metrics/index.js";
-import { callHeaderBytes, CallKind, crc32c, ReplyBatchWriter } from "../native/index.js";
+import {
+  AlarmBoard,
+  copyOf,
+  EntryBatch,
+  EntryType,
+  SeededPrng,
+  silentLogger,
+  type Logger,
+} from "../platform/base/index.js";
+import { AuthStore } from "../state/auth/index.js";
+import { LeaseTable } from "../state/lease/index.js";
+import { MembershipStore } from "../state/membership/index.js";
+import { Registry } from "../platform/metrics/index.js";
+import { callHeaderBytes, CallKind, crc32c, ReplyBatchWriter } from "../platform/native/index.js";
 import {
   encodeInternalRaftRequest,
   encodeRangeRequest,
@@ -25,17 +33,17 @@ import { MvccStore, type SliceLimits } from "../storage/mvcc/index.js";
 import { AlarmStore } from "./write/alarm-store.js";
 import { TenantStore } from "./write/tenant-store.js";
 import { Applier } from "./write/applier.js";
-import { Compactor } from "./upkeep/compactor.js";
+import { Compactor } from "./maintenance/compactor.js";
 import type { FromApply } from "./messages/control.js";
 import { LeaseEvents } from "./leases/lease-events.js";
 import { ApplyMessageReader, ApplyMessageWriter, type CallsHeader } from "./messages/messages.js";
 import { Judge } from "./requests/judge.js";
 import { ApplyMetrics } from "./requests/metrics.js";
 import { Calls } from "./calls.js";
-import { Defragmenter } from "./upkeep/defragmenter.js";
+import { Defragmenter } from "./maintenance/defragmenter.js";
 import { HeaderWriter } from "./requests/response.js";
 import { Watches } from "./watch/index.js";
-import { OneAtATime } from "./upkeep/one-at-a-time.js";
+import { OneAtATime } from "./maintenance/one-at-a-time.js";
 
 export const clusterId = 0xcdf818194e3a8c32n;
 export const memberId = 0x8e9e05c52164694dn;

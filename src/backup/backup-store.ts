@@ -1,5 +1,5 @@
 /** A backup location as a set of named files, in a directory or an S3 bucket. */
-import type { Environment } from "../base/index.js";
+import type { Environment } from "../platform/base/index.js";
 import { BackupError } from "./backup-error.js";
 import { DirectoryStore } from "./directory-store.js";
 import { EncryptedStore } from "./encrypted-store.js";

@@ -1,5 +1,5 @@
 /** Small JSON files with a checksum, so that corruption is never mistaken for content. */
-import { crc32c } from "../native/index.js";
+import { crc32c } from "../platform/native/index.js";
 
 const checksumOf = (content: unknown): number => crc32c(0, Buffer.from(JSON.stringify(content)));
 

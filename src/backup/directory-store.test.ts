@@ -4,7 +4,7 @@ import { chmodSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmdirSync
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
-import { shrinkingOf } from "../native/large-files.test-support.js";
+import { shrinkingOf } from "../platform/native/large-files.test-support.js";
 import { readWhole } from "./backup-store.js";
 import { DirectoryStore } from "./directory-store.js";
 

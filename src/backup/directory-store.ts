@@ -4,7 +4,7 @@
  */
 import { mkdir, open, readdir, rename, rmdir, stat } from "node:fs/promises";
 import { dirname, extname, join } from "node:path";
-import { removeLargeFile, writeThrough } from "../native/index.js";
+import { removeLargeFile, writeThrough } from "../platform/native/index.js";
 import type { BackupStore } from "./backup-store.js";
 import { seriesForm } from "./catalog.js";
 

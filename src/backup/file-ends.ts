@@ -2,7 +2,7 @@
  * The first and the last bytes of a streamed bbolt file. Our writer puts the meta pages first, and the last key, the small
  * buckets and the root last, so a snapshot can be identified without storing it.
  */
-import type { ByteSource } from "../bolt/index.js";
+import type { ByteSource } from "../storage/bolt/index.js";
 
 const firstBytesMin = 64 << 10;
 const lastBytesMin = 32 << 20;

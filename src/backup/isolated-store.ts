@@ -7,7 +7,7 @@
  * Thread: backup.
  */
 import { fork, type ChildProcess } from "node:child_process";
-import { threadFile } from "../base/index.js";
+import { threadFile } from "../platform/base/index.js";
 import { BackupError } from "./backup-error.js";
 import type { BackupStore, StoreOptions } from "./backup-store.js";
 import { StoreTimeoutError } from "./store-errors.js";

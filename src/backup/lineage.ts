@@ -9,7 +9,7 @@
  * Every member derives the summary from the entries that it applies, so nothing is added to the Raft log.
  */
 import { createHash } from "node:crypto";
-import { EntryType, type EntryBatch } from "../base/index.js";
+import { EntryType, type EntryBatch } from "../platform/base/index.js";
 
 /**
  * - `request`: begins with a request; requests and empty entries follow.

@@ -5,8 +5,8 @@
  *   f64 milliseconds since 1970, f64 index of the first entry, f64 term, u32 count,
  *   u32 ends[count], u8 types[count], the entries' bytes
  */
-import { EntryBatch } from "../base/index.js";
-import { crc32c } from "../native/index.js";
+import { EntryBatch } from "../platform/base/index.js";
+import { crc32c } from "../platform/native/index.js";
 import type { StoredLog } from "./catalog.js";
 import type { Point } from "./head.js";
 import { CorruptFileError } from "./store-errors.js";

@@ -1,8 +1,8 @@
 /** A store in memory and a model of a cluster, on which the real backup job and restore run in simulated time. */
 import { createHash } from "node:crypto";
 import { setImmediate as settle } from "node:timers/promises";
-import { EntryBatch, EntryType } from "../base/index.js";
-import { BoltFile, drive, PageOutput, sizeBuckets, writeBuckets, type BucketSource } from "../bolt/index.js";
+import { EntryBatch, EntryType } from "../platform/base/index.js";
+import { BoltFile, drive, PageOutput, sizeBuckets, writeBuckets, type BucketSource } from "../storage/bolt/index.js";
 import { Bucket, metaKey, revisionKey } from "../storage/backend/index.js";
 import {
   BackupJob,

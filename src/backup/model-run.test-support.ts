@@ -3,7 +3,7 @@
  * The oracle knows each cluster's true log and which files are intact, and shares no logic with the code under test.
  */
 import assert from "node:assert/strict";
-import { SeededPrng } from "../base/index.js";
+import { SeededPrng } from "../platform/base/index.js";
 import { BackupError } from "./backup-error.js";
 import type { BackupDamage } from "./backup-job.js";
 import {

@@ -7,7 +7,7 @@ import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "nod
 import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
-import { packageRoot } from "../base/index.js";
+import { packageRoot } from "../platform/base/index.js";
 import { runModel } from "./model-run.test-support.js";
 
 const given = Number(process.env["SEED"]);

@@ -1,6 +1,6 @@
 /** Selects the HTTP proxy for a URL from HTTPS_PROXY, HTTP_PROXY and NO_PROXY. No I/O. */
 import { BlockList, isIP } from "node:net";
-import type { Environment } from "../base/index.js";
+import type { Environment } from "../platform/base/index.js";
 import { BackupError } from "./backup-error.js";
 
 /** Returns the proxy's URL, or undefined for a direct connection. Throws BackupError if the variable is malformed. */

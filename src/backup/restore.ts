@@ -1,5 +1,5 @@
 /** Rebuilds exactly the requested state from a history, or fails. It may run while a leader is writing that history. */
-import type { EntryBatch } from "../base/index.js";
+import type { EntryBatch } from "../platform/base/index.js";
 import { BackupError } from "./backup-error.js";
 import { readWhole, type BackupStore } from "./backup-store.js";
 import {

@@ -3,7 +3,7 @@
  * requests. It is loaded at the first request, so the member's own process never loads it.
  */
 import type { S3, S3ClientConfig } from "@aws-sdk/client-s3";
-import type { Environment } from "../base/index.js";
+import type { Environment } from "../platform/base/index.js";
 import { BackupError } from "./backup-error.js";
 import { defaultRegion, type S3Settings } from "./s3-settings.js";
 import { S3Transport } from "./s3-transport.js";

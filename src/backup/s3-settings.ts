@@ -1,5 +1,5 @@
 /** Parses an s3:// location and the standard AWS environment variables. No I/O. */
-import type { Environment } from "../base/index.js";
+import type { Environment } from "../platform/base/index.js";
 import { BackupError } from "./backup-error.js";
 
 /** Buckets in other regions redirect to their own. */

@@ -3,9 +3,9 @@ import { readFile } from "node:fs/promises";
 import { Agent as HttpAgent } from "node:http";
 import { Agent as HttpsAgent } from "node:https";
 import type { NodeHttpHandler, NodeHttpHandlerOptions } from "@smithy/node-http-handler";
-import type { Environment } from "../base/index.js";
+import type { Environment } from "../platform/base/index.js";
 import { rootCertificates } from "node:tls";
-import { systemRoots } from "../native/index.js";
+import { systemRoots } from "../platform/native/index.js";
 import { BackupError } from "./backup-error.js";
 import { proxyFor } from "./proxy-settings.js";
 

@@ -1,6 +1,6 @@
 /** Checks a stored snapshot while it is read: the SHA-256 at its end, and that it holds the state that its name promises. */
 import { createHash } from "node:crypto";
-import { BoltError, BoltFile } from "../bolt/index.js";
+import { BoltError, BoltFile } from "../storage/bolt/index.js";
 import type { StoredSnapshot } from "./catalog.js";
 import { FileEnds, NotRetainedError } from "./file-ends.js";
 import type { Head } from "./head.js";

@@ -1,5 +1,5 @@
 /** Which state a snapshot's database holds, according to the database itself. Reads only a few pages; throws BoltError. */
-import { BoltError, type BoltFile } from "../bolt/index.js";
+import { BoltError, type BoltFile } from "../storage/bolt/index.js";
 import { Bucket, decodeUint64, metaKey, RevisionKeyReader } from "../storage/backend/index.js";
 import { valueOf, type SnapshotPosition } from "../storage/snap/index.js";
 

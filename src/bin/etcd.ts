@@ -17,7 +17,7 @@ import {
   sourceStack,
   type LogLevel,
   type RootLogger,
-} from "../base/index.js";
+} from "../platform/base/index.js";
 import {
   ConfigError,
   helpText,
@@ -30,8 +30,8 @@ import {
   UsageError,
   type Config,
   type ConfigWarning,
-} from "../config/index.js";
-import { memberIdText, serverVersionText } from "../membership/index.js";
+} from "../platform/config/index.js";
+import { memberIdText, serverVersionText } from "../state/membership/index.js";
 import {
   EdgeListenError,
   endByNameOnFaults,
@@ -40,11 +40,11 @@ import {
   sendDatagram,
   WalError,
   writeWhatFits,
-} from "../native/index.js";
-import { registry } from "../metrics/index.js";
+} from "../platform/native/index.js";
+import { registry } from "../platform/metrics/index.js";
 import { listenToPeers, PeerListenError } from "../peer/index.js";
 import { addServerMetrics, BootstrapError, DataDirError, EtcdServer } from "../server/index.js";
-import { CertificateExpiry, openClientTls, openPeerTls, TlsError } from "../tls/index.js";
+import { CertificateExpiry, openClientTls, openPeerTls, TlsError } from "../platform/tls/index.js";
 import { endBySignal } from "./end-by-signal.js";
 import { productVersion } from "./version.js";
 

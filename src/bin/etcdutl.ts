@@ -1,6 +1,6 @@
 /** The etcdutl command. */
-import { runTool } from "../cli/index.js";
-import { etcdutl } from "../utl/index.js";
+import { runTool } from "../tools/cli/index.js";
+import { etcdutl } from "../tools/etcdutl/index.js";
 
 // The AWS SDK's version is pinned, so its notice about future versions does not concern the user.
 process.env["AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED"] = "true";

@@ -7,7 +7,7 @@
  */
 import { closeSync, createWriteStream, openSync, readFileSync, writeFileSync, writeSync } from "node:fs";
 import { setFlagsFromString } from "node:v8";
-import { beginThread } from "../base/index.js";
+import { beginThread } from "../platform/base/index.js";
 
 /**
  * Without effect on a Go program that does not ask for them. Node would end, or open its debugger's port. A member's log

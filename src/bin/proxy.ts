@@ -1,9 +1,9 @@
 /** `etcd gateway` and `etcd grpc-proxy`: dist/bin/etcd loads this for them, and nothing of the server. */
 import { AsyncResource } from "node:async_hooks";
-import { createLogger, type RootLogger } from "../base/index.js";
-import { exactArguments, execute } from "../cli/index.js";
-import { notifyServiceManager, writeWhatFits } from "../native/index.js";
-import { proxies } from "../proxy/index.js";
+import { createLogger, type RootLogger } from "../platform/base/index.js";
+import { exactArguments, execute } from "../tools/cli/index.js";
+import { notifyServiceManager, writeWhatFits } from "../platform/native/index.js";
+import { proxies } from "../tools/proxy/index.js";
 import { endBySignal } from "./end-by-signal.js";
 
 /**

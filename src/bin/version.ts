@@ -1,6 +1,6 @@
 /** This product's own name, version and revision, from the package it runs from. */
 import { readFileSync } from "node:fs";
-import { packageRoot } from "../base/index.js";
+import { packageRoot } from "../platform/base/index.js";
 import { join } from "node:path";
 
 export interface ProductVersion {

@@ -3,8 +3,8 @@
  * another endpoint when one has gone, and is only repeated when it cannot have been done already.
  */
 import type { ClientHttp2Stream, IncomingHttpHeaders, OutgoingHttpHeaders } from "node:http2";
-import { ErrAuthNotEnabled, ErrAuthOldRevision, ErrInvalidAuthToken, ErrUserEmpty } from "../errors/index.js";
-import { errorOf, EtcdError, GrpcCode, grpcCodeNames } from "../errors/index.js";
+import { ErrAuthNotEnabled, ErrAuthOldRevision, ErrInvalidAuthToken, ErrUserEmpty } from "../proto/errors/index.js";
+import { errorOf, EtcdError, GrpcCode, grpcCodeNames } from "../proto/errors/index.js";
 import { decodeAuthenticateResponse, encodeAuthenticateRequest } from "../proto/index.js";
 import { Connector, plainAddress, type Connected } from "./connector.js";
 import { framed, MessageTooLongError, messagesOf, readingFailed, statusText } from "./grpc-frames.js";

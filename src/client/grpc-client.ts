@@ -1,6 +1,6 @@
 /** gRPC calls to one endpoint, on one HTTP/2 connection that is made with the first of them. */
 import { connect, type ClientHttp2Session, type ClientHttp2Stream, type IncomingHttpHeaders } from "node:http2";
-import { errorOf, GrpcCode } from "../errors/index.js";
+import { errorOf, GrpcCode } from "../proto/errors/index.js";
 import { framed, messagesOf, statusText } from "./grpc-frames.js";
 import type { TlsDialer } from "./tls-dialer.js";
 import { loadTlsDialer, type TlsOptions } from "./tls-options.js";

@@ -1,5 +1,5 @@
 /** gRPC's messages within an HTTP/2 stream: each with its length before it. */
-import { errorOf, GrpcCode, type EtcdError } from "../errors/index.js";
+import { errorOf, GrpcCode, type EtcdError } from "../proto/errors/index.js";
 
 export const prefixBytes = 5;
 /** Longer than any message of etcd's. */

@@ -1,6 +1,6 @@
 /** Leases that are kept alive. */
 import { setTimeout as delay } from "node:timers/promises";
-import { EtcdError, GrpcCode } from "../errors/index.js";
+import { EtcdError, GrpcCode } from "../proto/errors/index.js";
 import {
   decodeLeaseGrantResponse,
   decodeLeaseKeepAliveResponse,

@@ -3,7 +3,7 @@
  * takes for all else.
  */
 import type { OutgoingHttpHeaders } from "node:http2";
-import { clientCall } from "../native/index.js";
+import { clientCall } from "../platform/native/index.js";
 import { messageLength, onlyMessage, tooLong } from "./grpc-frames.js";
 
 interface Limits {

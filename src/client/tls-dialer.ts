@@ -3,7 +3,13 @@
  * as the client and peer ports. Load this module through `loadTlsDialer()`, because it loads the addon.
  */
 import { Socket } from "node:net";
-import { systemRoots, tlsDialConfig, TlsSockets, type TlsDestination, type TlsDialConfig } from "../native/index.js";
+import {
+  systemRoots,
+  tlsDialConfig,
+  TlsSockets,
+  type TlsDestination,
+  type TlsDialConfig,
+} from "../platform/native/index.js";
 import type { TlsOptions } from "./tls-options.js";
 
 type Protocol = "h2" | "http/1.1";

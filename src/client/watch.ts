@@ -1,5 +1,5 @@
 /** One watch, which goes on behind the last event when its connection breaks. */
-import { ErrAuthOldRevision, ErrInvalidAuthToken, ErrNoLeader, EtcdError, GrpcCode } from "../errors/index.js";
+import { ErrAuthOldRevision, ErrInvalidAuthToken, ErrNoLeader, EtcdError, GrpcCode } from "../proto/errors/index.js";
 import { decodeWatchResponse, encodeWatchRequest } from "../proto/index.js";
 import type { WatchCreateRequestInit, WatchResponse } from "../proto/index.js";
 import type { EtcdClient, GrpcStream } from "./etcd-client.js";

@@ -1,5 +1,5 @@
 /** What main and the job that makes backups say to each other (structured clone over its port). */
-import type { Environment } from "../base/index.js";
+import type { Environment } from "../platform/base/index.js";
 import type { BackupDamage, BackupState, StoreOptions } from "../backup/index.js";
 
 /** What the job is given. */

@@ -4,7 +4,7 @@ import { getPriority } from "node:os";
 import { test, type TestContext } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
 import { MessageChannel } from "node:worker_threads";
-import { silentLogger } from "../base/index.js";
+import { silentLogger } from "../platform/base/index.js";
 import { SnapshotFileError } from "../storage/snap/index.js";
 import { JobPool } from "./job-pool.js";
 

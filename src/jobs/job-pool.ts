@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 import { Worker, type MessagePort } from "node:worker_threads";
 import type { Piscina } from "piscina";
-import { heapLimits, threadFile, type Logger } from "../base/index.js";
+import { heapLimits, threadFile, type Logger } from "../platform/base/index.js";
 import type { StartRebuild } from "../storage/backend/index.js";
 import { SnapshotFileError, type SnapshotPosition } from "../storage/snap/index.js";
 import { rebuildOver } from "./rebuild-client.js";

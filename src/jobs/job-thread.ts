@@ -2,7 +2,7 @@
 import { constants, getPriority, setPriority } from "node:os";
 import { platform } from "node:process";
 import type { MessagePort } from "node:worker_threads";
-import { nameThread } from "../base/index.js";
+import { nameThread } from "../platform/base/index.js";
 
 /**
  * Increments of a job thread's niceness. Only work that no client or peer waits for may run at low priority: on a busy

@@ -1,5 +1,5 @@
 /** A worker of the pool: does one job after another, and gives each its port, the store and the way to the edge. */
-import { bulkReplyBatch } from "../native/index.js";
+import { bulkReplyBatch } from "../platform/native/index.js";
 import { PinnedReader } from "../storage/backend/index.js";
 import { checkSnapshotFile } from "../storage/snap/index.js";
 import type { Job } from "./job-pool.js";

@@ -1,5 +1,5 @@
 /** The pool's work on passwords. It is a file of its own, so that a thread that starts for a login loads little. */
-import { fitsPassword, hashPassword } from "../native/index.js";
+import { fitsPassword, hashPassword } from "../platform/native/index.js";
 import type { PasswordJob } from "./job-pool.js";
 import { enterJobThread, Niceness } from "./job-thread.js";
 

@@ -2,7 +2,7 @@
  * Passwords, hashed and checked one after another in a job, since each takes a processor for 50 to 100 ms. What waits
  * has a bound. Thread: main.
  */
-import { ErrTooManyRequests } from "../errors/index.js";
+import { ErrTooManyRequests } from "../proto/errors/index.js";
 import type { JobPool } from "./job-pool.js";
 
 /** More would wait for a minute. */

@@ -7,7 +7,7 @@
  */
 import { statSync } from "node:fs";
 import { dirname } from "node:path";
-import { BoltFile } from "../bolt/index.js";
+import { BoltFile } from "../storage/bolt/index.js";
 import {
   EnvironmentCopy,
   EnvironmentWriter,

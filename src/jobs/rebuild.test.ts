@@ -6,8 +6,8 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { after, test, type TestContext } from "node:test";
 import { fileURLToPath } from "node:url";
-import { silentLogger } from "../base/index.js";
-import { shrinkingOf } from "../native/large-files.test-support.js";
+import { silentLogger } from "../platform/base/index.js";
+import { shrinkingOf } from "../platform/native/large-files.test-support.js";
 import {
   emptyRecordView,
   LmdbBackend,

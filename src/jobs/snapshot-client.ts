@@ -4,7 +4,7 @@
  */
 import { once } from "node:events";
 import { MessageChannel, type MessagePort } from "node:worker_threads";
-import type { Logger } from "../base/index.js";
+import type { Logger } from "../platform/base/index.js";
 import type { SnapshotState } from "../storage/snap/index.js";
 import type { JobPool } from "./job-pool.js";
 import type { FromSnapshots, ToSnapshots } from "./snapshot-messages.js";

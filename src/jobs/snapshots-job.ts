@@ -6,8 +6,8 @@
  * a backup's store may hang and be tried again, and may take as long as it needs.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { ReplyBatchWriter } from "../native/index.js";
-import type { BoltLayout } from "../bolt/index.js";
+import { ReplyBatchWriter } from "../platform/native/index.js";
+import type { BoltLayout } from "../storage/bolt/index.js";
 import type { PinnedFile, PinnedRead, PinnedReader } from "../storage/backend/index.js";
 import type { FromSnapshots, ToSnapshots } from "./snapshot-messages.js";
 import {

@@ -2,7 +2,7 @@
  * An HTTP/1.1 answer, read in whatever pieces it comes. Its body goes on as views of what came: a stream between members
  * brings thousands of pieces a second, for each of which Node's own client makes objects and copies.
  */
-import { latin1Of } from "../base/index.js";
+import { latin1Of } from "../platform/base/index.js";
 const headBytesMax = 64 << 10;
 const [lineFeed, lineBytesMax] = [0x0a, 64];
 

@@ -1,7 +1,7 @@
 /** The receiver's side of caller-proof.ts: decides whether a request comes from a member of this cluster. */
 import type { IncomingMessage } from "node:http";
-import type { Logger } from "../base/index.js";
-import type { Member } from "../membership/index.js";
+import type { Logger } from "../platform/base/index.js";
+import type { Member } from "../state/membership/index.js";
 import { claimOf, nonceOf } from "./caller-proof.js";
 import type { PeerHandler } from "./network.js";
 import { idOf, pathOf } from "./peer-client.js";

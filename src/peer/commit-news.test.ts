@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EntryBatch, EntryType } from "../base/index.js";
+import { EntryBatch, EntryType } from "../platform/base/index.js";
 import { message, MessageType, type Message } from "../raft/index.js";
 import { CommitNews } from "./commit-news.js";
 

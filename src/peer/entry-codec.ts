@@ -3,7 +3,7 @@
  * once, and is put into that form once; memory is used again from turn to turn, since a megabyte for each would have V8
  * collect garbage all the time.
  */
-import { ByteSlab, EntryBatch, EntryType } from "../base/index.js";
+import { ByteSlab, EntryBatch, EntryType } from "../platform/base/index.js";
 import { FieldCursor, writeVarint } from "../proto/index.js";
 
 /** Before each entry, here and in a stream of MsgApp: its length, as 64 bits in network order. */

@@ -3,11 +3,11 @@
  * be a member. Knows each other member by its peer URLs, and what they send goes to the member that is attached.
  */
 import type { ServerResponse } from "node:http";
-import type { Logger } from "../base/index.js";
-import { memberIdText, type Member } from "../membership/index.js";
-import type { Registry } from "../metrics/index.js";
+import type { Logger } from "../platform/base/index.js";
+import { memberIdText, type Member } from "../state/membership/index.js";
+import type { Registry } from "../platform/metrics/index.js";
 import type { Message } from "../raft/index.js";
-import type { TlsFiles } from "../tls/index.js";
+import type { TlsFiles } from "../platform/tls/index.js";
 import { CallerCheck } from "./caller-check.js";
 import { OwnRequests } from "./caller-proof.js";
 import { EncodedEntries } from "./entry-codec.js";

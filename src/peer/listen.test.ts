@@ -4,8 +4,8 @@ import { mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { silentLogger } from "../base/index.js";
-import { Registry } from "../metrics/index.js";
+import { silentLogger } from "../platform/base/index.js";
+import { Registry } from "../platform/metrics/index.js";
 import { listenToPeers } from "./listen.js";
 
 test("what a killed member has left at the path of its unix socket gives way", async (t) => {

@@ -1,12 +1,12 @@
 /** The network of a member that runs by its options: the peer port is open when it is there. */
 import { existsSync, rmSync } from "node:fs";
-import { systemReason, type Logger } from "../base/index.js";
-import type { Registry } from "../metrics/index.js";
-import type { TlsFiles } from "../tls/index.js";
+import { systemReason, type Logger } from "../platform/base/index.js";
+import type { Registry } from "../platform/metrics/index.js";
+import type { TlsFiles } from "../platform/tls/index.js";
 import { HttpNetwork } from "./http-network.js";
 import type { PeerAddress } from "./peer-address.js";
 
-/** What the options say of it; URLs as src/config has them. */
+/** What the options say of it; URLs as src/platform/config has them. */
 export interface PeerOptions {
   readonly listenPeerUrls: readonly PeerUrl[];
   readonly initialAdvertisePeerUrls: readonly PeerUrl[];

@@ -1,6 +1,6 @@
 /** etcd's metrics of the network between members, by the other's ID. */
-import { memberIdText } from "../membership/index.js";
-import type { Registry } from "../metrics/index.js";
+import { memberIdText } from "../state/membership/index.js";
+import type { Registry } from "../platform/metrics/index.js";
 
 export class PeerMetrics {
   readonly active;

@@ -2,7 +2,7 @@
  * The one door between a member and its network. Both sides live on main; whoever is called by `done` is called at most
  * once, and later, never from within the call.
  */
-import type { Member } from "../membership/index.js";
+import type { Member } from "../state/membership/index.js";
 import type { Message, StepResult } from "../raft/index.js";
 import type { PeerAnswerDone, PeerQuestion, PeerTopic } from "./questions.js";
 

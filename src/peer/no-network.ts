@@ -1,6 +1,6 @@
 /** The network of a member that is alone: nobody can be reached. */
-import type { Logger } from "../base/index.js";
-import { memberIdText, type Member } from "../membership/index.js";
+import type { Logger } from "../platform/base/index.js";
+import { memberIdText, type Member } from "../state/membership/index.js";
 import type { Message } from "../raft/index.js";
 import type { PeerNetwork, SnapshotBytes } from "./network.js";
 import type { PeerAnswerDone, PeerQuestion, PeerTopic } from "./questions.js";

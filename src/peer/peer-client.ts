@@ -11,7 +11,7 @@ import {
   type OutgoingHttpHeaders,
 } from "node:http";
 import type { Socket } from "node:net";
-import { memberIdText, serverVersionText } from "../membership/index.js";
+import { memberIdText, serverVersionText } from "../state/membership/index.js";
 import { isSecureUrl, peerAddressOf, requestAddress } from "./peer-address.js";
 import type { PeerDialer } from "./peer-dialer.js";
 

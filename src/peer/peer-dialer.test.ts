@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { test } from "node:test";
-import { silentLogger } from "../base/index.js";
+import { silentLogger } from "../platform/base/index.js";
 import { PeerDialer } from "./peer-dialer.js";
 import { PeerTls } from "./peer-tls.js";
 

@@ -2,7 +2,7 @@
 import { Agent, type ClientRequestArgs } from "node:http";
 import { connect, isIP, type LookupFunction, type OnReadOpts, type Socket } from "node:net";
 import { callbackify } from "node:util";
-import { resolveHost } from "../native/index.js";
+import { resolveHost } from "../platform/native/index.js";
 import type { PeerAddress } from "./peer-address.js";
 import type { PeerTls } from "./peer-tls.js";
 

@@ -8,8 +8,8 @@ import {
   ErrMemberNotLearner,
   type EtcdError,
   type EtcdErrorClass,
-} from "../errors/index.js";
-import { formatMembers, memberIdText } from "../membership/index.js";
+} from "../proto/errors/index.js";
+import { formatMembers, memberIdText } from "../state/membership/index.js";
 import {
   decodeLeaseInternalRequest,
   decodeLeaseKeepAliveRequest,

@@ -5,8 +5,8 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 import { pipeline } from "node:stream/promises";
-import type { Logger } from "../base/index.js";
-import { compareMajorMinor, memberIdText, parseVersion, serverVersionText } from "../membership/index.js";
+import type { Logger } from "../platform/base/index.js";
+import { compareMajorMinor, memberIdText, parseVersion, serverVersionText } from "../state/membership/index.js";
 import { ProtoError } from "../proto/index.js";
 import { MessageType, type Message } from "../raft/index.js";
 import type { CallerCheck } from "./caller-check.js";

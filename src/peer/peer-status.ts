@@ -1,6 +1,6 @@
 /** Whether another member can be reached, as its streams and requests tell; with etcd's log lines and metrics. */
-import type { Logger } from "../base/index.js";
-import { memberIdText } from "../membership/index.js";
+import type { Logger } from "../platform/base/index.js";
+import { memberIdText } from "../state/membership/index.js";
 import type { PeerMetrics } from "./metrics.js";
 
 export interface PeerStatusOptions {

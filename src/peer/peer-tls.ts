@@ -3,9 +3,9 @@
  * They start with the first connection or listener.
  */
 import { Socket, type OnReadOpts } from "node:net";
-import { assert, type Logger } from "../base/index.js";
-import { tlsDialConfig, TlsSockets, type TlsDialConfig } from "../native/index.js";
-import { dialRules, listenRules, logRejected, anonymousDialRules, type TlsFiles } from "../tls/index.js";
+import { assert, type Logger } from "../platform/base/index.js";
+import { tlsDialConfig, TlsSockets, type TlsDialConfig } from "../platform/native/index.js";
+import { dialRules, listenRules, logRejected, anonymousDialRules, type TlsFiles } from "../platform/tls/index.js";
 
 interface Destination {
   readonly host: string;

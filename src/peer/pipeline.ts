@@ -5,7 +5,7 @@
  */
 import type { Agent, ClientRequest, IncomingMessage } from "node:http";
 import { once } from "node:events";
-import { memberIdText } from "../membership/index.js";
+import { memberIdText } from "../state/membership/index.js";
 import type { Message } from "../raft/index.js";
 import type { EncodedEntries } from "./entry-codec.js";
 import { encodeMessage } from "./message-codec.js";

@@ -1,9 +1,9 @@
 /** Asks another member now and then whether it is there: how long that takes, and how far the two clocks are apart. */
 import { once } from "node:events";
 import type { IncomingMessage } from "node:http";
-import type { Logger } from "../base/index.js";
-import { memberIdText } from "../membership/index.js";
-import type { Histogram } from "../metrics/index.js";
+import type { Logger } from "../platform/base/index.js";
+import { memberIdText } from "../state/membership/index.js";
+import type { Histogram } from "../platform/metrics/index.js";
 import { wholeBody, type PeerRequest, type PeerUrls } from "./peer-client.js";
 
 /** etcd's intervals: of the question, and of what is told while it goes well or badly. */

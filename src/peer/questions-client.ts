@@ -9,8 +9,8 @@ import {
   ErrMemberNotLearner,
   errorOf,
   GrpcCode,
-} from "../errors/index.js";
-import { parseMembers } from "../membership/index.js";
+} from "../proto/errors/index.js";
+import { parseMembers } from "../state/membership/index.js";
 import {
   decodeLeaseInternalResponse,
   decodeLeaseKeepAliveResponse,

@@ -2,8 +2,8 @@
  * What members ask each other beside Raft's messages: the questions that etcd's peer port answers, each with what it
  * says, what the answer tells, and its path there.
  */
-import type { EtcdError } from "../errors/index.js";
-import type { Member } from "../membership/index.js";
+import type { EtcdError } from "../proto/errors/index.js";
+import type { Member } from "../state/membership/index.js";
 
 /** GET /version. */
 export interface MemberVersions {

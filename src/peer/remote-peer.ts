@@ -3,8 +3,8 @@
  * for the messages that the other sends, so that there are two streams in each direction: appends have their own.
  */
 import type { Agent, ServerResponse } from "node:http";
-import type { Logger } from "../base/index.js";
-import { memberIdText } from "../membership/index.js";
+import type { Logger } from "../platform/base/index.js";
+import { memberIdText } from "../state/membership/index.js";
 import { messageName, MessageType, type Message } from "../raft/index.js";
 import type { EncodedEntries } from "./entry-codec.js";
 import { fromLabel, toLabel, type PeerMetrics } from "./metrics.js";

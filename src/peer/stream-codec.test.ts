@@ -1,7 +1,7 @@
 /** The bytes are those that a real etcd 3.7 leader was seen to send. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { EntryBatch, EntryType, SeededPrng } from "../base/index.js";
+import { EntryBatch, EntryType, SeededPrng } from "../platform/base/index.js";
 import { emptyConfState } from "../proto/index.js";
 import { message, MessageType, type Message } from "../raft/index.js";
 import { EncodedEntries } from "./entry-codec.js";

@@ -3,8 +3,8 @@
  * is silent for longer than the other's signs of life may take is given up.
  */
 import type { Socket } from "node:net";
-import type { Logger } from "../base/index.js";
-import { memberIdText } from "../membership/index.js";
+import type { Logger } from "../platform/base/index.js";
+import { memberIdText } from "../state/membership/index.js";
 import type { Message } from "../raft/index.js";
 import { AnswerReader, type AnswerHead } from "./answer-reader.js";
 import { identityHeaders, type LocalMember, type PeerUrls } from "./peer-client.js";

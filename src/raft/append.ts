@@ -2,7 +2,7 @@
  * The receiver's half of replication: appends, heartbeats and snapshots from the term's leader
  * (paper figure 2: AppendEntries, receiver implementation; §7: InstallSnapshot).
  */
-import { fail } from "../base/index.js";
+import { fail } from "../platform/base/index.js";
 import { restoreConfState } from "./conf-change.js";
 import { switchToConf } from "./membership.js";
 import { MessageType, type Message } from "./message.js";

@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import { basename, join } from "node:path";
 import { test } from "node:test";
-import { AssertionError, EntryBatch, EntryType, SeededPrng } from "../base/index.js";
+import { AssertionError, EntryBatch, EntryType, SeededPrng } from "../platform/base/index.js";
 import { handleAppend } from "./append.js";
 import { simple } from "./conf-change.js";
 import type { InitialState, RawNodeConfig } from "./config.js";

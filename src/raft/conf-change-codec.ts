@@ -2,7 +2,7 @@
  * Reads just as much of an encoded configuration change as a leader must know before it appends one.
  * The full codec is proto/'s; these bytes come from clients and peers, so a fault is a result, not an assert.
  */
-import { EntryType } from "../base/index.js";
+import { EntryType } from "../platform/base/index.js";
 
 /** ConfChangeV2.changes. */
 const changesField = 2;

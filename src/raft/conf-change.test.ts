@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EntryType, SeededPrng, type Prng } from "../base/index.js";
+import { EntryType, SeededPrng, type Prng } from "../platform/base/index.js";
 import { isEmptyConfChange } from "./conf-change-codec.js";
 import {
   changeConf,

@@ -2,7 +2,7 @@
  * How a configuration follows from another: simple changes of one voter, joint consensus in two steps
  * (thesis §4.1, §4.3), and learners (thesis §4.2.1). Pure functions from a ConfState to the next.
  */
-import { assert } from "../base/index.js";
+import { assert } from "../platform/base/index.js";
 import { compareIds, none } from "./types.js";
 import { ConfChangeType, type ConfState } from "../proto/index.js";
 

@@ -1,7 +1,7 @@
 /**
  * What a RawNode is made from: limits and switches, and the state that the disk holds.
  */
-import type { EntryBatch, Logger, Prng } from "../base/index.js";
+import type { EntryBatch, Logger, Prng } from "../platform/base/index.js";
 import { localApplyThread, localAppendThread } from "./message.js";
 import { none, type Snapshot } from "./types.js";
 import type { ConfState, HardState } from "../proto/index.js";

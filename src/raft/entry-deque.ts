@@ -3,7 +3,7 @@
  * Invariants: batches follow each other without gap; terms never go back; `prevIndex` is the entry before
  * the first, whose term is still known; a batch whose first entries are compacted is kept whole.
  */
-import { type EntryBatch, fail } from "../base/index.js";
+import { type EntryBatch, fail } from "../platform/base/index.js";
 import { SizeBudget } from "./entry-size.js";
 
 /** The term of an entry that is compacted or not there yet. */

@@ -1,7 +1,7 @@
 /**
  * The size of entries as raftpb encodes them, by which etcd limits messages and what is being applied.
  */
-import { EntryType, type EntryBatch } from "../base/index.js";
+import { EntryType, type EntryBatch } from "../platform/base/index.js";
 
 /** Bytes that `value` takes as a varint. */
 function varintSize(value: number): number {

@@ -3,7 +3,7 @@
  * known by its last index. Bounded by a number of messages and, when asked for, of bytes.
  * Invariant: indexes in the window never decrease.
  */
-import { assert, fail } from "../base/index.js";
+import { assert, fail } from "../platform/base/index.js";
 
 const firstCapacity = 16;
 

@@ -2,7 +2,7 @@
  * The leader (paper §5.2, §5.3): it takes proposals and reads, replicates, counts acknowledgements, and steps down
  * when no quorum answers.
  */
-import { EntryBatch, EntryType } from "../base/index.js";
+import { EntryBatch, EntryType } from "../platform/base/index.js";
 import { MessageType, type Message } from "./message.js";
 import { handleProposal } from "./propose.js";
 import { ProgressState, type Progress } from "./progress.js";

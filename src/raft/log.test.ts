@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EntryBatch, EntryType, SeededPrng, type Prng } from "../base/index.js";
+import { EntryBatch, EntryType, SeededPrng, type Prng } from "../platform/base/index.js";
 import { encodedSize } from "./entry-size.js";
 import { RaftLog } from "./log.js";
 import { emptyConfState } from "../proto/index.js";

@@ -6,7 +6,7 @@
  * snapshot that is being installed; stable <= inProgress <= lastIndex; entries up to `stable` are on this
  * member's disk and no write under way will replace them.
  */
-import { type EntryBatch, EntryType, fail } from "../base/index.js";
+import { type EntryBatch, EntryType, fail } from "../platform/base/index.js";
 import { EntryDeque, unknownTerm } from "./entry-deque.js";
 import { encodedSize } from "./entry-size.js";
 import type { Snapshot } from "./types.js";

@@ -3,7 +3,7 @@
  * A message is immutable once made, and all messages have the same fields in the same order, so that
  * the code that reads them stays fast. Entries travel as batches that are shared with the log, never copied.
  */
-import type { EntryBatch } from "../base/index.js";
+import type { EntryBatch } from "../platform/base/index.js";
 import type { Snapshot } from "./types.js";
 
 /** raftpb.MessageType. Hup, Beat and CheckQuorum are methods here and never messages. */

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SeededPrng } from "../base/index.js";
+import { SeededPrng } from "../platform/base/index.js";
 import { Inflights } from "./inflights.js";
 import { Progress, ProgressState } from "./progress.js";
 

@@ -2,7 +2,7 @@
  * What a leader knows of one member's log, and how it sends to it (paper §5.3: nextIndex, matchIndex).
  * Invariants: match < next; in Snapshot, next = pendingSnapshot + 1; a paused progress gets no entries.
  */
-import { fail } from "../base/index.js";
+import { fail } from "../platform/base/index.js";
 import { Inflights } from "./inflights.js";
 
 /**

@@ -2,7 +2,7 @@
  * How a leader takes proposals (paper §5.3), and what it checks before a configuration change enters the log
  * (thesis §4.1: one at a time).
  */
-import { copyOf, EntryBatch, EntryType } from "../base/index.js";
+import { copyOf, EntryBatch, EntryType } from "../platform/base/index.js";
 import { isEmptyConfChange } from "./conf-change-codec.js";
 import { isJoint } from "./conf-change.js";
 import { payloadSize } from "./entry-size.js";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SeededPrng } from "../base/index.js";
+import { SeededPrng } from "../platform/base/index.js";
 import { jointIndex, jointVote, majorityIndex, majorityVote, VoteResult, type Ballot } from "./quorum.js";
 
 test("a majority's index equals what counting one by one gives (§5.3)", () => {

@@ -5,7 +5,7 @@
  *
  * Invariants: the term never goes back; the vote is cast once a term; a leader's log only grows.
  */
-import { assert, fail, silentLogger, type EntryBatch, type Logger, type Prng } from "../base/index.js";
+import { assert, fail, silentLogger, type EntryBatch, type Logger, type Prng } from "../platform/base/index.js";
 import { restoreConfState } from "./conf-change.js";
 import { RaftStateError, type RawNodeConfig } from "./config.js";
 import { RaftLog } from "./log.js";

@@ -9,7 +9,7 @@
  *
  * Thread: one; nothing here is reentrant. Arrays and batches in a Ready are the host's to keep, not to change.
  */
-import { assert, EntryBatch, EntryType, fail } from "../base/index.js";
+import { assert, EntryBatch, EntryType, fail } from "../platform/base/index.js";
 import { checkConfig, type RawNodeConfig } from "./config.js";
 import { ConfChangeTransition, type ConfChangeV2 } from "./conf-change.js";
 import { leaderEnded, startCampaign } from "./election.js";

@@ -2,7 +2,7 @@
  * Linearizable reads without log entries (thesis §6.4): the leader notes its commit index and hears from a quorum
  * before the asker may rely on it.
  */
-import type { EntryBatch } from "../base/index.js";
+import type { EntryBatch } from "../platform/base/index.js";
 import { MessageType, type Message } from "./message.js";
 import type { Raft } from "./raft.js";
 import { decodePosition, pendingReadsMax } from "./read-only.js";

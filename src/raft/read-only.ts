@@ -4,8 +4,8 @@
  * newest position, eight bytes little-endian, as etcd 3.7 sends them; whoever answers one acknowledges every
  * read up to it, and a quorum's acknowledgement releases these reads in order.
  */
-import type { EntryBatch } from "../base/index.js";
-import { assert, fail } from "../base/index.js";
+import type { EntryBatch } from "../platform/base/index.js";
+import { assert, fail } from "../platform/base/index.js";
 
 /** A read that waits. */
 export interface PendingRead {

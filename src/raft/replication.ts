@@ -2,7 +2,7 @@
  * How a leader's log reaches the followers: appends, commit indexes, heartbeats and snapshots
  * (paper §5.3, §7; flow control by Progress).
  */
-import { fail } from "../base/index.js";
+import { fail } from "../platform/base/index.js";
 import { entryCount, payloadSize } from "./entry-size.js";
 import { MessageType, noEntries } from "./message.js";
 import { ProgressState, type Progress } from "./progress.js";

@@ -3,7 +3,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EntryBatch, EntryType, SeededPrng } from "../base/index.js";
+import { EntryBatch, EntryType, SeededPrng } from "../platform/base/index.js";
 import {
   ConfChangeTransition,
   entryCount,

@@ -2,7 +2,7 @@
  * Every message goes through here: terms first (paper §5.1), then votes and storage, then the role.
  * Time goes through here, too, as ticks.
  */
-import { EntryBatch, EntryType } from "../base/index.js";
+import { EntryBatch, EntryType } from "../platform/base/index.js";
 import { stepCandidate } from "./candidate.js";
 import { electionTimeout, handleVote, protectsLeader, startCampaign } from "./election.js";
 import { encodedSize, payloadSize } from "./entry-size.js";

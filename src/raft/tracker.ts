@@ -2,7 +2,7 @@
  * The active configuration, what is known of each of its members, and the votes of the present election.
  * Invariant: there is exactly one Progress for every voter of either half and every learner.
  */
-import { assert } from "../base/index.js";
+import { assert } from "../platform/base/index.js";
 import { confStateFault, isJoint, type ChangedConf } from "./conf-change.js";
 import { Progress } from "./progress.js";
 import { jointIndex, jointVote, majorityIndex, type Ballot, type VoteResult } from "./quorum.js";

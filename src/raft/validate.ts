@@ -2,7 +2,7 @@
  * What a message from a peer must be before anything is done with it. Its bytes come from another process, so
  * every fault is a result and none an assertion; after this the rest of raft/ may rely on what is checked here.
  */
-import { EntryType, type EntryBatch } from "../base/index.js";
+import { EntryType, type EntryBatch } from "../platform/base/index.js";
 import { isEmptyConfChange } from "./conf-change-codec.js";
 import { ConfChangeError, restoreConfState } from "./conf-change.js";
 import { entryCount } from "./entry-size.js";

@@ -4,20 +4,26 @@
  * on ends the process; nothing that was acknowledged is dropped.
  */
 export { BackupStateBuilder } from "./backup/apply-log.js";
-export { BootstrapError, encodeLogMetadata, firstEntries, ReplayedLog, type MemberIdentity } from "./disk/bootstrap.js";
+export {
+  BootstrapError,
+  encodeLogMetadata,
+  firstEntries,
+  ReplayedLog,
+  type MemberIdentity,
+} from "./bootstrap/bootstrap.js";
 export { DataDirError } from "./disk/data-access.js";
-export { convertInPlace, convertInto, type Conversion } from "./disk/conversion.js";
-export type { Converted } from "./disk/converted.js";
+export { convertInPlace, convertInto, type Conversion } from "./offline/conversion.js";
+export type { Converted } from "./offline/converted.js";
 export { pairIdBytes } from "./disk/data-dir.js";
 export { refuseIncomplete, refuseUnfinished } from "./disk/directory-contents.js";
 export { refuseOverwrittenLegacy } from "./disk/legacy-layout.js";
 export { locateDatabase, memberPaths, type DataFolders, type MemberPaths } from "./disk/member-paths.js";
 export { RestoreError } from "./disk/new-folder.js";
-export { prepareDataDir } from "./disk/prepare-data-dir.js";
-export { restoreMember, type RestoreOptions, type SnapshotSource } from "./disk/restore.js";
-export { holdMember, readMemberLog, type MemberLog } from "./disk/stopped-member.js";
-export { boltCopyOf } from "./disk/to-etcd.js";
-export { checkHalvesFit } from "./disk/halves.js";
+export { prepareDataDir } from "./bootstrap/prepare-data-dir.js";
+export { restoreMember, type RestoreOptions, type SnapshotSource } from "./recovery/restore.js";
+export { holdMember, readMemberLog, type MemberLog } from "./offline/stopped-member.js";
+export { boltCopyOf } from "./offline/to-etcd.js";
+export { checkHalvesFit } from "./recovery/halves.js";
 export { EtcdServer, type ServerSurroundings } from "./member/etcd-server.js";
 export type { ConfChangeDone, ConfChangeOutcome } from "./cluster/conf-changes.js";
 export { MemberCore, type AuthListener } from "./member/member-core.js";
@@ -32,7 +38,7 @@ export { Permission } from "../apply/index.js";
 export { anonymous, type Callers, impostor } from "./requests/callers.js";
 export type { MemberSnapshots, OpenSnapshot } from "./raft/snapshot-sender.js";
 export { PeerService, type PeerServiceOptions } from "./member/peer-service.js";
-export { Defragmentations, type DefragmentListener } from "./upkeep/defragmentations.js";
+export { Defragmentations, type DefragmentListener } from "./maintenance/defragmentations.js";
 export { Replies, type ErrorSink } from "./requests/replies.js";
 export type { LeaseListener } from "./leases/lease-keeper.js";
 export { requestTimeoutMs, type Requests } from "./requests/requests.js";

@@ -1,12 +1,12 @@
-/** Files that src/bolt writes, judged by bbolt itself: its consistency check, and its own writing to them. */
+/** Files that src/storage/bolt writes, judged by bbolt itself: its consistency check, and its own writing to them. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
 import { promisify } from "node:util";
-import { copyOf } from "../../src/base/index.js";
-import { drive, PageOutput, sizeBuckets, writeBuckets, type BucketSource } from "../../src/bolt/index.js";
+import { copyOf } from "../../src/platform/base/index.js";
+import { drive, PageOutput, sizeBuckets, writeBuckets, type BucketSource } from "../../src/storage/bolt/index.js";
 import { chooseSeed, goProgram, packageRoot, Prng, temporaryFolder } from "../support/index.js";
 
 /** A bucket whose keys are numbered, so that nothing need be kept. */

@@ -1,7 +1,7 @@
 /** Runs a command of ours within this process, where it costs next to nothing. One at a time. */
 import { closeSync, openSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { redirect } from "../../src/cli/index.js";
+import { redirect } from "../../src/tools/cli/index.js";
 import { temporaryFolder } from "../support/index.js";
 import type { ProgramResult } from "./pair.js";
 

@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { gateLines } from "../../src/config/index.js";
+import { gateLines } from "../../src/platform/config/index.js";
 import {
   callAt,
   encodeMessage,

@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
 import { gunzipSync } from "node:zlib";
-import { options, type OptionName } from "../../src/config/index.js";
+import { options, type OptionName } from "../../src/platform/config/index.js";
 import { decodeProfile } from "../../src/proto/index.js";
 import {
   base64,
@@ -33,12 +33,12 @@ const here = "here";
 type Row = readonly [does: string, file: string, word?: string];
 
 const listeners = "test/e2e/listeners.test.ts";
-const discovery = "src/server/disk/discovery.test.ts";
+const discovery = "src/server/bootstrap/discovery.test.ts";
 const tls = "test/e2e/tls.test.ts";
 const tlsCluster = "test/e2e/tls-cluster.test.ts";
-const tlsOptions = "src/tls/options.test.ts";
+const tlsOptions = "src/platform/tls/options.test.ts";
 const member = "test/support/member.ts";
-const refused = "src/config/refused.test-support.ts";
+const refused = "src/platform/config/refused.test-support.ts";
 const core = "src/server/member/member-core.test.ts";
 const audit = "test/e2e/audit.test.ts";
 const tracing = "src/api/tracing/tracing.test.ts";
@@ -90,7 +90,11 @@ const rows: Readonly<Record<OptionName, Row>> = {
   "grpc-keepalive-min-time": ["sends clients away that ping more often", here],
   "grpc-keepalive-interval": ["pings silent clients", here],
   "grpc-keepalive-timeout": ["closes those that do not answer", here],
-  "socket-reuse-port": ["lets other processes listen on the port", "src/native/edge.test.ts", "reusePort: true"],
+  "socket-reuse-port": [
+    "lets other processes listen on the port",
+    "src/platform/native/edge.test.ts",
+    "reusePort: true",
+  ],
   "socket-reuse-address": ["sets what is always set here", "docs/configuration.md", "it is always set"],
   "enable-grpc-gateway": ["serves JSON below /v3/", here],
   "raft-read-timeout": ["gives up silent connections with members", "src/peer/http-network.test.ts", "silenceMs"],
@@ -108,7 +112,11 @@ const rows: Readonly<Record<OptionName, Row>> = {
   "discovery-token": ["finds members by it", "test/e2e/discovery.test.ts", "--discovery-token"],
   "discovery-endpoints": ["finds them there", "test/e2e/discovery.test.ts", "--discovery-endpoints"],
   "discovery-dial-timeout": ["limits a login there", "test/e2e/discovery.test.ts", "--discovery-dial-timeout"],
-  "discovery-request-timeout": ["limits a request there", "src/server/disk/discovery.ts", "discoveryRequestTimeout"],
+  "discovery-request-timeout": [
+    "limits a request there",
+    "src/server/bootstrap/discovery.ts",
+    "discoveryRequestTimeout",
+  ],
   "discovery-keepalive-time": ["pings the service", "docs/configuration.md", "a time limit of its own"],
   "discovery-keepalive-timeout": ["gives it up", "docs/configuration.md", "a time limit of its own"],
   "discovery-insecure-transport": ["dials without TLS", discovery, "--discovery-insecure-transport"],
@@ -120,14 +128,14 @@ const rows: Readonly<Record<OptionName, Row>> = {
   "discovery-password": ["logs in there", "test/e2e/discovery.test.ts", "--discovery-password"],
   "discovery-fallback": ["refuses proxy, and does nothing else", refused, "--discovery-fallback=proxy"],
   "discovery-srv": ["finds members by DNS", "test/e2e/srv-cluster.ts", "--discovery-srv"],
-  "discovery-srv-name": ["with that suffix", "src/server/disk/srv.test.ts", "--discovery-srv-name"],
+  "discovery-srv-name": ["with that suffix", "src/server/bootstrap/srv.test.ts", "--discovery-srv-name"],
   "strict-reconfig-check": ["refuses changes that endanger the quorum", core, "--strict-reconfig-check"],
   "adopt-etcd-data-dir": ["has no such option", "test/e2e/process.test.ts", "--adopt-etcd-data-dir"],
   "rejoin-after-loss": ["has no such option", "test/e2e/damaged-member.test.ts", "--rejoin-after-loss"],
   "pre-vote": ["asks before it stands for election", "src/server/raft/raft-node.test.ts", "--pre-vote"],
   "auto-compaction-mode": ["compacts by time or by revision", core, "--auto-compaction-mode"],
   "auto-compaction-retention": ["keeps so much history", core, "--auto-compaction-retention"],
-  "v2-deprecation": ["says that it leaves it aside", "src/config/load.test.ts", "--v2-deprecation"],
+  "v2-deprecation": ["says that it leaves it aside", "src/platform/config/load.test.ts", "--v2-deprecation"],
   "cert-file": ["is shown to clients", tls, "--cert-file"],
   "key-file": ["is its key", tls, "--key-file"],
   "client-cert-file": ["is shown to clients' ports of others", tlsOptions, "--client-cert-file"],
@@ -142,7 +150,7 @@ const rows: Readonly<Record<OptionName, Row>> = {
     "src/api/listeners.test.ts",
     "clientSkipClientSanVerification",
   ],
-  "auto-tls": ["makes itself a certificate", "src/tls/tls.test.ts", "auto-tls"],
+  "auto-tls": ["makes itself a certificate", "src/platform/tls/tls.test.ts", "auto-tls"],
   "peer-cert-file": ["is shown to members", tlsCluster, "--peer-cert-file"],
   "peer-key-file": ["is its key", tlsCluster, "--peer-key-file"],
   "peer-client-cert-file": ["is shown to members that are dialled", tlsOptions, "--peer-client-cert-file"],
@@ -160,7 +168,7 @@ const rows: Readonly<Record<OptionName, Row>> = {
   ],
   "self-signed-cert-validity": [
     "makes certificates for so many years",
-    "src/tls/tls.test.ts",
+    "src/platform/tls/tls.test.ts",
     "self-signed-cert-validity",
   ],
   "cipher-suites": ["speaks no others", tlsOptions, "--cipher-suites"],
@@ -168,9 +176,9 @@ const rows: Readonly<Record<OptionName, Row>> = {
   "tls-max-version": ["speaks none above", tlsOptions, "--tls-max-version"],
   cors: ["lets browsers call from there", here],
   "host-whitelist": ["answers HTTP for those hosts alone", here],
-  "auth-token": ["gives tokens of that kind", "src/auth/tokens.test.ts", "--auth-token"],
+  "auth-token": ["gives tokens of that kind", "src/state/auth/tokens.test.ts", "--auth-token"],
   "bcrypt-cost": ["hashes passwords at that cost", "test/conformance/auth.test.ts", "--bcrypt-cost"],
-  "auth-token-ttl": ["forgets simple tokens after that time", "src/auth/tokens.test.ts", "ttlSeconds"],
+  "auth-token-ttl": ["forgets simple tokens after that time", "src/state/auth/tokens.test.ts", "ttlSeconds"],
   "listen-metrics-urls": ["listens there for metrics and health checks", listeners, "--listen-metrics-urls"],
   "enable-pprof": ["serves profiles", here],
   metrics: ["has times of each RPC when it is extensive", "test/e2e/metrics.test.ts", "--metrics"],
@@ -179,7 +187,7 @@ const rows: Readonly<Record<OptionName, Row>> = {
   "log-level": ["logs what is as grave", "test/e2e/slow-requests.test.ts", "--log-level"],
   "log-format": ["logs JSON, or for people", "test/e2e/process.test.ts", "--log-format"],
   "enable-log-rotation": ["begins a new file when one is long", here],
-  "log-rotation-config-json": ["says when", "src/base/rotating-file.test.ts", "bytesMax"],
+  "log-rotation-config-json": ["says when", "src/platform/base/rotating-file.test.ts", "bytesMax"],
   "warning-unary-request-duration": [
     "logs slower calls",
     "test/e2e/slow-requests.test.ts",
@@ -218,12 +226,12 @@ const rows: Readonly<Record<OptionName, Row>> = {
   ],
   "compaction-batch-limit": [
     "compacts so many revisions at once",
-    "src/apply/upkeep/compactor.test.ts",
+    "src/apply/maintenance/compactor.test.ts",
     "--compaction-batch-limit",
   ],
   "compaction-sleep-interval": [
     "and then pauses so long",
-    "src/apply/upkeep/compactor.test.ts",
+    "src/apply/maintenance/compactor.test.ts",
     "--compaction-sleep-interval",
   ],
   "watch-progress-notify-interval": [
@@ -258,7 +266,7 @@ test("each option has a row, and what it names is there", async () => {
   assert.deepEqual(missing, []);
 });
 
-/** What src/config makes other settings of, refuses, or leaves aside. */
+/** What src/platform/config makes other settings of, refuses, or leaves aside. */
 const readByConfig = new Set([
   "auto-compaction-mode",
   "auto-compaction-retention",

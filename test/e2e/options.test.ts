@@ -6,8 +6,8 @@ import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
-import { refused as refusedArguments, refusedFiles } from "../../src/config/refused.test-support.js";
-import { helpText, options, type OptionName } from "../../src/config/index.js";
+import { refused as refusedArguments, refusedFiles } from "../../src/platform/config/refused.test-support.js";
+import { helpText, options, type OptionName } from "../../src/platform/config/index.js";
 import { etcdBinaries, Member, optionsAlike, ourCommand, temporaryFolder } from "../support/index.js";
 import { runProgram, startPair } from "./pair.js";
 

@@ -238,7 +238,7 @@ test("own etcdctl: a get loads neither HTTP/2 nor TLS, which take Node longer th
 test("own etcdctl: its bundle has no more of the server's configuration than how URLs are read", () => {
   const map = readFileSync(join(packageRoot, "dist", "bundle", "bin", "etcdctl.code.js.map"), "utf8");
   const { sources } = JSON.parse(map) as { sources: readonly string[] };
-  const names = sources.filter((path) => /\/src\/config\//.test(path)).map((path) => parse(path).name);
+  const names = sources.filter((path) => /\/src\/platform\/config\//.test(path)).map((path) => parse(path).name);
   assert.deepEqual(names.toSorted(), ["go-url", "option-value-error"]);
 });
 

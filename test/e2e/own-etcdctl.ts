@@ -1,7 +1,7 @@
 /** Our etcdctl: as a process, and within this one. */
 import { join } from "node:path";
-import { complete, execute } from "../../src/cli/index.js";
-import { etcdctl } from "../../src/ctl/index.js";
+import { complete, execute } from "../../src/tools/cli/index.js";
+import { etcdctl } from "../../src/tools/etcdctl/index.js";
 import { packageRoot } from "../support/index.js";
 import { inFiles } from "./in-files.js";
 import { programEnv, type ProgramResult } from "./pair.js";

@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { silentLogger } from "../../src/base/index.js";
-import { execute } from "../../src/cli/index.js";
-import { proxies } from "../../src/proxy/index.js";
-import { Authority } from "../../src/tls/authority.test-support.js";
+import { silentLogger } from "../../src/platform/base/index.js";
+import { execute } from "../../src/tools/cli/index.js";
+import { proxies } from "../../src/tools/proxy/index.js";
+import { Authority } from "../../src/platform/tls/authority.test-support.js";
 import {
   etcdBinaries,
   freePorts,

@@ -5,8 +5,8 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
-import { EntryBatch, EntryType } from "../../src/base/index.js";
-import { formatMember } from "../../src/membership/index.js";
+import { EntryBatch, EntryType } from "../../src/platform/base/index.js";
+import { formatMember } from "../../src/state/membership/index.js";
 import { decodeRaftConfChange, encodeRaftConfChange, type HardState } from "../../src/proto/index.js";
 import { Wal } from "../../src/storage/wal/index.js";
 import { Member, optionsAlike, ourCommand, temporaryFolder, type MemberOptions } from "../support/index.js";

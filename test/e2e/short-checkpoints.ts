@@ -3,9 +3,9 @@
  * which etcd has no flag: `node short-checkpoints.js FLAGS`. It ends by being killed.
  */
 import { startApi } from "../../src/api/index.js";
-import { createLogger } from "../../src/base/index.js";
-import { loadConfig } from "../../src/config/index.js";
-import { writeWhatFits } from "../../src/native/index.js";
+import { createLogger } from "../../src/platform/base/index.js";
+import { loadConfig } from "../../src/platform/config/index.js";
+import { writeWhatFits } from "../../src/platform/native/index.js";
 import { NoNetwork } from "../../src/peer/index.js";
 import { addServerMetrics, EtcdServer } from "../../src/server/index.js";
 

@@ -6,8 +6,8 @@ import assert from "node:assert/strict";
 import { existsSync, mkdirSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { BoltFile } from "../../src/bolt/index.js";
-import { parseConfState } from "../../src/membership/index.js";
+import { BoltFile } from "../../src/storage/bolt/index.js";
+import { parseConfState } from "../../src/state/membership/index.js";
 import { snapshotPath } from "../../src/storage/snap/index.js";
 import { Wal } from "../../src/storage/wal/index.js";
 import {

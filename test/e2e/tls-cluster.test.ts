@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { connect, type ConnectionOptions } from "node:tls";
-import { Authority } from "../../src/tls/authority.test-support.js";
+import { Authority } from "../../src/platform/tls/authority.test-support.js";
 import {
   base64,
   Cluster,

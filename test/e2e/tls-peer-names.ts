@@ -5,9 +5,9 @@
 import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
 import { closeSync } from "node:fs";
-import { tlsDialConfig, TlsSockets, type TlsRules } from "../../src/native/index.js";
-import { Authority } from "../../src/tls/authority.test-support.js";
-import { anonymousDialRules } from "../../src/tls/index.js";
+import { tlsDialConfig, TlsSockets, type TlsRules } from "../../src/platform/native/index.js";
+import { Authority } from "../../src/platform/tls/authority.test-support.js";
+import { anonymousDialRules } from "../../src/platform/tls/index.js";
 import { serveDns, temporaryFolder } from "../support/index.js";
 
 let isDown = false;

@@ -8,7 +8,7 @@ import { connect as connectPlainly } from "node:net";
 import { join } from "node:path";
 import { after, before, describe } from "node:test";
 import { connect, type ConnectionOptions } from "node:tls";
-import { Authority, type Pair } from "../../src/tls/authority.test-support.js";
+import { Authority, type Pair } from "../../src/platform/tls/authority.test-support.js";
 import {
   base64,
   decodeMessage,

@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { Duplex } from "node:stream";
 import { connect, type ConnectionOptions } from "node:tls";
 import * as proto from "../../src/proto/index.js";
-import { Authority, type Pair } from "../../src/tls/authority.test-support.js";
+import { Authority, type Pair } from "../../src/platform/tls/authority.test-support.js";
 import {
   FrameFlag,
   FrameKind,

@@ -3,7 +3,7 @@
  * answered by a real etcd. So the HTTP side is compared with etcd's without a store of ours.
  */
 import { HttpThread, type ServerState } from "../../src/api/http/index.js";
-import { AlarmBoard, copyOf, silentLogger } from "../../src/base/index.js";
+import { AlarmBoard, copyOf, silentLogger } from "../../src/platform/base/index.js";
 import {
   CallBatchReader,
   CallKind,
@@ -16,7 +16,7 @@ import {
   ReplyKind,
   setGatewayMailbox,
   startEdge,
-} from "../../src/native/index.js";
+} from "../../src/platform/native/index.js";
 import { GrpcClient } from "../support/index.js";
 
 export const servedPaths = [

@@ -3,7 +3,7 @@
  * caller's choice, or a seed's. What Raft promises is checked whenever something is applied, elected or read.
  */
 import assert from "node:assert/strict";
-import { EntryBatch, EntryType, SeededPrng, type Prng } from "../../src/base/index.js";
+import { EntryBatch, EntryType, SeededPrng, type Prng } from "../../src/platform/base/index.js";
 import {
   ConfChangeError,
   ConfChangeTransition,

@@ -1,7 +1,7 @@
 /**
  * Configuration changes as transcripts write them (`v1 l2 r3 u4`) and as raftpb encodes them, for tests only.
  */
-import { EntryType } from "../../src/base/index.js";
+import { EntryType } from "../../src/platform/base/index.js";
 import { ConfChangeTransition, type ConfChangeSingle, type ConfChangeV2 } from "../../src/raft/index.js";
 import { ConfChangeType } from "../../src/proto/index.js";
 

@@ -1,7 +1,7 @@
 /**
  * Raft's messages and work in the notation of the transcripts.
  */
-import { EntryType, type EntryBatch } from "../../src/base/index.js";
+import { EntryType, type EntryBatch } from "../../src/platform/base/index.js";
 import {
   entryCount,
   localAppendThread,

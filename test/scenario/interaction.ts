@@ -2,7 +2,7 @@
  * Runs the commands of an interaction transcript on a group of members, and tells what happened in the
  * transcript's notation, without log lines.
  */
-import { EntryBatch, EntryType } from "../../src/base/index.js";
+import { EntryBatch, EntryType } from "../../src/platform/base/index.js";
 import {
   ConfChangeTransition,
   localAppendThread,

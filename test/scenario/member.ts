@@ -2,7 +2,7 @@
  * A member of a transcript: a RawNode, its disk in memory, and a state machine that appends the data of every
  * entry it applies.
  */
-import { EntryType, SeededPrng, type EntryBatch } from "../../src/base/index.js";
+import { EntryType, SeededPrng, type EntryBatch } from "../../src/platform/base/index.js";
 import { RawNode, type Message, type RawNodeConfig, type Snapshot } from "../../src/raft/index.js";
 import { decodeConfChange } from "./conf-change-text.js";
 import { type ConfState, emptyConfState } from "../../src/proto/index.js";

@@ -1,7 +1,7 @@
 /** Corner cases in which an implementation of Raft is easily wrong, each with the section that it falls under. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EntryType } from "../../src/base/index.js";
+import { EntryType } from "../../src/platform/base/index.js";
 import { ConfChangeTransition, message, MessageType, ProgressState, Role } from "../../src/raft/index.js";
 import { Cluster, proposal } from "./cluster.js";
 import { encodeConfChangeV2, parseChanges } from "./conf-change-text.js";

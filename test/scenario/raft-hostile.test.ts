@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EntryBatch, SeededPrng, type EntryType, type Prng } from "../../src/base/index.js";
+import { EntryBatch, SeededPrng, type EntryType, type Prng } from "../../src/platform/base/index.js";
 import {
   localAppendThread,
   localApplyThread,

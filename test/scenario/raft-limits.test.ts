@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EntryType } from "../../src/base/index.js";
+import { EntryType } from "../../src/platform/base/index.js";
 import { ConfChangeTransition, message, MessageType, Role, type Message } from "../../src/raft/index.js";
 import { Cluster, proposal } from "./cluster.js";
 import { encodeConfChangeV2, parseChanges } from "./conf-change-text.js";

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EntryType } from "../../src/base/index.js";
+import { EntryType } from "../../src/platform/base/index.js";
 import {
   ConfChangeTransition,
   message,

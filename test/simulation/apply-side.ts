@@ -8,8 +8,8 @@ import {
   type ApplyProgress,
   type CallsHeader,
 } from "../../src/apply/index.js";
-import { assert, copyOf, type EntryBatch } from "../../src/base/index.js";
-import { mailboxPrefixBytes } from "../../src/native/index.js";
+import { assert, copyOf, type EntryBatch } from "../../src/platform/base/index.js";
+import { mailboxPrefixBytes } from "../../src/platform/native/index.js";
 import type { MemberApply } from "../../src/server/index.js";
 import type { SimulatedMailbox } from "./mailbox.js";
 

@@ -1,7 +1,7 @@
 /** Calls and replies in the binary batches of the edge, as the simulation's clients write and read them. */
-import { copyOf } from "../../src/base/index.js";
-import { ErrNoLeader, ErrNotCapable, GrpcCode } from "../../src/errors/index.js";
-import { callHeaderBytes, CallKind, type ReplyKind } from "../../src/native/index.js";
+import { copyOf } from "../../src/platform/base/index.js";
+import { ErrNoLeader, ErrNotCapable, GrpcCode } from "../../src/proto/errors/index.js";
+import { callHeaderBytes, CallKind, type ReplyKind } from "../../src/platform/native/index.js";
 
 /** One reply. */
 export interface Reply {
@@ -28,7 +28,7 @@ export function isOverQuota(reply: Reply | null): boolean {
   return reply?.code === GrpcCode.ResourceExhausted && reply.text.includes(" have a quota of ");
 }
 
-/** Reads all records of a reply batch (src/native/reply-batch.ts). */
+/** Reads all records of a reply batch (src/platform/native/reply-batch.ts). */
 export function parseReplies(bytes: Uint8Array, length: number): Reply[] {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   const replies: Reply[] = [];
@@ -47,7 +47,7 @@ export function parseReplies(bytes: Uint8Array, length: number): Reply[] {
   return replies;
 }
 
-/** One call-batch record (src/native/call-batch.ts). */
+/** One call-batch record (src/platform/native/call-batch.ts). */
 export function callRecord(
   callId: number,
   method: number,

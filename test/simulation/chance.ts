@@ -1,5 +1,5 @@
 /** Chance for a run: streams that all follow from its seed, so that one part's draws do not shift another's. */
-import { SeededPrng, type Prng } from "../../src/base/index.js";
+import { SeededPrng, type Prng } from "../../src/platform/base/index.js";
 
 export class Chance {
   readonly #prng: Prng;

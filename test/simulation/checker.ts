@@ -2,7 +2,7 @@
  * What must hold at every step of a run, whatever fails: Raft's promises (paper figure 3), durability before any
  * promise, equal state at equal applied index. The first thing that does not hold ends the run.
  */
-import { EntryType, type EntryBatch } from "../../src/base/index.js";
+import { EntryType, type EntryBatch } from "../../src/platform/base/index.js";
 import { MessageType, type Message } from "../../src/raft/index.js";
 import type { LogDisk } from "./log-disk.js";
 import { Oracle } from "./oracle.js";

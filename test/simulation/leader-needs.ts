@@ -3,8 +3,8 @@
  * own ticks, and what must hold of them at each tick.
  */
 import { LeaderStreams, refusalOf } from "../../src/api/grpc/index.js";
-import { ErrNoLeader, type EtcdError } from "../../src/errors/index.js";
-import { CallFlag } from "../../src/native/index.js";
+import { ErrNoLeader, type EtcdError } from "../../src/proto/errors/index.js";
+import { CallFlag } from "../../src/platform/native/index.js";
 import type { MemberCore } from "../../src/server/index.js";
 import type { SimulatedMember } from "./member.js";
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SeededPrng } from "../../src/base/index.js";
+import { SeededPrng } from "../../src/platform/base/index.js";
 import { checkKvHistory, type KeyValue, type KvCall } from "./kv-model.js";
 import { checkLinearizable, type Call, type Model } from "./linearizability.js";
 

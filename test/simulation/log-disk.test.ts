@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EntryBatch } from "../../src/base/index.js";
+import { EntryBatch } from "../../src/platform/base/index.js";
 import { Wal, WalCorruptError, type WalAppend } from "../../src/storage/wal/index.js";
 import { Chance } from "./chance.js";
 import { LogDisk } from "./log-disk.js";

@@ -6,8 +6,8 @@
  * Invariants: what `sync` has made durable stays, unless a fault damages it; what was only written survives a crash
  * sector by sector, as chance has it.
  */
-import { copyOf } from "../../src/base/index.js";
-import { crc32c } from "../../src/native/index.js";
+import { copyOf } from "../../src/platform/base/index.js";
+import { crc32c } from "../../src/platform/native/index.js";
 import { WalCorruptError } from "../../src/storage/wal/index.js";
 import type { Chance } from "./chance.js";
 import { LogState, readRecords, type LogRecord } from "./log-records.js";

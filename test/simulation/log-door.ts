@@ -2,8 +2,8 @@
  * The door to a simulated log disk: what native/ gives for the real one. It queues records, writes them as batches,
  * syncs, and wakes its owner, each after the time that the disk takes.
  */
-import { copyOf } from "../../src/base/index.js";
-import type { WalDoor } from "../../src/native/index.js";
+import { copyOf } from "../../src/platform/base/index.js";
+import type { WalDoor } from "../../src/platform/native/index.js";
 import type { WalDoors } from "../../src/storage/wal/index.js";
 import type { Chance } from "./chance.js";
 import type { LogDisk } from "./log-disk.js";

@@ -2,7 +2,7 @@
  * Records of the log as `src/storage/wal` hands them to its disk (native/core/src/wal/codec.rs describes the bytes),
  * read for the twin of that disk; and the state that a log's records come to.
  */
-import { copyOf } from "../../src/base/index.js";
+import { copyOf } from "../../src/platform/base/index.js";
 
 const headerBytes = 24;
 const entriesHeadBytes = 16;

@@ -1,6 +1,6 @@
 /** The twin of the addon's mailbox: messages from one simulated thread to another, whole and in order. */
-import { copyOf } from "../../src/base/index.js";
-import { mailboxPrefixBytes } from "../../src/native/index.js";
+import { copyOf } from "../../src/platform/base/index.js";
+import { mailboxPrefixBytes } from "../../src/platform/native/index.js";
 import type { Chance } from "./chance.js";
 import type { Thread } from "./timeline.js";
 

@@ -3,9 +3,9 @@
  * and the replies are in a real one.
  */
 import { LeaseService } from "../../src/api/grpc/index.js";
-import type { EntryBatch } from "../../src/base/index.js";
-import type { EtcdError } from "../../src/errors/index.js";
-import { CallKind, ReplyKind } from "../../src/native/index.js";
+import type { EntryBatch } from "../../src/platform/base/index.js";
+import type { EtcdError } from "../../src/proto/errors/index.js";
+import { CallKind, ReplyKind } from "../../src/platform/native/index.js";
 import { anonymous, type MemberCore } from "../../src/server/index.js";
 import { callRecord, type Reply } from "./calls.js";
 import { LeaderNeeds } from "./leader-needs.js";

@@ -2,7 +2,7 @@
 import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { packageRoot } from "../../src/base/index.js";
+import { packageRoot } from "../../src/platform/base/index.js";
 import { compiledPath, type Mutation } from "./mutation.js";
 
 const compiled = fileURLToPath(new URL("../../", import.meta.url));

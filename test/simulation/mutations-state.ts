@@ -13,7 +13,7 @@ const leases: readonly Mutation[] = [
     rule: "only the leader ends leases",
     // The clock of who leads no longer has no ends to name, so that has to go, too.
     edits: [
-      edit("lease/lease-clock", "demote() {", "demote() {\n        if (this.#leads)\n            return;"),
+      edit("state/lease/lease-clock", "demote() {", "demote() {\n        if (this.#leads)\n            return;"),
       edit(
         "server/leases/lease-keeper",
         "if (isLate || !raft.isLeader)\n            return;\n        if (!this.#isSettled)",
@@ -36,7 +36,7 @@ const leases: readonly Mutation[] = [
   {
     name: "renewals do not count",
     rule: "a renewed lease has its whole time again",
-    edits: [edit("lease/lease-clock", "this.#refresh(slot, now, Math.max(0, givenAt - now));", "")],
+    edits: [edit("state/lease/lease-clock", "this.#refresh(slot, now, Math.max(0, givenAt - now));", "")],
   },
   {
     name: "a leader renews on an old confirmation",
@@ -52,7 +52,7 @@ const leases: readonly Mutation[] = [
     rule: "a lease that is renewed has its whole time at the next leader, too",
     edits: [
       edit(
-        "lease/lease-clock",
+        "state/lease/lease-clock",
         "if (this.#remainingTtl[slot] > 0 || this.#checkpoints.isUnderWay(slot))",
         "if (false)",
       ),
@@ -61,14 +61,14 @@ const leases: readonly Mutation[] = [
   {
     name: "a renewal passes over a checkpoint that is under way",
     rule: "what is written of a lease before its renewal counts no more after it",
-    edits: [edit("lease/lease-clock", " || this.#checkpoints.isUnderWay(slot)", "")],
+    edits: [edit("state/lease/lease-clock", " || this.#checkpoints.isUnderWay(slot)", "")],
   },
   {
     name: "a new leader passes over checkpoints",
     rule: "a lease has what the last checkpoint has left of it",
     edits: [
       edit(
-        "lease/lease-clock",
+        "state/lease/lease-clock",
         "(this.#remainingTtl[slot] > 0 ? this.#remainingTtl[slot] : this.#ttl[slot])",
         "this.#ttl[slot]",
       ),
@@ -79,7 +79,7 @@ const leases: readonly Mutation[] = [
     rule: "a checkpoint leaves a lease no less than it has",
     edits: [
       edit(
-        "lease/lease-clock",
+        "state/lease/lease-clock",
         "Math.ceil((this.#expiry[slot] - now) / 1000)",
         "Math.floor((this.#expiry[slot] - now) / 1000)",
       ),
@@ -131,7 +131,7 @@ const leases: readonly Mutation[] = [
     rule: "a put moves its key to its own lease, or to none",
     edits: [
       edit(
-        "lease/lease-table",
+        "state/lease/lease-table",
         "this.#keys.attach(bytes, start, end, slot);",
         "if (slot !== -1) this.#keys.attach(bytes, start, end, slot);",
       ),
@@ -206,7 +206,9 @@ const membership: readonly Mutation[] = [
   {
     name: "a removed member is stored as a voter",
     rule: "who is removed does not count",
-    edits: [edit("membership/conf-state", "return { ...state, voters, learners };", "return { ...state, learners };")],
+    edits: [
+      edit("state/membership/conf-state", "return { ...state, voters, learners };", "return { ...state, learners };"),
+    ],
   },
   {
     name: "Raft still counts a removed member",
@@ -258,7 +260,7 @@ const snapshots: readonly Mutation[] = [
     rule: "what is installed already is not installed again",
     edits: [
       edit(
-        "apply/upkeep/snapshot-installer",
+        "apply/maintenance/snapshot-installer",
         "if (mark === undefined || mark.index <= backend.consistentIndex)",
         "if (mark === undefined || mark.index === 0)",
       ),
@@ -274,7 +276,7 @@ const snapshots: readonly Mutation[] = [
     rule: "a snapshot replaces all of the state at one moment",
     edits: [
       edit(
-        "apply/upkeep/snapshot-installer",
+        "apply/maintenance/snapshot-installer",
         "await backend.finishInstall(fresh, () => this.#adopt(state));",
         "this.#adopt(state);\n        await backend.finishInstall(fresh, () => { });",
       ),
@@ -285,7 +287,7 @@ const snapshots: readonly Mutation[] = [
     rule: "a mark's snapshot is the state at its entry",
     edits: [
       edit(
-        "apply/upkeep/snapshot-installer",
+        "apply/maintenance/snapshot-installer",
         "const file = snapshotPath(snapshotDir, mark.index);",
         "const file = snapshotPath(snapshotDir, mark.index - 1);",
       ),

@@ -3,7 +3,7 @@
  * cluster has taken them, removed ones must stop and are refused when they come back.
  */
 import type { ConfChangeOutcome } from "../../src/server/index.js";
-import type { Member } from "../../src/membership/index.js";
+import type { Member } from "../../src/state/membership/index.js";
 import { SimulatedMember } from "./member.js";
 import type { MemberProcess } from "./process.js";
 import type { Fault } from "./scenario.js";

@@ -4,7 +4,7 @@
  * are not compared: a connection's age is told by the asker's own.
  */
 import { fail } from "node:assert/strict";
-import type { Member } from "../../src/membership/index.js";
+import type { Member } from "../../src/state/membership/index.js";
 import type {
   PeerAnswerDone,
   PeerHandler,

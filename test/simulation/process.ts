@@ -3,10 +3,10 @@
  * It ends by a crash, a stop, or because it must not go on; the member's disk then holds what it left.
  */
 import { ApplyThread, type ApplyInit, type FromApply, type InstallMark } from "../../src/apply/index.js";
-import { silentLogger, type EntryBatch } from "../../src/base/index.js";
-import { Registry } from "../../src/metrics/index.js";
-import { parseConfState } from "../../src/membership/index.js";
-import { crc32c } from "../../src/native/index.js";
+import { silentLogger, type EntryBatch } from "../../src/platform/base/index.js";
+import { Registry } from "../../src/platform/metrics/index.js";
+import { parseConfState } from "../../src/state/membership/index.js";
+import { crc32c } from "../../src/platform/native/index.js";
 import type { Message, StepResult } from "../../src/raft/index.js";
 import {
   encodeLogMetadata,

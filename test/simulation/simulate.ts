@@ -6,7 +6,7 @@ import { execFileSync } from "node:child_process";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { packageRoot } from "../../src/base/index.js";
+import { packageRoot } from "../../src/platform/base/index.js";
 import { drawScenario, longRun, shortRun } from "./draw-scenario.js";
 import { drawSvg } from "./draw-svg.js";
 import { runScenario } from "./run-scenario.js";

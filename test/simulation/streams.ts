@@ -2,7 +2,7 @@
  * What a client does over a connection to one member: calls with one answer, and streams. A connection keeps what it
  * carries in order, and its other end may go at any time.
  */
-import { CallKind } from "../../src/native/index.js";
+import { CallKind } from "../../src/platform/native/index.js";
 import type { Reply } from "./calls.js";
 import type { SimulatedMember } from "./member.js";
 import type { ServerCall, ServerStream } from "./member-calls.js";

@@ -2,7 +2,7 @@
  * An operator bounds what clients may put. A call that fails is made again: the first setting needs the word of all
  * members.
  */
-import { GrpcCode } from "../../src/errors/index.js";
+import { GrpcCode } from "../../src/proto/errors/index.js";
 import { encodeTenantChangeRequest } from "../../src/proto/index.js";
 import { memberFor } from "./lease-clients.js";
 import type { TenantCall } from "./scenario.js";

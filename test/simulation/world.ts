@@ -3,8 +3,8 @@
  * everything heals, and what was asked for must finish (liveness); in the end all members must be equal and the
  * clients' history linearizable.
  */
-import { makeConfig, type Config, type OptionName } from "../../src/config/index.js";
-import { clusterIdOf, memberIdOf, type Member } from "../../src/membership/index.js";
+import { makeConfig, type Config, type OptionName } from "../../src/platform/config/index.js";
+import { clusterIdOf, memberIdOf, type Member } from "../../src/state/membership/index.js";
 import type { Message, StepResult } from "../../src/raft/index.js";
 import { smallBuckets } from "../../src/storage/backend/index.js";
 import { checkAllKeys } from "./all-keys.js";

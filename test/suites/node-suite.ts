@@ -11,7 +11,7 @@ import { basename, dirname, join, relative } from "node:path";
 import { run } from "node:test";
 import { pathToFileURL } from "node:url";
 import { inspect } from "node:util";
-import { packageRoot } from "../../src/base/index.js";
+import { packageRoot } from "../../src/platform/base/index.js";
 import { endedCpuMs } from "./ended-cpu.js";
 import { StallTimer } from "./stall.js";
 import { outcomeOf, type Outcome, type TestEvent } from "./tally.js";

@@ -21,7 +21,7 @@ import {
   addonPlatform,
   addonPlatforms,
   packageRoot,
-} from "../../src/base/index.js";
+} from "../../src/platform/base/index.js";
 
 interface Manifest {
   readonly version: string;

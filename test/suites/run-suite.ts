@@ -6,7 +6,7 @@ import { spawn, type ChildProcess, type StdioOptions } from "node:child_process"
 import { basename } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
-import { packageRoot } from "../../src/base/index.js";
+import { packageRoot } from "../../src/platform/base/index.js";
 import { endedCpuMs } from "./ended-cpu.js";
 import type { NodeSuiteMessage } from "./node-suite.js";
 import { stallSecondsMax, StallTimer } from "./stall.js";

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
 import { after, describe, test } from "node:test";
 import { pathToFileURL } from "node:url";
-import { packageRoot } from "../../src/base/index.js";
+import { packageRoot } from "../../src/platform/base/index.js";
 
 /** What setup.mjs exports; it is plain JavaScript. */
 interface Setup {

@@ -5,7 +5,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "no
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, describe, test } from "node:test";
-import { packageRoot } from "../../src/base/index.js";
+import { packageRoot } from "../../src/platform/base/index.js";
 import { until } from "../support/index.js";
 import { chosenSuites, closingLine, forgottenFiles, resultLine } from "./run.js";
 import { runSuite, type SuiteResult, type Write } from "./run-suite.js";

@@ -6,8 +6,8 @@
  */
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
-import { packageRoot } from "../../src/base/index.js";
-import type { Tier } from "../../src/base/test-tier.test-support.js";
+import { packageRoot } from "../../src/platform/base/index.js";
+import type { Tier } from "../../src/platform/base/test-tier.test-support.js";
 import { hasTestsOf } from "./tiers.js";
 
 interface Common {

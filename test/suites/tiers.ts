@@ -1,8 +1,8 @@
 /** Assigns test files to the two tiers (docs/testing.md). A file that is not listed here runs under `npm test`. */
 import { readFileSync } from "node:fs";
 import { join, relative } from "node:path";
-import { packageRoot } from "../../src/base/index.js";
-import type { Tier } from "../../src/base/test-tier.test-support.js";
+import { packageRoot } from "../../src/platform/base/index.js";
+import type { Tier } from "../../src/platform/base/test-tier.test-support.js";
 
 const inDirectory = (directory: string, names: readonly string[]): string[] =>
   names.map((name) => `${directory}/${name}`);

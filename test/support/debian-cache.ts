@@ -3,7 +3,7 @@ import { execFile, spawnSync } from "node:child_process";
 import { mkdir, readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import { requireExtendedTier } from "../../src/base/test-tier.test-support.js";
+import { requireExtendedTier } from "../../src/platform/base/test-tier.test-support.js";
 import { cached } from "./etcd-cache.js";
 
 const run = promisify(execFile);

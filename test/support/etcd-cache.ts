@@ -11,7 +11,7 @@ import { homedir, tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { promisify } from "node:util";
-import { requireExtendedTier } from "../../src/base/test-tier.test-support.js";
+import { requireExtendedTier } from "../../src/platform/base/test-tier.test-support.js";
 import { packageRoot } from "./package-root.js";
 
 const run = promisify(execFile);

@@ -1,7 +1,7 @@
 /** Registers tests that use a real etcd's programs, in files that also have self-contained tests. */
 import { join } from "node:path";
 import type { TestContext } from "node:test";
-import { extendedTest, test } from "../../src/base/test-tier.test-support.js";
+import { extendedTest, test } from "../../src/platform/base/test-tier.test-support.js";
 import { etcdBinaries, type EtcdBinaries } from "./etcd-cache.js";
 import { packageRoot } from "./package-root.js";
 

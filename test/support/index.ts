@@ -16,7 +16,7 @@ export {
   type CacheResult,
   type EtcdBinaries,
 } from "./etcd-cache.js";
-export { extendedTest, requireExtendedTier, runsTier, test } from "../../src/base/test-tier.test-support.js";
+export { extendedTest, requireExtendedTier, runsTier, test } from "../../src/platform/base/test-tier.test-support.js";
 export { etcdTest, testWithBoth } from "./etcd-test.js";
 export { callAt, callOn, putWithLease } from "./call.js";
 export { Cluster, ClusterMember, steady } from "./cluster.js";

@@ -7,7 +7,7 @@ import { existsSync } from "node:fs";
 import { mkdir, mkdtemp, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import { requireExtendedTier } from "../../src/base/test-tier.test-support.js";
+import { requireExtendedTier } from "../../src/platform/base/test-tier.test-support.js";
 import { cacheRoot } from "./etcd-cache.js";
 import { npmEnvironment } from "./npm-environment.js";
 

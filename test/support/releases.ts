@@ -3,7 +3,7 @@ import { execFile } from "node:child_process";
 import { mkdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import { requireExtendedTier } from "../../src/base/test-tier.test-support.js";
+import { requireExtendedTier } from "../../src/platform/base/test-tier.test-support.js";
 import { cached, etcdBinaries, etcdVersion, failInCi, formerEtcdVersion, type CacheResult } from "./etcd-cache.js";
 import { condaPackage } from "./conda-cache.js";
 import { npmEnvironment } from "./npm-environment.js";

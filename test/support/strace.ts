@@ -1,7 +1,7 @@
 /** Members below strace, which tells their system calls in order and can delay them or let them fail. */
 import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
-import { requireExtendedTier, runsTier } from "../../src/base/test-tier.test-support.js";
+import { requireExtendedTier, runsTier } from "../../src/platform/base/test-tier.test-support.js";
 import { Member, type MemberOptions } from "./member.js";
 import { until } from "./until.js";
 

@@ -17,57 +17,57 @@ export interface FolderRule {
   readonly pure?: boolean;
 }
 
-const state = ["proto", "errors", "metrics", "storage/backend"];
+const state = ["proto", "proto/errors", "platform/metrics", "storage/backend"];
 
 const aboveServer = [
   "proto",
-  "errors",
-  "metrics",
-  "config",
-  "native",
+  "proto/errors",
+  "platform/metrics",
+  "platform/config",
+  "platform/native",
   "raft",
   // For the snapshot that a member's data is made from.
-  "bolt",
+  "storage/bolt",
   "storage/wal",
   // For the data of a real etcd.
   "storage/etcd-log",
   "storage/snap",
   "storage/backend",
   "storage/mvcc",
-  "lease",
-  "auth",
-  "membership",
+  "state/lease",
+  "state/auth",
+  "state/membership",
   "apply",
   "backup",
   "jobs",
   "peer",
   // For the state of another member, and the discovery service.
   "client",
-  "tls",
+  "platform/tls",
 ];
 
 /** A folder not yet there may be listed; one that is there and is not listed is a finding. */
 export const importTable: Readonly<Record<string, FolderRule>> = {
-  base: { folders: [], packages: ["pino"] },
+  "platform/base": { folders: [], packages: ["pino"] },
   proto: { folders: [] },
-  errors: { folders: [] },
-  metrics: { folders: [], packages: ["prom-client"] },
-  config: { folders: [], packages: ["yaml"] },
-  native: { folders: [] },
+  "proto/errors": { folders: [] },
+  "platform/metrics": { folders: [], packages: ["prom-client"] },
+  "platform/config": { folders: [], packages: ["yaml"] },
+  "platform/native": { folders: [] },
   raft: { folders: ["proto"], pure: true },
-  bolt: { folders: [] },
-  "storage/wal": { folders: ["proto", "metrics", "native"] },
-  "storage/etcd-log": { folders: ["proto", "native"] },
-  "storage/snap": { folders: ["proto", "native", "bolt", "storage/backend"] },
-  "storage/backend": { folders: ["metrics", "native"], packages: ["lmdb"] },
+  "storage/bolt": { folders: [] },
+  "storage/wal": { folders: ["proto", "platform/metrics", "platform/native"] },
+  "storage/etcd-log": { folders: ["proto", "platform/native"] },
+  "storage/snap": { folders: ["proto", "platform/native", "storage/bolt", "storage/backend"] },
+  "storage/backend": { folders: ["platform/metrics", "platform/native"], packages: ["lmdb"] },
   "storage/mvcc": { folders: state },
-  lease: { folders: state },
+  "state/lease": { folders: state },
   // config: the options of tokens stand in one flag's text.
-  auth: { folders: [...state, "config"] },
-  membership: { folders: ["proto", "errors", "storage/backend"] },
+  "state/auth": { folders: [...state, "platform/config"] },
+  "state/membership": { folders: ["proto", "proto/errors", "storage/backend"] },
   // tls: certificates for the tests of the S3 store.
   backup: {
-    folders: ["native", "tls", "bolt", "storage/backend", "storage/snap"],
+    folders: ["platform/native", "platform/tls", "storage/bolt", "storage/backend", "storage/snap"],
     packages: [
       "@aws-sdk/client-s3",
       "@smithy/node-http-handler",
@@ -77,31 +77,83 @@ export const importTable: Readonly<Record<string, FolderRule>> = {
     ],
   },
   jobs: {
-    folders: ["proto", "errors", "metrics", "native", "bolt", "storage/backend", "storage/snap", "backup"],
+    folders: [
+      "proto",
+      "proto/errors",
+      "platform/metrics",
+      "platform/native",
+      "storage/bolt",
+      "storage/backend",
+      "storage/snap",
+      "backup",
+    ],
     packages: ["piscina"],
   },
-  apply: { folders: [...state, "native", "storage/mvcc", "storage/snap", "jobs", "lease", "auth", "membership"] },
-  peer: { folders: ["proto", "errors", "metrics", "native", "raft", "membership", "tls"] },
+  apply: {
+    folders: [
+      ...state,
+      "platform/native",
+      "storage/mvcc",
+      "storage/snap",
+      "jobs",
+      "state/lease",
+      "state/auth",
+      "state/membership",
+    ],
+  },
+  peer: {
+    folders: [
+      "proto",
+      "proto/errors",
+      "platform/metrics",
+      "platform/native",
+      "raft",
+      "state/membership",
+      "platform/tls",
+    ],
+  },
   server: { folders: aboveServer },
-  tls: { folders: ["config", "metrics", "native"] },
+  "platform/tls": { folders: ["platform/config", "platform/metrics", "platform/native"] },
   api: {
     // client: spans go to a collector by gRPC.
-    folders: ["proto", "errors", "metrics", "config", "native", "auth", "membership", "client", "server", "tls"],
+    folders: [
+      "proto",
+      "proto/errors",
+      "platform/metrics",
+      "platform/config",
+      "platform/native",
+      "state/auth",
+      "state/membership",
+      "client",
+      "server",
+      "platform/tls",
+    ],
     packages: ["@btc-vision/uwebsockets.js", "@rjweb/uws", "ws"],
   },
   // native: TLS, and the call of a command that makes no other.
-  client: { folders: ["proto", "errors", "native"] },
-  cli: { folders: [] },
+  client: { folders: ["proto", "proto/errors", "platform/native"] },
+  "tools/cli": { folders: [] },
   // config: how URLs of members are read, which is all of it that comes into the command's bundle.
-  ctl: { folders: ["proto", "errors", "config", "client", "cli"], packages: ["diff"] },
-  proxy: { folders: ["proto", "errors", "metrics", "config", "native", "tls", "client", "cli"] },
-  utl: {
+  "tools/etcdctl": { folders: ["proto", "proto/errors", "platform/config", "client", "tools/cli"], packages: ["diff"] },
+  "tools/proxy": {
+    folders: [
+      "proto",
+      "proto/errors",
+      "platform/metrics",
+      "platform/config",
+      "platform/native",
+      "platform/tls",
+      "client",
+      "tools/cli",
+    ],
+  },
+  "tools/etcdutl": {
     // The server knows what a member's folder has to hold.
     folders: [
-      "cli",
+      "tools/cli",
       "proto",
-      "native",
-      "bolt",
+      "platform/native",
+      "storage/bolt",
       "storage/wal",
       "storage/etcd-log",
       "storage/snap",
@@ -114,18 +166,18 @@ export const importTable: Readonly<Record<string, FolderRule>> = {
   },
   bin: {
     folders: [
-      "config",
-      "membership",
-      "metrics",
-      "native",
+      "platform/config",
+      "state/membership",
+      "platform/metrics",
+      "platform/native",
       "peer",
       "server",
       "api",
-      "tls",
-      "cli",
-      "ctl",
-      "utl",
-      "proxy",
+      "platform/tls",
+      "tools/cli",
+      "tools/etcdctl",
+      "tools/etcdutl",
+      "tools/proxy",
     ],
   },
 };
@@ -135,7 +187,7 @@ export const importTable: Readonly<Record<string, FolderRule>> = {
  * folder's top imports them all, and none of them imports that.
  */
 export const roomOrder: Readonly<Record<string, readonly string[]>> = {
-  apply: ["messages", "requests", "leases", "read", "write", "watch", "upkeep"],
+  apply: ["messages", "requests", "leases", "read", "write", "watch", "maintenance"],
 };
 
 /**

@@ -54,7 +54,7 @@ function fileFinding(path: string, target: string, table: Table): string | undef
     return /\/index\.ts$|\.test-support\.ts$/.test(target) ? undefined : "only an index.js is for others";
   const isForTests = isTest(path) && target.endsWith(".test-support.ts");
   if (target !== `src/${to}/index.ts` && !isForTests) return `only src/${to}/index.js is for others`;
-  if (to === "base" || table[from]!.folders.includes(to)) return undefined;
+  if (to === "platform/base" || table[from]!.folders.includes(to)) return undefined;
   return `${from} may not import ${to}`;
 }
 

@@ -3,7 +3,7 @@ import { codeOnly } from "./code.js";
 import type { Tree } from "./tree.js";
 
 /** Tables, whose rows say what they are. */
-const tables = /^src\/(config\/options|metrics\/definitions|errors\/errors)\.ts$|\/gen\//;
+const tables = /^src\/(platform\/config\/options|platform\/metrics\/definitions|proto\/errors\/errors)\.ts$|\/gen\//;
 
 const topLevel = new Set([
   ...["src", "test", "bench", "scripts", "native", "docs"],
@@ -152,7 +152,9 @@ export function optionFindings(tree: Tree, table: Readonly<Record<string, Option
   const code = [...tree]
     .filter(
       ([path]) =>
-        isSource(path) && !isTest(path) && !/^src\/config\/(options|config|advertise|ignored-settings)\.ts$/.test(path),
+        isSource(path) &&
+        !isTest(path) &&
+        !/^src\/platform\/config\/(options|config|advertise|ignored-settings)\.ts$/.test(path),
     )
     .map(([, text]) => codeOnly(text))
     .join("\n");

@@ -5,7 +5,7 @@ use napi::bindgen_prelude::Buffer;
 use napi_derive::napi;
 use std::time::{Duration, Instant};
 
-/// See `src/native/client-call.ts`.
+/// See `src/platform/native/client-call.ts`.
 #[napi(object, use_nullable = true)]
 pub struct ClientAnswer {
     pub status: Option<String>,

@@ -61,7 +61,7 @@ pub struct EdgeKeepalive {
     pub timeout: f64,
 }
 
-/// See `src/native/edge.ts`.
+/// See `src/platform/native/edge.ts`.
 #[napi(object, use_nullable = true)]
 pub struct EdgeSettings {
     pub listeners: Vec<EdgeListener>,
@@ -323,7 +323,7 @@ fn microseconds(milliseconds: f64) -> u64 {
     (milliseconds * 1000.0) as u64
 }
 
-/// "code|what|why", which `src/native/edge.ts` takes apart.
+/// "code|what|why", which `src/platform/native/edge.ts` takes apart.
 pub fn listen_error(error: ListenError) -> Error {
     let code = match error.cause.kind() {
         std::io::ErrorKind::AddrInUse => "EADDRINUSE",

@@ -1,4 +1,4 @@
-//! Conversions for `etcd_core::environment`. `src/native/environment.ts` has the same names.
+//! Conversions for `etcd_core::environment`. `src/platform/native/environment.ts` has the same names.
 
 use etcd_core::environment::{self, EtcdBucket, EtcdRecords, Load, compression};
 use napi::bindgen_prelude::{AsyncTask, Env, Error, Result, Task, Uint8Array, Uint8ArraySlice};

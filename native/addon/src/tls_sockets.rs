@@ -10,7 +10,7 @@ use napi_derive::napi;
 use std::os::fd::IntoRawFd;
 use std::sync::{Arc, OnceLock, Weak};
 
-/// See `src/native/tls-sockets.ts`, here and below.
+/// See `src/platform/native/tls-sockets.ts`, here and below.
 #[napi(object, use_nullable = true)]
 pub struct TlsNews {
     pub accepted: Vec<TlsAccepted>,

@@ -1,4 +1,4 @@
-//! Conversions for `etcd_core::wal`, and the checksum. `src/native/wal.ts` has the same names.
+//! Conversions for `etcd_core::wal`, and the checksum. `src/platform/native/wal.ts` has the same names.
 
 use crate::wake::{Wake, wake_function};
 use etcd_core::wal::{Options, OsDisk, Recovered, Replay, Wal, WalError};

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EtcdError, GrpcCode } from "../../errors/index.js";
+import { EtcdError, GrpcCode } from "../../proto/errors/index.js";
 import {
   EventType,
   newDeleteRangeResponse,

@@ -1,5 +1,10 @@
 /** v3electionpb.Election. */
-import { ErrElectionLeaderMissing, ErrElectionNoLeader, ErrElectionNotLeader, EtcdError } from "../../errors/index.js";
+import {
+  ErrElectionLeaderMissing,
+  ErrElectionNoLeader,
+  ErrElectionNotLeader,
+  EtcdError,
+} from "../../proto/errors/index.js";
 import type {
   CampaignRequest,
   CampaignResponseInit,

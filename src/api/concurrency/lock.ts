@@ -1,5 +1,5 @@
 /** v3lockpb.Lock. */
-import { ErrMutexSessionExpired } from "../../errors/index.js";
+import { ErrMutexSessionExpired } from "../../proto/errors/index.js";
 import type { LockRequest, LockResponseInit, UnlockRequest, UnlockResponseInit } from "../../proto/index.js";
 import type { ConcurrencyClient } from "./client.js";
 import { acquire, contenderOf, createRevisionOf, rangeAnswer } from "./requests.js";

@@ -1,5 +1,5 @@
 /** What locks and elections share: a lease to stand with, and the wait for older contenders to go. */
-import { ErrContextCanceled, EtcdError, GrpcCode } from "../../errors/index.js";
+import { ErrContextCanceled, EtcdError, GrpcCode } from "../../proto/errors/index.js";
 import { EventType, type Event, type WatchResponse } from "../../proto/index.js";
 import type { ConcurrencyClient } from "./client.js";
 import { youngestUntil } from "./requests.js";

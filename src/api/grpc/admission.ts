@@ -5,8 +5,8 @@ import {
   ErrNotCapable,
   ErrNotSupportedForLearner,
   type EtcdError,
-} from "../../errors/index.js";
-import { type CallBatchReader, CallFlag } from "../../native/index.js";
+} from "../../proto/errors/index.js";
+import { type CallBatchReader, CallFlag } from "../../platform/native/index.js";
 import type { MemberCore } from "../../server/index.js";
 import { decodeRangeRequest, RangeRequestDescriptor, validate } from "../../proto/index.js";
 import { servedMethods } from "./methods.js";

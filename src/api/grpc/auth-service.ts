@@ -3,10 +3,10 @@
  * stand as hashes only; and whoever logs in gets the token. What apply has changed it answers here, after main knows it.
  * Thread: main.
  */
-import { copyOf, type Logger } from "../../base/index.js";
-import type { Tokens } from "../../auth/index.js";
-import { ErrAuthFailed, ErrPasswordTooLong, EtcdError, toStatus } from "../../errors/index.js";
-import { callRecord } from "../../native/index.js";
+import { copyOf, type Logger } from "../../platform/base/index.js";
+import type { Tokens } from "../../state/auth/index.js";
+import { ErrAuthFailed, ErrPasswordTooLong, EtcdError, toStatus } from "../../proto/errors/index.js";
+import { callRecord } from "../../platform/native/index.js";
 import {
   decodeAuthUserAddRequest,
   decodeAuthUserChangePasswordRequest,

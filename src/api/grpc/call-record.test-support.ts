@@ -1,5 +1,5 @@
 /** For tests of what takes the edge's calls: their records. */
-import { callHeaderBytes, CallKind, MetadataTag } from "../../native/index.js";
+import { callHeaderBytes, CallKind, MetadataTag } from "../../platform/native/index.js";
 
 /** The record of a call with its whole request, or of what becomes of it; a batch of its own. */
 export function callRecord(

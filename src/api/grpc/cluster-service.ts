@@ -3,8 +3,8 @@
  * A call that its client gives up is answered no more; what it has asked for may happen all the same.
  * Thread: main.
  */
-import { type EtcdError, ErrMemberBadUrls } from "../../errors/index.js";
-import { type Member, parsePeerUrls } from "../../membership/index.js";
+import { type EtcdError, ErrMemberBadUrls } from "../../proto/errors/index.js";
+import { type Member, parsePeerUrls } from "../../state/membership/index.js";
 import {
   decodeDowngradeRequest,
   decodeMemberAddRequest,

@@ -2,9 +2,9 @@
  * Who is at the other end of each connection.
  * Thread: main.
  */
-import type { Logger } from "../../base/index.js";
-import { CallFlag, MetadataTag, type CallBatchReader } from "../../native/index.js";
-import { logRejected } from "../../tls/index.js";
+import type { Logger } from "../../platform/base/index.js";
+import { CallFlag, MetadataTag, type CallBatchReader } from "../../platform/native/index.js";
+import { logRejected } from "../../platform/tls/index.js";
 
 /** The origin of a connection's calls. */
 export interface Origin {

@@ -1,11 +1,11 @@
 /** What becomes of a call before it reaches its service. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SimpleTokens } from "../../auth/index.js";
-import { silentLogger } from "../../base/index.js";
-import { ErrNotCapable, ErrTooManyRequests, type EtcdError } from "../../errors/index.js";
-import { Registry } from "../../metrics/index.js";
-import { CallKind } from "../../native/index.js";
+import { SimpleTokens } from "../../state/auth/index.js";
+import { silentLogger } from "../../platform/base/index.js";
+import { ErrNotCapable, ErrTooManyRequests, type EtcdError } from "../../proto/errors/index.js";
+import { Registry } from "../../platform/metrics/index.js";
+import { CallKind } from "../../platform/native/index.js";
 import type { EtcdServer } from "../../server/index.js";
 import { RequestLog } from "../request-stats.js";
 import { callRecord } from "./call-record.test-support.js";

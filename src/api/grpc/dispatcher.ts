@@ -4,7 +4,7 @@
  *
  * Thread: main. Nothing is kept of a batch: its buffer is reused.
  */
-import { requestRates } from "../../config/index.js";
+import { requestRates } from "../../platform/config/index.js";
 import {
   ErrInvalidAuthToken,
   ErrNoLeader,
@@ -13,8 +13,8 @@ import {
   EtcdError,
   GrpcCode,
   unmarshalRequestError,
-} from "../../errors/index.js";
-import type { Metric, Value } from "../../metrics/index.js";
+} from "../../proto/errors/index.js";
+import type { Metric, Value } from "../../platform/metrics/index.js";
 import {
   callHeaderBytes,
   CallBatchReader,
@@ -23,7 +23,7 @@ import {
   cancelRecord,
   InboxBuffer,
   RecordBuffer,
-} from "../../native/index.js";
+} from "../../platform/native/index.js";
 import {
   AlarmRequestDescriptor,
   AuthDisableRequestDescriptor,
@@ -86,7 +86,7 @@ import type { RequestLog } from "../request-stats.js";
 import type { CallTracer } from "../tracing/index.js";
 import { isTxnReadonly, isTxnSerializable } from "./validate-txn.js";
 import type { ConcurrencyMessage } from "../http/index.js";
-import type { Logger } from "../../base/index.js";
+import type { Logger } from "../../platform/base/index.js";
 
 /** A call's ID and message `bytes[start, end)`. */
 type CallMessage = [callId: number, bytes: Uint8Array, start: number, end: number];

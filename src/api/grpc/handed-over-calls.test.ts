@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ErrTooManyRequests } from "../../errors/index.js";
-import { CallBatchReader } from "../../native/index.js";
+import { ErrTooManyRequests } from "../../proto/errors/index.js";
+import { CallBatchReader } from "../../platform/native/index.js";
 import type { ConcurrencyMessage } from "../http/index.js";
 import { encodeLockRequest } from "../../proto/index.js";
 import { callRecord } from "./call-record.test-support.js";

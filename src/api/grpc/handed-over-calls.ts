@@ -4,9 +4,9 @@
  * Invariant: what they hold in memory is bounded; beyond that a call is refused as in an overloaded etcd.
  * Thread: main.
  */
-import { copyOf } from "../../base/index.js";
-import { ErrTooManyRequests, type EtcdError } from "../../errors/index.js";
-import { CallFlag, MetadataTag, type CallBatchReader } from "../../native/index.js";
+import { copyOf } from "../../platform/base/index.js";
+import { ErrTooManyRequests, type EtcdError } from "../../proto/errors/index.js";
+import { CallFlag, MetadataTag, type CallBatchReader } from "../../platform/native/index.js";
 import { validate } from "../../proto/index.js";
 import type { ConcurrencyCall, ConcurrencyMessage } from "../http/index.js";
 import { servedMethods, unmarshalError } from "./methods.js";

@@ -1,7 +1,7 @@
 /** grpc.health.v1 while the database is defragmented, with the gate StopGRPCServiceOnDefrag and without. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { silentLogger } from "../../base/index.js";
+import { silentLogger } from "../../platform/base/index.js";
 import { decodeHealthCheckResponse, encodeHealthCheckRequest } from "../../proto/index.js";
 import { Defragmentations, type Replies } from "../../server/index.js";
 import { HealthService } from "./health.js";

@@ -4,8 +4,8 @@
  * is defragmented, so that balancing clients go elsewhere; calls are answered all the same.
  * Thread: main.
  */
-import type { Logger } from "../../base/index.js";
-import { EtcdError, GrpcCode } from "../../errors/index.js";
+import type { Logger } from "../../platform/base/index.js";
+import { EtcdError, GrpcCode } from "../../proto/errors/index.js";
 import {
   decodeHealthCheckRequest,
   encodeHealthCheckResponse,
@@ -14,7 +14,7 @@ import {
   HealthListRequestDescriptor,
   validate,
 } from "../../proto/index.js";
-import { unmarshalMessageError, unmarshalRequestError } from "../../errors/index.js";
+import { unmarshalMessageError, unmarshalRequestError } from "../../proto/errors/index.js";
 import type { Defragmentations, DefragmentListener, Replies } from "../../server/index.js";
 
 /** ServingStatus; `none` is told to nobody. */

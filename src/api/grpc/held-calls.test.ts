@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CallBatchReader, CallKind } from "../../native/index.js";
+import { CallBatchReader, CallKind } from "../../platform/native/index.js";
 import { callRecord } from "./call-record.test-support.js";
 import { HeldCalls } from "./held-calls.js";
 

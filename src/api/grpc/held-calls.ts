@@ -3,8 +3,8 @@
  * overtakes another part of it. Who goes away waits no longer.
  * Thread: main.
  */
-import { copyOf } from "../../base/index.js";
-import { CallKind, type CallBatchReader } from "../../native/index.js";
+import { copyOf } from "../../platform/base/index.js";
+import { CallKind, type CallBatchReader } from "../../platform/native/index.js";
 import { Fifo } from "./fifo.js";
 
 /** Beyond, no call is held. */

@@ -3,8 +3,8 @@
  * while auth is on. As in etcd a stream's token is looked at with each of its requests.
  * Thread: main.
  */
-import type { TokenOwner, Tokens } from "../../auth/index.js";
-import { CallFlag, CallKind, MetadataTag, type CallBatchReader } from "../../native/index.js";
+import type { TokenOwner, Tokens } from "../../state/auth/index.js";
+import { CallFlag, CallKind, MetadataTag, type CallBatchReader } from "../../platform/native/index.js";
 import { anonymous, type Callers, impostor } from "../../server/index.js";
 import type { Connections } from "./connections.js";
 

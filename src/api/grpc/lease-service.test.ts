@@ -1,7 +1,7 @@
 /** Keepalive streams at a member that does not lead: each request goes to the leader, in order, one at a time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ErrNoLeader, ErrTooManyRequests, type EtcdError } from "../../errors/index.js";
+import { ErrNoLeader, ErrTooManyRequests, type EtcdError } from "../../proto/errors/index.js";
 import { encodeLeaseKeepAliveRequest } from "../../proto/index.js";
 import type { EtcdServer } from "../../server/index.js";
 import { LeaseService } from "./lease-service.js";

@@ -7,7 +7,7 @@
  * Where another member leads, it renews the lease.
  * Thread: main.
  */
-import { type EtcdError, GrpcCode, ErrTooManyRequests, unmarshalMessageError } from "../../errors/index.js";
+import { type EtcdError, GrpcCode, ErrTooManyRequests, unmarshalMessageError } from "../../proto/errors/index.js";
 import {
   decodeLeaseGrantRequest,
   decodeLeaseKeepAliveRequest,

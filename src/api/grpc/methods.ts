@@ -2,7 +2,7 @@
  * The RPCs that are served, in the order of their method index. A method that is not here is answered by the
  * edge as grpc-go answers an unknown one: Unimplemented.
  */
-import { type EtcdError, unmarshalMessageError, unmarshalRequestError } from "../../errors/index.js";
+import { type EtcdError, unmarshalMessageError, unmarshalRequestError } from "../../proto/errors/index.js";
 import { methods as allMethods, type MethodDescriptor } from "../../proto/index.js";
 
 const handedOverPaths = [

@@ -1,7 +1,7 @@
 /** gRPC's metrics, counted by the edge, and by the gateway for its calls, and read when they are asked for. */
-import { grpcCodeNames } from "../../errors/index.js";
-import { GrpcSeries, registry } from "../../metrics/index.js";
-import { edgeCounters, edgeHandlingBounds, type Edge } from "../../native/index.js";
+import { grpcCodeNames } from "../../proto/errors/index.js";
+import { GrpcSeries, registry } from "../../platform/metrics/index.js";
+import { edgeCounters, edgeHandlingBounds, type Edge } from "../../platform/native/index.js";
 import type { GatewayCounts } from "../http/index.js";
 import { servedMethods } from "./methods.js";
 

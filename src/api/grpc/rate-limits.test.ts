@@ -1,8 +1,8 @@
 /** Who waits, for how long, and who is refused. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { requestRates } from "../../config/index.js";
-import { Registry } from "../../metrics/index.js";
+import { requestRates } from "../../platform/config/index.js";
+import { Registry } from "../../platform/metrics/index.js";
 import {
   newTenantSetting,
   newTxnRequest,

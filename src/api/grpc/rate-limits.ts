@@ -4,9 +4,9 @@
  * the same reason.
  * Thread: main. Whoever holds the calls bounds them.
  */
-import { hasPrefix, PrefixMap } from "../../base/index.js";
-import type { RequestRate } from "../../config/index.js";
-import type { Metric, Value } from "../../metrics/index.js";
+import { hasPrefix, PrefixMap } from "../../platform/base/index.js";
+import type { RequestRate } from "../../platform/config/index.js";
+import type { Metric, Value } from "../../platform/metrics/index.js";
 import type { RequestOp, TenantSetting, TxnRequest } from "../../proto/index.js";
 import type { HeldCall } from "./held-calls.js";
 

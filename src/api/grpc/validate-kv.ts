@@ -14,7 +14,7 @@ import {
   ErrValueProvided,
   unmarshalMessageError,
   unmarshalRequestError,
-} from "../../errors/index.js";
+} from "../../proto/errors/index.js";
 import {
   DeleteRangeFields,
   invalidWireFormat,

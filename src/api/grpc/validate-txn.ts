@@ -2,7 +2,7 @@
  * etcd's checks of a Txn request before it is proposed, in etcd's order (reference/errors.md §5, semantics.md).
  * Pure. The first wrong thing found decides the error, so the order of these loops is part of the contract.
  */
-import { latin1Of } from "../../base/index.js";
+import { latin1Of } from "../../platform/base/index.js";
 import {
   ErrDuplicateKey,
   ErrEmptyKey,
@@ -12,7 +12,7 @@ import {
   type EtcdError,
   ErrTooManyOps,
   ErrValueProvided,
-} from "../../errors/index.js";
+} from "../../proto/errors/index.js";
 import {
   type DeleteRangeRequest,
   type PutRequest,

@@ -3,7 +3,7 @@
  * to wait until the member serves.
  * Invariant: at most `bytesMax` are kept.
  */
-import { copyOf } from "../../base/index.js";
+import { copyOf } from "../../platform/base/index.js";
 
 /** Takes a piece, which is gone when this has returned. */
 export type TakePiece = (piece: Uint8Array, isLast: boolean) => void;

@@ -2,9 +2,9 @@
  * Reports one call of the JSON gateway to the audit log, by the same rules as the edge reports gRPC calls
  * (native/core/src/edge/audited.rs). Thread: http.
  */
-import { copyOf } from "../../base/index.js";
-import { GrpcCode } from "../../errors/index.js";
-import { MetadataTag, type AuditedCall } from "../../native/index.js";
+import { copyOf } from "../../platform/base/index.js";
+import { GrpcCode } from "../../proto/errors/index.js";
+import { MetadataTag, type AuditedCall } from "../../platform/native/index.js";
 import { emptyBytes } from "../../proto/index.js";
 import { answerFacts } from "../request-facts.js";
 

@@ -1,8 +1,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { copyOf } from "../../base/index.js";
-import { ErrContextCanceled, EtcdError } from "../../errors/index.js";
-import { CallBatchReader, CallFlag, CallKind, MetadataTag, ReplyBatchWriter, ReplyKind } from "../../native/index.js";
+import { copyOf } from "../../platform/base/index.js";
+import { ErrContextCanceled, EtcdError } from "../../proto/errors/index.js";
+import {
+  CallBatchReader,
+  CallFlag,
+  CallKind,
+  MetadataTag,
+  ReplyBatchWriter,
+  ReplyKind,
+} from "../../platform/native/index.js";
 import { type Call, CallClient } from "./call-client.js";
 
 interface Sent {

@@ -6,9 +6,16 @@
  * has (its end above all) is not lost when main's queue is full, but sent once there is room: at most three records a
  * stream wait for that. So are the member's own calls: by them it judges its health, and load is no illness.
  */
-import { copyOf, fail } from "../../base/index.js";
-import { ErrStopped, ErrTooManyRequests, EtcdError, GrpcCode } from "../../errors/index.js";
-import { CallFlag, CallKind, callHeaderBytes, gatewayCallBit, MetadataTag, ReplyKind } from "../../native/index.js";
+import { copyOf, fail } from "../../platform/base/index.js";
+import { ErrStopped, ErrTooManyRequests, EtcdError, GrpcCode } from "../../proto/errors/index.js";
+import {
+  CallFlag,
+  CallKind,
+  callHeaderBytes,
+  gatewayCallBit,
+  MetadataTag,
+  ReplyKind,
+} from "../../platform/native/index.js";
 import { CallAudit, type Audit, type CallToAudit } from "./call-audit.js";
 
 /** Takes a batch of call records to main; false when main's queue is full. */

@@ -14,8 +14,8 @@ import {
   unlock,
   type ConcurrencyClient,
 } from "../concurrency/index.js";
-import { EtcdError, GrpcCode } from "../../errors/index.js";
-import { MetadataTag, ReplyBatchWriter, ReplyKind } from "../../native/index.js";
+import { EtcdError, GrpcCode } from "../../proto/errors/index.js";
+import { MetadataTag, ReplyBatchWriter, ReplyKind } from "../../platform/native/index.js";
 import {
   decodeCampaignRequest,
   decodeLeaderRequest,

@@ -2,8 +2,8 @@
  * Counts the gateway's calls as the edge counts those of its connections: in etcd they are gRPC calls like any other.
  * Main adds them to the edge's numbers, which have the same layout (`edgeCounters`).
  */
-import type { GrpcCode } from "../../errors/index.js";
-import { type ClientVersionCount, edgeCounters, edgeHandlingBounds } from "../../native/index.js";
+import type { GrpcCode } from "../../proto/errors/index.js";
+import { type ClientVersionCount, edgeCounters, edgeHandlingBounds } from "../../platform/native/index.js";
 import type { CallCounter } from "./call-client.js";
 
 /** Different versions that are told apart, as in the edge. */

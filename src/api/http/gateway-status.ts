@@ -1,5 +1,5 @@
 /** What the gateway's answers have in common: statuses and headers, and errors as JSON. */
-import { type EtcdError, GrpcCode } from "../../errors/index.js";
+import { type EtcdError, GrpcCode } from "../../proto/errors/index.js";
 import { type HttpResponse, jsonType } from "./exchange.js";
 
 /** HTTP's status for each gRPC code, by its number. */

@@ -1,7 +1,7 @@
 /** A stream of answers as lines: its status, and that a slow client is sent no more than it has room for. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CallBatchReader, CallKind, ReplyBatchWriter, ReplyKind } from "../../native/index.js";
+import { CallBatchReader, CallKind, ReplyBatchWriter, ReplyKind } from "../../platform/native/index.js";
 import { encodeSnapshotResponse, methods } from "../../proto/index.js";
 import { CallClient } from "./call-client.js";
 import type { BodySink, HttpRequest, HttpResponse } from "./exchange.js";

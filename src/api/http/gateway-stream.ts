@@ -3,11 +3,11 @@
  * grpc-gateway writes them. The status waits for the first line: an error before any message has its own.
  * A client that is slow to read is sent no more than what the call's owner sends before it asks for room.
  */
-import { ErrContextCanceled, type EtcdError } from "../../errors/index.js";
+import { ErrContextCanceled, type EtcdError } from "../../proto/errors/index.js";
 import type { MethodDescriptor } from "../../proto/index.js";
 import type { Call, CallClient, StreamCall } from "./call-client.js";
 import { type BodySink, type HttpRequest, type HttpResponse, jsonType } from "./exchange.js";
-import { goJsonString } from "../../base/index.js";
+import { goJsonString } from "../../platform/base/index.js";
 import { encodeJson } from "./json-encode.js";
 import { httpStatuses, metadataTypeHeader } from "./gateway-status.js";
 

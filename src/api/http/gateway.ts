@@ -10,8 +10,8 @@ import {
   messageTooLargeError,
   toStatus,
   unknownMethodError,
-} from "../../errors/index.js";
-import { CallFlag, MetadataTag } from "../../native/index.js";
+} from "../../proto/errors/index.js";
+import { CallFlag, MetadataTag } from "../../platform/native/index.js";
 import { emptyBytes, methods, type MethodDescriptor } from "../../proto/index.js";
 import { answerFacts } from "../request-facts.js";
 import type { RequestLog } from "../request-stats.js";

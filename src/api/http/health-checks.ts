@@ -2,8 +2,8 @@
  * /livez and /readyz with their checks, each also by itself at a path below: plain text, in full with `?verbose` and
  * whenever one fails (reference/http.md). The checks come in a fixed order, where etcd's come in any.
  */
-import { quoteText, type Logger } from "../../base/index.js";
-import { ErrContextCanceled, toStatus } from "../../errors/index.js";
+import { quoteText, type Logger } from "../../platform/base/index.js";
+import { ErrContextCanceled, toStatus } from "../../proto/errors/index.js";
 import { AlarmType } from "../../proto/index.js";
 import type { CallClient } from "./call-client.js";
 import {

@@ -1,6 +1,6 @@
 /** GET /health: alarms, the leader, stalled storage, then a read of one key under the request timeout (reference/http.md). */
-import { goJsonString } from "../../base/index.js";
-import { ErrContextDeadlineExceeded, toStatus } from "../../errors/index.js";
+import { goJsonString } from "../../platform/base/index.js";
+import { ErrContextDeadlineExceeded, toStatus } from "../../proto/errors/index.js";
 import { AlarmType, AlarmTypeDescriptor } from "../../proto/index.js";
 import { type HttpRequest, type HttpResponse, methodNotAllowed, plainError, textType } from "./exchange.js";
 import { storageCheck, type HealthChecksOptions } from "./health-checks.js";

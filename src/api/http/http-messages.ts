@@ -2,7 +2,7 @@
  * What main and the HTTP worker tell each other by MessagePort: rare things, and calls of locks and elections. All
  * other calls, and all replies, go by the addon.
  */
-import type { LogFields, ProfileQuestion } from "../../base/index.js";
+import type { LogFields, ProfileQuestion } from "../../platform/base/index.js";
 import type { GatewayCounts } from "./gateway-counts.js";
 import type { ServerState } from "./server-state.js";
 

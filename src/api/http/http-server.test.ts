@@ -4,7 +4,7 @@ import { connect, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { silentLogger } from "../../base/index.js";
+import { silentLogger } from "../../platform/base/index.js";
 import type { HttpRequest, HttpResponse } from "./exchange.js";
 import { HttpServer } from "./http-server.js";
 import { UnsentBytes, unsentBytesDefaults } from "./unsent-bytes.js";

@@ -4,7 +4,7 @@
  * Invariants: a body longer than `bodyBytesMax` is not kept; an aborted request is answered by nobody.
  * Thread: the HTTP worker's.
  */
-import { copyOf, type Logger } from "../../base/index.js";
+import { copyOf, type Logger } from "../../platform/base/index.js";
 import { type HttpHandlers, type HttpRequest, type HttpResponse, plainError } from "./exchange.js";
 import type { Exchange, HttpListener, ListenerOptions } from "./http-listener.js";
 import { NodeListener } from "./node-listener.js";

@@ -11,8 +11,8 @@ import {
   profileThread,
   sampleHeap,
   type ThreadProfile,
-} from "../../base/index.js";
-import { auditCall, CallFlag } from "../../native/index.js";
+} from "../../platform/base/index.js";
+import { auditCall, CallFlag } from "../../platform/native/index.js";
 import { encodeRangeRequest } from "../../proto/index.js";
 import { readBytesMax } from "../concurrency/index.js";
 import { CallClient, type Submit } from "./call-client.js";

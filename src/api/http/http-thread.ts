@@ -6,7 +6,7 @@
  * Thread: main.
  */
 import { Worker } from "node:worker_threads";
-import { heapLimits, threadFile, type Logger, type ProfileQuestion } from "../../base/index.js";
+import { heapLimits, threadFile, type Logger, type ProfileQuestion } from "../../platform/base/index.js";
 import type { GatewayCounts } from "./gateway-counts.js";
 import type { ConcurrencyMessage, FromHttpWorker, HttpWorkerData, ToHttpWorker } from "./http-messages.js";
 import type { ServerState } from "./server-state.js";

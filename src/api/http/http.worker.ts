@@ -1,7 +1,7 @@
 /** The HTTP thread: wires its port and the addon to the service. */
 import { parentPort, workerData } from "node:worker_threads";
-import { assert, nameThread } from "../../base/index.js";
-import { gatewaySubmit, Mailbox, replyBatch } from "../../native/index.js";
+import { assert, nameThread } from "../../platform/base/index.js";
+import { gatewaySubmit, Mailbox, replyBatch } from "../../platform/native/index.js";
 import type { FromHttpWorker, HttpWorkerData, ToHttpWorker } from "./http-messages.js";
 import { HttpService } from "./http-service.js";
 import { ReplyInbox } from "./reply-inbox.js";

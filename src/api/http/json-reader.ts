@@ -3,7 +3,7 @@
  * lines and characters, strings must be UTF-8 with whole surrogate pairs.
  */
 import { isUtf8 } from "node:buffer";
-import { quoteBytes, runeLength } from "../../base/index.js";
+import { quoteBytes, runeLength } from "../../platform/base/index.js";
 import { skipSpace } from "./json-scan.js";
 
 /** A body that is JSON but not the message; the message is protojson's. */

@@ -3,7 +3,7 @@
  * the value is known to be well-formed. What follows the value is ignored, as in etcd.
  * Works without recursion; nesting is bounded as in Go.
  */
-import { quoteByte } from "../../base/index.js";
+import { quoteByte } from "../../platform/base/index.js";
 
 /** A malformed body; the message is Go's. */
 export class JsonSyntaxError extends Error {

@@ -3,7 +3,7 @@
  * every other value is no message. Whether an object is well-formed is for whoever decodes it.
  * Each byte is looked at once, however it comes; an object has at most `bytesMax`.
  */
-import { copyOf } from "../../base/index.js";
+import { copyOf } from "../../platform/base/index.js";
 
 const quote = 0x22;
 const backslash = 0x5c;

@@ -18,7 +18,7 @@ import {
   TxnResponseDescriptor,
   WatchCreateRequestDescriptor,
 } from "../../proto/index.js";
-import { quoteByte, quoteBytes } from "../../base/index.js";
+import { quoteByte, quoteBytes } from "../../platform/base/index.js";
 import { decodeJson } from "./json-decode.js";
 import { encodeJson } from "./json-encode.js";
 import { integerOf, integerOfString } from "./json-values.js";

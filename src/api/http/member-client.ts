@@ -2,9 +2,9 @@
  * A caller's client of the member, for locks and elections: its calls go as the caller's own to main, but are not
  * counted among clients' calls, as etcd's server calls itself without gRPC.
  */
-import { assert } from "../../base/index.js";
+import { assert } from "../../platform/base/index.js";
 import type { ConcurrencyClient } from "../concurrency/index.js";
-import { ErrContextCanceled, ErrRequestTooLarge, EtcdError, GrpcCode } from "../../errors/index.js";
+import { ErrContextCanceled, ErrRequestTooLarge, EtcdError, GrpcCode } from "../../proto/errors/index.js";
 import {
   decodeDeleteRangeResponse,
   decodeLeaseGrantResponse,

@@ -1,7 +1,7 @@
 /** /metrics: the texts of all threads as one, in Prometheus' text format, compressed when the client takes gzip. */
 import { promisify } from "node:util";
 import { gzip } from "node:zlib";
-import { mergeTexts, registry } from "../../metrics/index.js";
+import { mergeTexts, registry } from "../../platform/metrics/index.js";
 import { type HttpRequest, type HttpResponse, plainError } from "./exchange.js";
 import { scrapesByCode, scrapesInFlight } from "./metrics.js";
 

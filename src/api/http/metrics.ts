@@ -1,5 +1,5 @@
 /** Metrics of the HTTP thread. */
-import { registry } from "../../metrics/index.js";
+import { registry } from "../../platform/metrics/index.js";
 
 export const healthSuccess = registry.counter("etcd_server_health_success");
 export const healthFailures = registry.counter("etcd_server_health_failures");

@@ -3,7 +3,7 @@
  * Thread: the HTTP worker's.
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
-import { ErrTooManyRequests } from "../../errors/index.js";
+import { ErrTooManyRequests } from "../../proto/errors/index.js";
 import { type BodySink, type HttpRequest, type HttpResponse, messageHead, statusTexts } from "./exchange.js";
 import { errorResponse } from "./gateway-status.js";
 import type { Exchange } from "./http-listener.js";

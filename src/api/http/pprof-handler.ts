@@ -5,7 +5,7 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { promisify } from "node:util";
 import { gzip } from "node:zlib";
-import type { ProfileQuestion, ThreadProfile } from "../../base/index.js";
+import type { ProfileQuestion, ThreadProfile } from "../../platform/base/index.js";
 import { type Handler, type HttpRequest, type HttpResponse, plainError, textType } from "./exchange.js";
 import { redirect } from "./mux.js";
 import { ProfileWriter } from "./profile-writer.js";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Mailbox } from "../../native/index.js";
+import { Mailbox } from "../../platform/native/index.js";
 import { ReplyInbox } from "./reply-inbox.js";
 
 test("takes messages of any size whole and in order", () => {

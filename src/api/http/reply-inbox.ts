@@ -1,5 +1,5 @@
 /** Takes the replies that wait in the gateway's mailbox. One may be as large as a range is. */
-import { InboxBuffer, mailboxPrefixBytes } from "../../native/index.js";
+import { InboxBuffer, mailboxPrefixBytes } from "../../platform/native/index.js";
 
 /** What this needs of a Mailbox. */
 export interface Inbox {

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { silentLogger } from "../../base/index.js";
+import { silentLogger } from "../../platform/base/index.js";
 import { RequestLog } from "../request-stats.js";
-import { CallBatchReader, CallKind, MetadataTag, ReplyBatchWriter, ReplyKind } from "../../native/index.js";
+import { CallBatchReader, CallKind, MetadataTag, ReplyBatchWriter, ReplyKind } from "../../platform/native/index.js";
 import { CallClient } from "./call-client.js";
 import type { HttpRequest, HttpResponse } from "./exchange.js";
 import { Gateway } from "./gateway.js";

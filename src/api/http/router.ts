@@ -2,7 +2,7 @@
  * Where a request goes, in etcd's order: old gateway paths are rewritten, foreign Host headers refused, CORS headers
  * added, OPTIONS answered, unclean paths redirected; then the handlers (reference/http.md, rpc.md §11).
  */
-import { quoteText, type Logger } from "../../base/index.js";
+import { quoteText, type Logger } from "../../platform/base/index.js";
 import {
   type BodyUse,
   type Handler,

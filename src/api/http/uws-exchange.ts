@@ -3,7 +3,7 @@
  * Invariant: the response object is touched only while its client is there and its answer not all given away.
  * Thread: the HTTP worker's.
  */
-import { ErrTooManyRequests } from "../../errors/index.js";
+import { ErrTooManyRequests } from "../../proto/errors/index.js";
 import { BodyPieces, type TakePiece } from "./body-pieces.js";
 import { type HttpRequest, type HttpResponse, statusTexts, type StreamBody } from "./exchange.js";
 import { errorResponse } from "./gateway-status.js";

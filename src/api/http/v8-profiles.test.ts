@@ -1,7 +1,7 @@
 /** Profiles of this very thread, as pprof's readers get them. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { profileThread, type ThreadProfile } from "../../base/index.js";
+import { profileThread, type ThreadProfile } from "../../platform/base/index.js";
 import { decodeProfile, type Profile } from "../../proto/index.js";
 import { cpuProfile, heapProfile } from "./v8-profiles.js";
 

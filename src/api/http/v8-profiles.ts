@@ -1,6 +1,6 @@
 /** What V8 says of its threads, as stacks with values; places are those of the sources. */
 import type { HeapProfiler, Runtime } from "node:inspector";
-import { cpuIntervalMs, sourcePlace, type ThreadProfile } from "../../base/index.js";
+import { cpuIntervalMs, sourcePlace, type ThreadProfile } from "../../platform/base/index.js";
 import { ProfileWriter, type Frame } from "./profile-writer.js";
 
 /** Where no work is done: a sleeping thread costs nothing. */

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ErrStopped } from "../../errors/index.js";
+import { ErrStopped } from "../../proto/errors/index.js";
 import { WatchInbox } from "./watch-inbox.js";
 
 const texts = (list: readonly Uint8Array[] | undefined): string[] | undefined =>

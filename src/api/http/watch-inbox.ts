@@ -1,5 +1,5 @@
 /** A watch's responses for a reader who takes them when it likes; its owner stops sending when they are not taken. */
-import type { EtcdError } from "../../errors/index.js";
+import type { EtcdError } from "../../proto/errors/index.js";
 import type { StreamListener } from "./call-client.js";
 
 export class WatchInbox implements StreamListener {

@@ -6,7 +6,7 @@
  * A method with one request takes the first JSON object for it (etcd's proxy waits for an end that never comes).
  * Nobody is pinged, and nobody is cut off for being silent.
  */
-import { copyOf } from "../../base/index.js";
+import { copyOf } from "../../platform/base/index.js";
 import { BodyPieces, type TakePiece } from "./body-pieces.js";
 import type { BodySink, BodyUse, HttpRequest, HttpResponse, StreamBody } from "./exchange.js";
 import { JsonStream } from "./json-stream.js";

@@ -5,9 +5,9 @@
  * Thread: main. Bound: `callsMax` calls are followed at a time.
  */
 import { randomBytes } from "node:crypto";
-import { nowMs } from "../../base/index.js";
-import { grpcCodeNames, type GrpcCode } from "../../errors/index.js";
-import { MetadataTag, type CallBatchReader } from "../../native/index.js";
+import { nowMs } from "../../platform/base/index.js";
+import { grpcCodeNames, type GrpcCode } from "../../proto/errors/index.js";
+import { MetadataTag, type CallBatchReader } from "../../platform/native/index.js";
 import { SpanKind, type Span } from "./span-exporter.js";
 
 /** Where spans go. */

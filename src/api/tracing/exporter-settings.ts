@@ -4,8 +4,8 @@
  * and ignored. Invalid values are not logged, because headers usually hold credentials.
  */
 import { readFileSync } from "node:fs";
-import { openErrorText, type Environment, type Logger } from "../../base/index.js";
-import { options, type Config } from "../../config/index.js";
+import { openErrorText, type Environment, type Logger } from "../../platform/base/index.js";
+import { options, type Config } from "../../platform/config/index.js";
 
 export interface ExporterSettings {
   /** host:port, or an http or https URL. */

@@ -3,7 +3,7 @@
  * time are dropped, which is logged once per outage.
  * Thread: main.
  */
-import type { Logger } from "../../base/index.js";
+import type { Logger } from "../../platform/base/index.js";
 import { GrpcClient } from "../../client/index.js";
 import { encodeOtlpSpan, encodeOtlpTraceRequest, type OtlpAttributeInit } from "../../proto/index.js";
 import type { ExporterSettings } from "./exporter-settings.js";

@@ -5,8 +5,8 @@ import { createServer, type Http2Server, type IncomingHttpHeaders, type ServerHt
 import type { AddressInfo } from "node:net";
 import { after, test } from "node:test";
 import { gunzipSync } from "node:zlib";
-import { silentLogger, type Environment, type Logger } from "../../base/index.js";
-import { CallBatchReader, callHeaderBytes, callRecord, MetadataTag } from "../../native/index.js";
+import { silentLogger, type Environment, type Logger } from "../../platform/base/index.js";
+import { CallBatchReader, callHeaderBytes, callRecord, MetadataTag } from "../../platform/native/index.js";
 import { decodeOtlpSpan, decodeOtlpTraceRequest, type OtlpAttribute } from "../../proto/index.js";
 import { CallTracer } from "./call-tracer.js";
 import { exporterSettings, type ExporterSettings } from "./exporter-settings.js";

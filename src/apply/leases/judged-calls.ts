@@ -17,7 +17,7 @@
  *
  * A stream's answers come by way of apply one and all, so that they keep their order.
  */
-import { callHeaderBytes, CallKind } from "../../native/index.js";
+import { callHeaderBytes, CallKind } from "../../platform/native/index.js";
 
 export const judgedCallMethod = 0xffff;
 export const JudgedOp = {

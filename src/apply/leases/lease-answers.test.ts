@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { copyOf } from "../../base/index.js";
+import { copyOf } from "../../platform/base/index.js";
 import { decodeLeaseKeepAliveResponse, decodeLeaseTimeToLiveResponse } from "../../proto/index.js";
 import { JudgedCallWriter, JudgedOp } from "./judged-calls.js";
 import { Rig } from "../rig.test-support.js";

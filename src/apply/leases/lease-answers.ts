@@ -1,8 +1,8 @@
 /** Answers the lease calls that main hands over (`judged-calls.ts`), from the table and with the revision of now. */
-import { copyOf } from "../../base/index.js";
-import { ErrTooManyRequests } from "../../errors/index.js";
-import { writeVarintHalves, type LeaseTable } from "../../lease/index.js";
-import { ReplyKind, type ReplyBatchWriter } from "../../native/index.js";
+import { copyOf } from "../../platform/base/index.js";
+import { ErrTooManyRequests } from "../../proto/errors/index.js";
+import { writeVarintHalves, type LeaseTable } from "../../state/lease/index.js";
+import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
 import { writeVarint } from "../../proto/index.js";
 import type { MvccStore } from "../../storage/mvcc/index.js";
 import type { FromApply } from "../messages/control.js";

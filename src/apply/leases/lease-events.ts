@@ -9,7 +9,7 @@
  * None may be lost, and they go before all answers that know of their entries, so that whoever has one finds main
  * informed.
  */
-import type { LeaseObserver } from "../../lease/index.js";
+import type { LeaseObserver } from "../../state/lease/index.js";
 import { ApplyMessageKind } from "../messages/messages.js";
 
 const headerBytes = 16;

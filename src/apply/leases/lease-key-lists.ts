@@ -3,9 +3,9 @@
  * handed over in parts, one call at a time.
  * Keys may be attached and detached meanwhile; whoever stays is listed once.
  */
-import { copyOf } from "../../base/index.js";
-import type { KeyWalk, LeaseTable } from "../../lease/index.js";
-import { ReplyBatchWriter, ReplyKind } from "../../native/index.js";
+import { copyOf } from "../../platform/base/index.js";
+import type { KeyWalk, LeaseTable } from "../../state/lease/index.js";
+import { ReplyBatchWriter, ReplyKind } from "../../platform/native/index.js";
 import type { FromApply } from "../messages/control.js";
 import { writeDelimited } from "../requests/response.js";
 import { responseBytesMax, tooLargeError } from "../requests/refusals.js";

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { setImmediate as turn } from "node:timers/promises";
 import { test } from "node:test";
-import { copyOf } from "../../base/index.js";
-import { CallKind, ReplyKind } from "../../native/index.js";
+import { copyOf } from "../../platform/base/index.js";
+import { CallKind, ReplyKind } from "../../platform/native/index.js";
 import {
   decodeLeaseLeasesResponse,
   decodeLeaseTimeToLiveResponse,

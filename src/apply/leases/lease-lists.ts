@@ -5,10 +5,10 @@
  * Bounds: one list is made at a time, and one waits; a later state takes the place of the one that waits, whose calls
  * get it too. So memory is bounded by three states and one answer.
  */
-import { ascending, copyOf, sortInSlices } from "../../base/index.js";
-import { ErrTooManyRequests, GrpcCode } from "../../errors/index.js";
-import { writeVarintHalves } from "../../lease/index.js";
-import { ReplyBatchWriter, ReplyKind } from "../../native/index.js";
+import { ascending, copyOf, sortInSlices } from "../../platform/base/index.js";
+import { ErrTooManyRequests, GrpcCode } from "../../proto/errors/index.js";
+import { writeVarintHalves } from "../../state/lease/index.js";
+import { ReplyBatchWriter, ReplyKind } from "../../platform/native/index.js";
 import type { MvccStore } from "../../storage/mvcc/index.js";
 import type { JudgedCallReader } from "./judged-calls.js";
 import { headerBytesMax, type HeaderWriter } from "../requests/response.js";

@@ -2,9 +2,9 @@
  * Tells main whether a caller may do what main is about to: administration, and what is asked of leases, whose keys may
  * be any number: they are looked at in slices, each as the user's rights are by then.
  */
-import { Access } from "../../auth/index.js";
-import type { EtcdErrorClass } from "../../errors/index.js";
-import type { LeaseTable } from "../../lease/index.js";
+import { Access } from "../../state/auth/index.js";
+import type { EtcdErrorClass } from "../../proto/errors/index.js";
+import type { LeaseTable } from "../../state/lease/index.js";
 import type { FromApply } from "../messages/control.js";
 import type { Judge } from "../requests/judge.js";
 import { JudgedCallReader, JudgedOp, Permission } from "./judged-calls.js";

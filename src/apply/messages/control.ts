@@ -3,12 +3,12 @@
  * and messages over its MessagePort (structured clone; bigints travel as they are).
  * What is frequent goes through the mailboxes (`messages.ts`).
  */
-import type { DowngradeInfo, Member } from "../../membership/index.js";
+import type { DowngradeInfo, Member } from "../../state/membership/index.js";
 import type { MessagePort } from "node:worker_threads";
 import type { RebuildInit } from "../../jobs/index.js";
 import type { KeyValueHash, RevisionStatus } from "../../storage/mvcc/index.js";
 import type { ConfState, TenantSetting } from "../../proto/index.js";
-import type { ProfileQuestion } from "../../base/index.js";
+import type { ProfileQuestion } from "../../platform/base/index.js";
 
 /** --quota-backend-bytes=0. */
 export const defaultQuotaBytes = 2 * 1024 ** 3;

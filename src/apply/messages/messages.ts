@@ -19,7 +19,7 @@
  *
  * Thread: encoders run on the sending thread, each into its own reused buffer, without an object a record.
  */
-import { fail, type EntryBatch } from "../../base/index.js";
+import { fail, type EntryBatch } from "../../platform/base/index.js";
 
 export const ApplyMessageKind = { Entries: 1, Calls: 2, Progress: 3, Leases: 4, Install: 5, Caller: 6 } as const;
 export type ApplyMessageKind = (typeof ApplyMessageKind)[keyof typeof ApplyMessageKind];

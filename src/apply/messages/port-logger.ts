@@ -1,5 +1,5 @@
 /** The worker's logger: lines that pass the level travel to main, which writes them. */
-import type { LogFields, Logger } from "../../base/index.js";
+import type { LogFields, Logger } from "../../platform/base/index.js";
 import type { FromApply } from "./control.js";
 
 const levels = ["debug", "info", "warn", "error"] as const;

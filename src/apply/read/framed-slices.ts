@@ -5,7 +5,7 @@
  *
  * Bound: `slicesMax` slices are read or wait to be taken, those that were given up included.
  */
-import { newFramedRecords, type FramedRecords, type ReplyBatchWriter } from "../../native/index.js";
+import { newFramedRecords, type FramedRecords, type ReplyBatchWriter } from "../../platform/native/index.js";
 import type { RangeScan } from "../../storage/mvcc/index.js";
 import { NamedSlice, type NamedSliceOptions } from "./named-slice.js";
 

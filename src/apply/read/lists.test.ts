@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
-import { copyOf, SeededPrng } from "../../base/index.js";
+import { copyOf, SeededPrng } from "../../platform/base/index.js";
 import {
   CallKind,
   gatewayCallBit,
@@ -14,7 +14,7 @@ import {
   mailboxPrefixBytes,
   ReplyKind,
   setGatewayMailbox,
-} from "../../native/index.js";
+} from "../../platform/native/index.js";
 import {
   decodeRangeResponse,
   decodeRangeStreamResponse,

@@ -6,9 +6,9 @@
  * Bounds: of each answer `slicesMax` slices are named ahead of what has been read, and `listsMax` answers are under way,
  * since the edge holds each until it is whole.
  */
-import type { AuthStore } from "../../auth/index.js";
-import { ErrAuthOldRevision, ErrFutureRevision, type EtcdErrorClass, type GrpcCode } from "../../errors/index.js";
-import { newListAnswer, ReplyBatchWriter, type ListAnswer, type ListOrder } from "../../native/index.js";
+import type { AuthStore } from "../../state/auth/index.js";
+import { ErrAuthOldRevision, ErrFutureRevision, type EtcdErrorClass, type GrpcCode } from "../../proto/errors/index.js";
+import { newListAnswer, ReplyBatchWriter, type ListAnswer, type ListOrder } from "../../platform/native/index.js";
 import { RangeFields, SortOrder, SortTarget, writeVarint } from "../../proto/index.js";
 import type { RangeQuery, RangeScan } from "../../storage/mvcc/index.js";
 import { refusalOf, responseBytesMax, tooLargeError } from "../requests/refusals.js";

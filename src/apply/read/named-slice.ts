@@ -4,7 +4,7 @@
  *
  *   records.clear() → name → give (to a thread), or drop; all in one turn
  */
-import { noRecords, RecordList, type ReadReport, type RecordState } from "../../native/index.js";
+import { noRecords, RecordList, type ReadReport, type RecordState } from "../../platform/native/index.js";
 import { emptyRecordView, StoreDamagedError, type Backend, type RecordPin } from "../../storage/backend/index.js";
 import type { MvccStore, RangeScan, RangeSink, SliceLimits } from "../../storage/mvcc/index.js";
 

@@ -7,7 +7,7 @@
  *
  * One instance serves one range at a time and is used again.
  */
-import type { ReplyBatchWriter } from "../../native/index.js";
+import type { ReplyBatchWriter } from "../../platform/native/index.js";
 import { type RangeFields, SortOrder, SortTarget, writeVarint } from "../../proto/index.js";
 import {
   KeyValueReader,

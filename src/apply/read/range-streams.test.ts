@@ -1,7 +1,7 @@
 /** RangeStream calls at their bounds, in the midst of a message, and with each option beside Range. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CallKind } from "../../native/index.js";
+import { CallKind } from "../../platform/native/index.js";
 import {
   decodeRangeResponse,
   decodeRangeStreamResponse,

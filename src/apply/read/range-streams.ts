@@ -9,10 +9,10 @@
  * A sort target without an order sorts each message by itself, as etcd does: with more keys than one message holds,
  * some may come twice and others not at all (etcd refuses every other order).
  */
-import { type Clock, copyOf } from "../../base/index.js";
-import type { AuthStore } from "../../auth/index.js";
-import { ErrAuthOldRevision, ErrFutureRevision, type EtcdErrorClass } from "../../errors/index.js";
-import { ReplyKind, type ReplyBatchWriter } from "../../native/index.js";
+import { type Clock, copyOf } from "../../platform/base/index.js";
+import type { AuthStore } from "../../state/auth/index.js";
+import { ErrAuthOldRevision, ErrFutureRevision, type EtcdErrorClass } from "../../proto/errors/index.js";
+import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
 import { RangeFields, sizeVarint, SortTarget, writeVarint } from "../../proto/index.js";
 import {
   KeyValueReader,

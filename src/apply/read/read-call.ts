@@ -3,8 +3,8 @@
  * given; the first slice usually goes into the batch that all answers of a turn share, and a read that needs more
  * is done again, or goes on, with a batch of its own.
  */
-import { ErrFutureRevision, type EtcdErrorClass } from "../../errors/index.js";
-import { ReplyKind, type ReplyBatchWriter } from "../../native/index.js";
+import { ErrFutureRevision, type EtcdErrorClass } from "../../proto/errors/index.js";
+import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
 import type { MvccStore, SliceLimits } from "../../storage/mvcc/index.js";
 import { RangeReader } from "./range-reader.js";
 import type { Judge } from "../requests/judge.js";

@@ -4,8 +4,8 @@
  *
  *   start → step until true; then `refusal`, or a response that ends at `at`
  */
-import type { EtcdErrorClass } from "../../errors/index.js";
-import type { ReplyBatchWriter } from "../../native/index.js";
+import type { EtcdErrorClass } from "../../proto/errors/index.js";
+import type { ReplyBatchWriter } from "../../platform/native/index.js";
 import type { MvccStore, SliceLimits } from "../../storage/mvcc/index.js";
 import { CompareEvaluator } from "./compare.js";
 import { RangeReader } from "./range-reader.js";

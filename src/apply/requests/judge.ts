@@ -5,8 +5,8 @@
  *
  * Thread: apply. An entry is judged alike on all members: by its header, the auth store and the leases.
  */
-import { copyOf, hashOfBytes } from "../../base/index.js";
-import { Access, type AuthStore, compareBytes, type Rights } from "../../auth/index.js";
+import { copyOf, hashOfBytes } from "../../platform/base/index.js";
+import { Access, type AuthStore, compareBytes, type Rights } from "../../state/auth/index.js";
 import {
   type EtcdErrorClass,
   ErrAuthOldRevision,
@@ -14,8 +14,8 @@ import {
   ErrPermissionDenied,
   ErrUserEmpty,
   ErrUserNotFound,
-} from "../../errors/index.js";
-import type { LeaseTable } from "../../lease/index.js";
+} from "../../proto/errors/index.js";
+import type { LeaseTable } from "../../state/lease/index.js";
 import {
   CompareFields,
   CursorStack,

@@ -3,9 +3,9 @@
  * kept: on the hot path an observation is one look-up in a Map and a few additions.
  * What is counted elsewhere (store, backend) is read when the text is asked for.
  */
-import type { AuthStore } from "../../auth/index.js";
-import { memberIdText, type Member, type MembershipStore } from "../../membership/index.js";
-import type { Histogram, Metric, Registry, Value } from "../../metrics/index.js";
+import type { AuthStore } from "../../state/auth/index.js";
+import { memberIdText, type Member, type MembershipStore } from "../../state/membership/index.js";
+import type { Histogram, Metric, Registry, Value } from "../../platform/metrics/index.js";
 import { type PrefixQuota, RequestField } from "../../proto/index.js";
 import type { Backend, CommitReport } from "../../storage/backend/index.js";
 import type { MvccStore } from "../../storage/mvcc/index.js";

@@ -1,6 +1,6 @@
 /** What a client gets in place of an answer: revisions that cannot be read, responses that may not be sent. */
-import { ErrCompacted, ErrFutureRevision, GrpcCode, type EtcdErrorClass } from "../../errors/index.js";
-import type { ReplyBatchWriter } from "../../native/index.js";
+import { ErrCompacted, ErrFutureRevision, GrpcCode, type EtcdErrorClass } from "../../proto/errors/index.js";
+import type { ReplyBatchWriter } from "../../platform/native/index.js";
 import { RevisionStatus, type MvccStore } from "../../storage/mvcc/index.js";
 
 /** Of a Range; null: the revision can be read. */

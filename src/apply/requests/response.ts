@@ -2,7 +2,7 @@
  * Pieces of KV responses, written straight into the reply batch. `at` in, the new `at` out;
  * a function that may need more room than its caller asked `begin` for calls `ensure` itself.
  */
-import type { ReplyBatchWriter } from "../../native/index.js";
+import type { ReplyBatchWriter } from "../../platform/native/index.js";
 import { sizeVarint, writeVarint, writeVarint64 } from "../../proto/index.js";
 import type { KeyValueReader } from "../../storage/mvcc/index.js";
 

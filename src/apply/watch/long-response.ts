@@ -8,7 +8,7 @@
  * Invariants: one at a time, for the parts of two responses of a stream could not be told apart; the batch is not
  * changed meanwhile but by this.
  */
-import { fail } from "../../base/index.js";
+import { fail } from "../../platform/base/index.js";
 import type { EventBatch } from "./event-batch.js";
 import type { WatchResponses } from "./watch-responses.js";
 import type { WatchStream } from "./watch-stream.js";

@@ -1,6 +1,6 @@
 /** etcd's metrics of watches: numbers that are read when they are asked for, and how long sending took. */
-import type { Registry } from "../../metrics/index.js";
-import type { Clock } from "../../base/index.js";
+import type { Registry } from "../../platform/metrics/index.js";
+import type { Clock } from "../../platform/base/index.js";
 
 /** What they are read from. */
 export interface MeasuredWatches {

@@ -1,7 +1,7 @@
 /** The index of ranges against a list that is walked whole. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SeededPrng } from "../../base/index.js";
+import { SeededPrng } from "../../platform/base/index.js";
 import { RangeIndices, type RangeIndex } from "./range-index.js";
 import { WatchStream } from "./watch-stream.js";
 import { WatcherTable, type Watcher } from "./watcher-table.js";

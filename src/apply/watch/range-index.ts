@@ -7,7 +7,7 @@
  * knows the greatest end below it.
  * Invariant: a watcher is in one index at most; nothing is added or removed while `match` runs.
  */
-import { latin1Of, type Prng } from "../../base/index.js";
+import { latin1Of, type Prng } from "../../platform/base/index.js";
 import { Buckets } from "./buckets.js";
 import { none, type Watcher, type WatcherTable } from "./watcher-table.js";
 

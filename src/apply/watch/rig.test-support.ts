@@ -3,11 +3,11 @@
  * each stream takes what it is sent at once, or only when told (`slow`). Only tests import it.
  */
 import { createHash } from "node:crypto";
-import { AuthStore } from "../../auth/index.js";
-import { copyOf, SeededPrng, silentLogger } from "../../base/index.js";
-import { LeaseTable } from "../../lease/index.js";
-import { Registry } from "../../metrics/index.js";
-import { CallBatchReader, callHeaderBytes, CallKind, ReplyKind } from "../../native/index.js";
+import { AuthStore } from "../../state/auth/index.js";
+import { copyOf, SeededPrng, silentLogger } from "../../platform/base/index.js";
+import { LeaseTable } from "../../state/lease/index.js";
+import { Registry } from "../../platform/metrics/index.js";
+import { CallBatchReader, callHeaderBytes, CallKind, ReplyKind } from "../../platform/native/index.js";
 import {
   decodeWatchResponse,
   encodeWatchRequest,

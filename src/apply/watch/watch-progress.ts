@@ -3,7 +3,7 @@
  * interval, so that streams opened together do not tick together. One timer serves all; it rings at most each
  * `coarseMs`.
  */
-import type { Clock, Prng } from "../../base/index.js";
+import type { Clock, Prng } from "../../platform/base/index.js";
 import type { WatchStream } from "./watch-stream.js";
 
 const coarseMs = 20;

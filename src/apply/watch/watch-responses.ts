@@ -6,7 +6,7 @@
  * than `streamBytesMax`, and less when all such streams together have `totalBytesMax` outstanding. So a reader that
  * has stopped costs so many bytes and one response, and those who read go on.
  */
-import { ReplyKind, type ReplyBatchWriter } from "../../native/index.js";
+import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
 import { sizeVarint, writeVarint, writeVarint64 } from "../../proto/index.js";
 import { headerBytesMax, type HeaderWriter } from "../requests/response.js";
 import type { EventBatch } from "./event-batch.js";

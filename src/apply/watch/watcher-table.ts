@@ -10,7 +10,7 @@
  * A number is given out again when its watcher is gone: who keeps one for later also keeps by what to tell that it is
  * still the same one (the group, or the touch of its batch).
  */
-import { hashOfBytes, KeyBytes } from "../../base/index.js";
+import { hashOfBytes, KeyBytes } from "../../platform/base/index.js";
 import type { BucketLinks } from "./buckets.js";
 import { Slab } from "./slab.js";
 import type { WatchStream } from "./watch-stream.js";

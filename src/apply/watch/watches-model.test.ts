@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SeededPrng } from "../../base/index.js";
+import { SeededPrng } from "../../platform/base/index.js";
 import type { Event, WatchResponse } from "../../proto/index.js";
 import { usualLongLimits, type LongLimits } from "./long-response.js";
 import { textOf, WatchRig } from "./rig.test-support.js";

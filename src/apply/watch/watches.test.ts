@@ -1,7 +1,7 @@
 /** Requests and answers of watch streams, field by field. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { GrpcCode } from "../../errors/index.js";
+import { GrpcCode } from "../../proto/errors/index.js";
 import { CatchUp } from "./catch-up.js";
 import { usualLongLimits, type LongLimits } from "./long-response.js";
 import { eventsOf, revisionOf, textOf, WatchRig, type Client } from "./rig.test-support.js";

@@ -9,8 +9,8 @@
  *
  * Thread: apply.
  */
-import { ErrCompacted, ErrTooManyRequests, grpcCodeNames, unmarshalMessageError } from "../../errors/index.js";
-import { CallKind, ReplyBatchWriter, type CallBatchReader } from "../../native/index.js";
+import { ErrCompacted, ErrTooManyRequests, grpcCodeNames, unmarshalMessageError } from "../../proto/errors/index.js";
+import { CallKind, ReplyBatchWriter, type CallBatchReader } from "../../platform/native/index.js";
 import { decodeWatchRequest, validate, WatchRequestDescriptor, type WatchCreateRequest } from "../../proto/index.js";
 import { CatchUps } from "./catch-ups.js";
 import { EventBatch, type PreviousReads } from "./event-batch.js";
@@ -24,8 +24,8 @@ import { WatchResponses } from "./watch-responses.js";
 import { WatchStream } from "./watch-stream.js";
 import { none, watchIdOf, WatcherState, WatcherTable, type Watcher } from "./watcher-table.js";
 import { tooLargeError } from "../requests/refusals.js";
-import type { Clock, Prng } from "../../base/index.js";
-import type { Registry } from "../../metrics/index.js";
+import type { Clock, Prng } from "../../platform/base/index.js";
+import type { Registry } from "../../platform/metrics/index.js";
 import type { Backend } from "../../storage/backend/index.js";
 import type { MvccStore } from "../../storage/mvcc/index.js";
 import type { Judge } from "../requests/judge.js";

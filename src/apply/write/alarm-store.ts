@@ -3,7 +3,7 @@
  * AlarmMember, the value empty.
  * Thread: apply.
  */
-import type { AlarmBoard } from "../../base/index.js";
+import type { AlarmBoard } from "../../platform/base/index.js";
 import { AlarmType, decodeAlarmMember, encodeAlarmMember } from "../../proto/index.js";
 import { Bucket, type Backend } from "../../storage/backend/index.js";
 import type { ActiveAlarm } from "../messages/control.js";

@@ -1,7 +1,7 @@
 /** Seeded random requests to the applier and to a slow, obvious store: every answer must be equal, byte for byte. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SeededPrng } from "../../base/index.js";
+import { SeededPrng } from "../../platform/base/index.js";
 import {
   decodeDeleteRangeRequest,
   decodePutRequest,

@@ -1,9 +1,9 @@
 /** Entries: headers, errors, alarms, quota, membership, replay, and entries that end the member. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EntryBatch, EntryType, silentLogger, type LogFields } from "../../base/index.js";
-import { formatMember, formatPromoteContext, type Member } from "../../membership/index.js";
-import { GrpcCode } from "../../errors/index.js";
+import { EntryBatch, EntryType, silentLogger, type LogFields } from "../../platform/base/index.js";
+import { formatMember, formatPromoteContext, type Member } from "../../state/membership/index.js";
+import { GrpcCode } from "../../proto/errors/index.js";
 import {
   AlarmAction,
   AlarmType,
@@ -19,7 +19,7 @@ import {
   type RequestOpInit,
   type TxnResponse,
 } from "../../proto/index.js";
-import { fitsPassword } from "../../native/index.js";
+import { fitsPassword } from "../../platform/native/index.js";
 import { Bucket, MemoryBackend } from "../../storage/backend/index.js";
 import { clusterId, memberId, raftTerm, Rig } from "../rig.test-support.js";
 

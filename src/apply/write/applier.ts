@@ -7,12 +7,12 @@
  * Invariants: indexes are consecutive; an entry at or below the backend's consistent index changes nothing again;
  * a call named with an entry gets exactly one answer; effects depend on the log alone.
  */
-import { assert, type Clock, EntryType, fail, type Logger } from "../../base/index.js";
-import { ErrCompacted, ErrCorrupt, ErrKeyNotFound, ErrNoSpace, type EtcdErrorClass } from "../../errors/index.js";
-import type { AuthStore } from "../../auth/index.js";
-import type { LeaseTable } from "../../lease/index.js";
-import type { MembershipStore } from "../../membership/index.js";
-import { ReplyKind, type ReplyBatchWriter } from "../../native/index.js";
+import { assert, type Clock, EntryType, fail, type Logger } from "../../platform/base/index.js";
+import { ErrCompacted, ErrCorrupt, ErrKeyNotFound, ErrNoSpace, type EtcdErrorClass } from "../../proto/errors/index.js";
+import type { AuthStore } from "../../state/auth/index.js";
+import type { LeaseTable } from "../../state/lease/index.js";
+import type { MembershipStore } from "../../state/membership/index.js";
+import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
 import {
   AlarmType,
   DeleteRangeFields,

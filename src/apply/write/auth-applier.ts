@@ -3,9 +3,9 @@
  * sends the answer, so that a client's next call finds this member knowing of it.
  * Requests that only read, which no server of this version proposes, have no effect.
  */
-import { copyOf } from "../../base/index.js";
-import type { AuthStore } from "../../auth/index.js";
-import { type EtcdErrorClass, ErrAuthFailed, ErrAuthNotEnabled } from "../../errors/index.js";
+import { copyOf } from "../../platform/base/index.js";
+import type { AuthStore } from "../../state/auth/index.js";
+import { type EtcdErrorClass, ErrAuthFailed, ErrAuthNotEnabled } from "../../proto/errors/index.js";
 import {
   decodeAuthRoleAddRequest,
   decodeAuthRoleDeleteRequest,
@@ -20,8 +20,8 @@ import {
   RequestField,
   type AuthUserAddRequest,
 } from "../../proto/index.js";
-import type { MembershipStore } from "../../membership/index.js";
-import { hashPassword } from "../../native/index.js";
+import type { MembershipStore } from "../../state/membership/index.js";
+import { hashPassword } from "../../platform/native/index.js";
 import type { MvccStore } from "../../storage/mvcc/index.js";
 import type { TenantStore } from "./tenant-store.js";
 import type { FromApply, Login } from "../messages/control.js";

@@ -2,8 +2,8 @@
  * Entries about the cluster rather than its keys: membership, attributes, versions, alarms.
  * They are rare, so they are decoded whole; main hears of each by the worker's port.
  */
-import { parseConfChangeContext, type ConfChange, type MembershipStore } from "../../membership/index.js";
-import { ReplyKind, type ReplyBatchWriter } from "../../native/index.js";
+import { parseConfChangeContext, type ConfChange, type MembershipStore } from "../../state/membership/index.js";
+import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
 import {
   AlarmAction,
   type AlarmRequest,

@@ -2,8 +2,8 @@
  * Puts within an open write transaction, and their responses' bodies.
  * Whoever calls has begun the transaction, writes what stands around the body, and ends the transaction.
  */
-import { ErrKeyNotFound, ErrLeaseNotFound, type EtcdErrorClass } from "../../errors/index.js";
-import type { ReplyBatchWriter } from "../../native/index.js";
+import { ErrKeyNotFound, ErrLeaseNotFound, type EtcdErrorClass } from "../../proto/errors/index.js";
+import type { ReplyBatchWriter } from "../../platform/native/index.js";
 import { emptyRecordView } from "../../storage/backend/index.js";
 import { KeyValueReader, type MvccStore } from "../../storage/mvcc/index.js";
 import { writeDelimited } from "../requests/response.js";

@@ -3,8 +3,8 @@
  * A revoke deletes the keys in the order of their names, all in one revision, then the lease; it goes in slices, as a
  * lease may have any number of keys.
  */
-import { ErrLeaseNotFound, type EtcdErrorClass } from "../../errors/index.js";
-import type { LeaseTable } from "../../lease/index.js";
+import { ErrLeaseNotFound, type EtcdErrorClass } from "../../proto/errors/index.js";
+import type { LeaseTable } from "../../state/lease/index.js";
 import type { MvccStore } from "../../storage/mvcc/index.js";
 import { FieldCursor } from "../../proto/index.js";
 import type { Judge } from "../requests/judge.js";

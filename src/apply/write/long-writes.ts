@@ -4,8 +4,8 @@
  *
  *   beginDelete | beginTxn → step until true; then `refusal`, or it has been answered
  */
-import type { EtcdErrorClass } from "../../errors/index.js";
-import { ReplyBatchWriter, ReplyKind } from "../../native/index.js";
+import type { EtcdErrorClass } from "../../proto/errors/index.js";
+import { ReplyBatchWriter, ReplyKind } from "../../platform/native/index.js";
 import type { MvccStore, SliceLimits } from "../../storage/mvcc/index.js";
 import { KvWriter, type KvWriterOptions } from "./kv-writer.js";
 import { RangeDeleter } from "./range-deleter.js";

@@ -4,8 +4,8 @@
  * the next one, not for itself.
  * Thread: apply.
  */
-import { PrefixMap, quoteBytes, type PrefixEntry } from "../../base/index.js";
-import { type EtcdErrorClass, prefixQuotaExceeded } from "../../errors/index.js";
+import { PrefixMap, quoteBytes, type PrefixEntry } from "../../platform/base/index.js";
+import { type EtcdErrorClass, prefixQuotaExceeded } from "../../proto/errors/index.js";
 import type { PrefixQuota, PutFields } from "../../proto/index.js";
 import type { LiveUsage, MvccStore, ValueListener } from "../../storage/mvcc/index.js";
 

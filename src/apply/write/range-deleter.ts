@@ -4,7 +4,7 @@
  *
  *   start → step until true; then the response ends at `at`
  */
-import type { ReplyBatchWriter } from "../../native/index.js";
+import type { ReplyBatchWriter } from "../../platform/native/index.js";
 import { type DeleteRangeFields, writeVarint } from "../../proto/index.js";
 import type { MvccStore, RangeQuery, RangeScan, RangeSink, SliceLimits } from "../../storage/mvcc/index.js";
 import { copyBytes, writeDelimited } from "../requests/response.js";

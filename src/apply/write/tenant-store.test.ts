@@ -1,10 +1,10 @@
 /** Quotas by prefix: what is refused, what is counted after a restart, and when settings are in force at all. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EntryType } from "../../base/index.js";
-import { Access } from "../../auth/index.js";
-import { GrpcCode } from "../../errors/index.js";
-import { formatMember } from "../../membership/index.js";
+import { EntryType } from "../../platform/base/index.js";
+import { Access } from "../../state/auth/index.js";
+import { GrpcCode } from "../../proto/errors/index.js";
+import { formatMember } from "../../state/membership/index.js";
 import { encodeRaftConfChange, PermissionType, type PrefixQuotaInit, type RequestOpInit } from "../../proto/index.js";
 import { Bucket, MemoryBackend } from "../../storage/backend/index.js";
 import { Rig } from "../rig.test-support.js";

@@ -8,8 +8,8 @@
  * server/). What an etcd has made of a copy of such data has other members by now: there the settings are void.
  * Thread: apply.
  */
-import type { AuthStore, RoleExtensions } from "../../auth/index.js";
-import { copyOf, type Logger } from "../../base/index.js";
+import type { AuthStore, RoleExtensions } from "../../state/auth/index.js";
+import { copyOf, type Logger } from "../../platform/base/index.js";
 import {
   ErrMembersChanged,
   ErrRoleNotFound,
@@ -17,7 +17,7 @@ import {
   ErrTenantSettingNotFound,
   ErrTooManyTenantSettings,
   type EtcdErrorClass,
-} from "../../errors/index.js";
+} from "../../proto/errors/index.js";
 import {
   decodeTenantChangeRequest,
   decodeTenantSettings,

@@ -10,9 +10,9 @@
  *
  * the last two within the write transaction that the caller has begun.
  */
-import { fail } from "../../base/index.js";
-import { ErrLeaseNotFound, type EtcdErrorClass } from "../../errors/index.js";
-import type { ReplyBatchWriter } from "../../native/index.js";
+import { fail } from "../../platform/base/index.js";
+import { ErrLeaseNotFound, type EtcdErrorClass } from "../../proto/errors/index.js";
+import type { ReplyBatchWriter } from "../../platform/native/index.js";
 import { RevisionStatus, type MvccStore } from "../../storage/mvcc/index.js";
 import type { KvWriter } from "./kv-writer.js";
 import { RangeDeleter } from "./range-deleter.js";

@@ -8,13 +8,13 @@ import { dirname, join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { ApplyMessageWriter, ApplyThread, type FromApply } from "../../apply/index.js";
 import { BackupError, revisionOf, type StateBuilder } from "../../backup/index.js";
-import { silentLogger, type EntryBatch } from "../../base/index.js";
-import { BoltFile } from "../../bolt/index.js";
-import { Registry } from "../../metrics/index.js";
-import { crc32c, Mailbox } from "../../native/index.js";
+import { silentLogger, type EntryBatch } from "../../platform/base/index.js";
+import { BoltFile } from "../../storage/bolt/index.js";
+import { Registry } from "../../platform/metrics/index.js";
+import { crc32c, Mailbox } from "../../platform/native/index.js";
 import { copyFile, digestBytes } from "../../storage/snap/index.js";
 import { quotaFor } from "../disk/new-folder.js";
-import { writeBoltFile } from "../disk/to-etcd.js";
+import { writeBoltFile } from "../offline/to-etcd.js";
 
 const mailboxBytes = 64 << 20;
 /** Maximum number of bytes sent to apply before waiting for it. */

@@ -6,12 +6,12 @@ import { join } from "node:path";
 import type { MessagePort } from "node:worker_threads";
 import { test } from "node:test";
 import type { BackupState } from "../../backup/index.js";
-import { silentLogger, type Logger } from "../../base/index.js";
+import { silentLogger, type Logger } from "../../platform/base/index.js";
 import type { BackupInit } from "../../jobs/index.js";
-import { Registry } from "../../metrics/index.js";
+import { Registry } from "../../platform/metrics/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import { emptyProgress } from "../../apply/index.js";
-import { ReplayedLog } from "../disk/bootstrap.js";
+import { ReplayedLog } from "../bootstrap/bootstrap.js";
 import { Backups } from "./backups.js";
 
 const noon = Date.UTC(2026, 11, 20, 12);

@@ -13,12 +13,12 @@ import {
   type BackupState,
   type Point,
 } from "../../backup/index.js";
-import type { EntryBatch, Logger, Environment } from "../../base/index.js";
-import type { Config } from "../../config/index.js";
+import type { EntryBatch, Logger, Environment } from "../../platform/base/index.js";
+import type { Config } from "../../platform/config/index.js";
 import type { BackupQuestion, FromBackup, JobPool, SnapshotClient, ToBackup } from "../../jobs/index.js";
-import { memberIdText } from "../../membership/index.js";
-import type { Registry, Value } from "../../metrics/index.js";
-import type { OpenedStorage } from "../disk/storage.js";
+import { memberIdText } from "../../state/membership/index.js";
+import type { Registry, Value } from "../../platform/metrics/index.js";
+import type { OpenedStorage } from "../bootstrap/storage.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import { CommittedEntries } from "./committed-entries.js";
 import { LeaderCheck, type BackupQuery } from "./leader-check.js";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { readBatches } from "../../backup/index.js";
-import { EntryBatch, EntryType } from "../../base/index.js";
+import { EntryBatch, EntryType } from "../../platform/base/index.js";
 import { CommittedEntries } from "./committed-entries.js";
 
 const batchOf = (firstIndex: number, count: number, entryBytes = 10): EntryBatch =>

@@ -6,7 +6,7 @@
  * Thread: main. Invariant: stretches are consecutive.
  */
 import type { ApplyProgress } from "../../apply/index.js";
-import type { EntryBatch } from "../../base/index.js";
+import type { EntryBatch } from "../../platform/base/index.js";
 import { encodeBatches, type EntriesPart, type Point, type TimedBatch } from "../../backup/index.js";
 
 const bytesMax = 64 << 20;

@@ -1,6 +1,6 @@
 /** Lets a follower notice that its leader makes no backups: it is etcd, or runs without --backup-to. Thread: main. */
-import type { Logger } from "../../base/index.js";
-import { memberIdText, type Member } from "../../membership/index.js";
+import type { Logger } from "../../platform/base/index.js";
+import { memberIdText, type Member } from "../../state/membership/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 
 /** Ticks between two queries of the same leader, which may not have responded or may have restarted with other flags. */

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { Lineage } from "../../backup/index.js";
-import { EntryBatch, EntryType, silentLogger } from "../../base/index.js";
+import { EntryBatch, EntryType, silentLogger } from "../../platform/base/index.js";
 import { emptyConfState } from "../../proto/index.js";
 import { LineageFile } from "./lineage-file.js";
 

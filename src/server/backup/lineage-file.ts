@@ -8,8 +8,8 @@
 import { readFileSync } from "node:fs";
 import { rename, writeFile } from "node:fs/promises";
 import { decodeCheckedJson, encodeCheckedJson, Lineage, type Segment } from "../../backup/index.js";
-import type { EntryBatch, Logger } from "../../base/index.js";
-import type { ReplayedLog } from "../disk/bootstrap.js";
+import type { EntryBatch, Logger } from "../../platform/base/index.js";
+import type { ReplayedLog } from "../bootstrap/bootstrap.js";
 
 export interface LineageFileOptions {
   readonly path: string;

@@ -1,6 +1,6 @@
 /** The options with which a member opens its backup destination. Thread: main, at startup. */
 import { readKeyFile, type StoreOptions } from "../../backup/index.js";
-import type { Config } from "../../config/index.js";
+import type { Config } from "../../platform/config/index.js";
 
 export type DestinationOptions = Omit<StoreOptions, "environment" | "writer">;
 

@@ -1,5 +1,5 @@
 /** Other members for tests: what they are asked is kept, and answered by the test. */
-import type { Member } from "../../membership/index.js";
+import type { Member } from "../../state/membership/index.js";
 import type { PeerAnswer, PeerAnswerDone, PeerNetwork, PeerQuestion, PeerTopic } from "../../peer/index.js";
 
 export interface AskedQuestion {

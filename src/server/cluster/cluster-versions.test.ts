@@ -1,8 +1,8 @@
 /** What version a leader decides on (etcd's version monitor), with stand-ins for the log and the other members. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { silentLogger } from "../../base/index.js";
-import type { Member } from "../../membership/index.js";
+import { silentLogger } from "../../platform/base/index.js";
+import type { Member } from "../../state/membership/index.js";
 import { decodeClusterVersionSetRequest, decodeDowngradeInfoSetRequest } from "../../proto/index.js";
 import type { Barriers } from "../requests/barriers.js";
 import { AskedPeers } from "./asked-peers.test-support.js";

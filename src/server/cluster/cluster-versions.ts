@@ -3,7 +3,7 @@
  * one minor version when a downgrade is enabled (etcd's version monitor).
  * Thread: main.
  */
-import type { Logger } from "../../base/index.js";
+import type { Logger } from "../../platform/base/index.js";
 import {
   clusterVersionText,
   compareMajorMinor,
@@ -11,7 +11,7 @@ import {
   parseVersion,
   serverVersionText,
   type Version,
-} from "../../membership/index.js";
+} from "../../state/membership/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 import { encodeClusterVersionSetRequest, encodeDowngradeInfoSetRequest, RequestField } from "../../proto/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";

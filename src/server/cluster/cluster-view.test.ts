@@ -1,7 +1,7 @@
 /** Whom a member speaks with while it learns of its cluster. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Member } from "../../membership/index.js";
+import type { Member } from "../../state/membership/index.js";
 import { ClusterView } from "./cluster-view.js";
 
 const member = (id: bigint): Member => ({

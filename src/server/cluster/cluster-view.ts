@@ -3,7 +3,7 @@
  * Apply owns the state and tells of each change in the order of the log.
  * Thread: main.
  */
-import type { DowngradeInfo, Member, Membership } from "../../membership/index.js";
+import type { DowngradeInfo, Member, Membership } from "../../state/membership/index.js";
 
 /** What apply had at its start. */
 export interface ClusterState {

@@ -1,9 +1,9 @@
 /** Which of etcd's time-outs a late proposal gets (etcdserver's parseProposeCtxErr), and conf changes without a leader. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { silentLogger } from "../../base/index.js";
-import { loadConfig, type Config } from "../../config/index.js";
-import type { Member } from "../../membership/index.js";
+import { silentLogger } from "../../platform/base/index.js";
+import { loadConfig, type Config } from "../../platform/config/index.js";
+import type { Member } from "../../state/membership/index.js";
 import { NoNetwork } from "../../peer/index.js";
 import { none } from "../../raft/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";

@@ -3,19 +3,19 @@
  * who should, and calls that only the leader can answer. Built of parts of one purpose each; `MemberCore` feeds it.
  * Thread: main.
  */
-import type { Logger } from "../../base/index.js";
-import type { Config } from "../../config/index.js";
+import type { Logger } from "../../platform/base/index.js";
+import type { Config } from "../../platform/config/index.js";
 import {
   ErrTimeout,
   ErrTimeoutDueToConnectionLost,
   ErrTimeoutDueToLeaderFail,
   type EtcdError,
-} from "../../errors/index.js";
+} from "../../proto/errors/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 import { none } from "../../raft/index.js";
 import type { ApplyEvent } from "../requests/apply-client.js";
 import { Barriers } from "../requests/barriers.js";
-import type { MemberIdentity } from "../disk/bootstrap.js";
+import type { MemberIdentity } from "../bootstrap/bootstrap.js";
 import { ClusterVersions } from "./cluster-versions.js";
 import { ClusterView, type ClusterState } from "./cluster-view.js";
 import { ConfChanges } from "./conf-changes.js";

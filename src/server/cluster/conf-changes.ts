@@ -3,9 +3,9 @@
  * They have no limit of the server's own; a caller that gives up only stops waiting (etcd's configure).
  * Thread: main.
  */
-import { EntryType, type Logger } from "../../base/index.js";
-import { ErrProposalDropped, errorOf, type EtcdError, type GrpcCode } from "../../errors/index.js";
-import { memberIdText, type Member } from "../../membership/index.js";
+import { EntryType, type Logger } from "../../platform/base/index.js";
+import { ErrProposalDropped, errorOf, type EtcdError, type GrpcCode } from "../../proto/errors/index.js";
+import { memberIdText, type Member } from "../../state/membership/index.js";
 import { type ConfChangeType, encodeRaftConfChange } from "../../proto/index.js";
 import { none, type RawNode } from "../../raft/index.js";
 import type { ApplyEvent } from "../requests/apply-client.js";

@@ -1,5 +1,5 @@
 /** Who has been connected with this member for how long (etcd's etcdserver/util.go). */
-import type { Member } from "../../membership/index.js";
+import type { Member } from "../../state/membership/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 
 type Connections = Pick<PeerNetwork, "activeSince">;

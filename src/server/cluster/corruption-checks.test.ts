@@ -1,9 +1,15 @@
 /** Corruption checks: which difference between members leads to what; the other members are stand-ins. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { silentLogger, type Logger } from "../../base/index.js";
-import { ErrClusterIdMismatch, ErrCompacted, ErrFutureRevision, ErrTimeout, EtcdError } from "../../errors/index.js";
-import type { Member } from "../../membership/index.js";
+import { silentLogger, type Logger } from "../../platform/base/index.js";
+import {
+  ErrClusterIdMismatch,
+  ErrCompacted,
+  ErrFutureRevision,
+  ErrTimeout,
+  EtcdError,
+} from "../../proto/errors/index.js";
+import type { Member } from "../../state/membership/index.js";
 import { decodeAlarmRequest } from "../../proto/index.js";
 import type { PeerHash } from "../../peer/index.js";
 import type { KeyValueHash } from "../../storage/mvcc/index.js";

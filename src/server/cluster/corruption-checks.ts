@@ -11,10 +11,10 @@
  *
  * Thread: main. No clock of its own: the time comes with each tick.
  */
-import type { Logger } from "../../base/index.js";
-import { printDuration } from "../../config/index.js";
-import { ErrClusterIdMismatch, ErrCompacted, ErrFutureRevision, EtcdError } from "../../errors/index.js";
-import { memberIdText, type Member } from "../../membership/index.js";
+import type { Logger } from "../../platform/base/index.js";
+import { printDuration } from "../../platform/config/index.js";
+import { ErrClusterIdMismatch, ErrCompacted, ErrFutureRevision, EtcdError } from "../../proto/errors/index.js";
+import { memberIdText, type Member } from "../../state/membership/index.js";
 import type { PeerAnswer, PeerHash, PeerNetwork } from "../../peer/index.js";
 import { AlarmAction, AlarmType, encodeAlarmRequest, RequestField } from "../../proto/index.js";
 import type { KeyValueHash } from "../../storage/mvcc/index.js";

@@ -1,8 +1,8 @@
 /** Downgrade calls: in which order they are judged, and what ends their wait; the log and apply are stand-ins. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { silentLogger, type Logger } from "../../base/index.js";
-import { ErrTimeout, type EtcdError } from "../../errors/index.js";
+import { silentLogger, type Logger } from "../../platform/base/index.js";
+import { ErrTimeout, type EtcdError } from "../../proto/errors/index.js";
 import { decodeDowngradeInfoSetRequest } from "../../proto/index.js";
 import type { BarrierDone, Barriers } from "../requests/barriers.js";
 import { ClusterView } from "./cluster-view.js";

@@ -12,15 +12,15 @@ import {
   ErrUnknownMethod,
   ErrWrongDowngradeVersionFormat,
   type EtcdError,
-} from "../../errors/index.js";
-import type { Logger } from "../../base/index.js";
+} from "../../proto/errors/index.js";
+import type { Logger } from "../../platform/base/index.js";
 import {
   clusterVersionText,
   compareMajorMinor,
   parseVersion,
   type DowngradeInfo,
   type Version,
-} from "../../membership/index.js";
+} from "../../state/membership/index.js";
 import { encodeDowngradeInfoSetRequest, RequestField } from "../../proto/index.js";
 import type { Barriers } from "../requests/barriers.js";
 import type { Requests } from "../requests/requests.js";

@@ -1,8 +1,8 @@
 /** Whom a leader hands leadership to, and when; Raft and the other members are stand-ins. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { silentLogger } from "../../base/index.js";
-import type { Member } from "../../membership/index.js";
+import { silentLogger } from "../../platform/base/index.js";
+import type { Member } from "../../state/membership/index.js";
 import type { Status } from "../../raft/index.js";
 import { ClusterView } from "./cluster-view.js";
 import { LeaderTransfer } from "./leader-transfer.js";

@@ -9,15 +9,15 @@
  *
  * Thread: main.
  */
-import type { Logger } from "../../base/index.js";
+import type { Logger } from "../../platform/base/index.js";
 import {
   ErrBadLeaderTransferee,
   ErrNotLeader,
   ErrTimeoutLeaderTransfer,
   ErrUnhealthy,
   type EtcdError,
-} from "../../errors/index.js";
-import { memberIdText } from "../../membership/index.js";
+} from "../../proto/errors/index.js";
+import { memberIdText } from "../../state/membership/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 import type { RawNode, Status } from "../../raft/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { silentLogger } from "../../base/index.js";
-import { loadConfig, type Config } from "../../config/index.js";
+import { silentLogger } from "../../platform/base/index.js";
+import { loadConfig, type Config } from "../../platform/config/index.js";
 import { decodeAlarmRequest } from "../../proto/index.js";
 import { Publisher } from "./publisher.js";
 

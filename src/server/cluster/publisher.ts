@@ -4,10 +4,10 @@
  *
  * Thread: main. Each is proposed again until it has been applied.
  */
-import type { Logger } from "../../base/index.js";
-import type { Config } from "../../config/index.js";
-import { memberIdText, type Member } from "../../membership/index.js";
-import type { MemberIdentity } from "../disk/bootstrap.js";
+import type { Logger } from "../../platform/base/index.js";
+import type { Config } from "../../platform/config/index.js";
+import { memberIdText, type Member } from "../../state/membership/index.js";
+import type { MemberIdentity } from "../bootstrap/bootstrap.js";
 import type { ShortageMark } from "../disk/shortage-mark.js";
 import type { Requests } from "../requests/requests.js";
 import { encodeAlarmRequest, encodeClusterMemberAttrSetRequest, RequestField } from "../../proto/index.js";

@@ -1,8 +1,8 @@
 /** etcd's checks at the member that is asked, with a stand-in for Raft, apply and the other members. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { silentLogger } from "../../base/index.js";
-import type { Member } from "../../membership/index.js";
+import { silentLogger } from "../../platform/base/index.js";
+import type { Member } from "../../state/membership/index.js";
 import type { Status } from "../../raft/index.js";
 import type { Barriers } from "../requests/barriers.js";
 import { AskedPeers } from "./asked-peers.test-support.js";

@@ -10,8 +10,8 @@ import {
   ErrMemberNotFound,
   ErrUnhealthy,
   type EtcdError,
-} from "../../errors/index.js";
-import type { Logger } from "../../base/index.js";
+} from "../../proto/errors/index.js";
+import type { Logger } from "../../platform/base/index.js";
 import {
   formatMember,
   formatPromoteContext,
@@ -22,7 +22,7 @@ import {
   readyToPromote,
   readyToRemoveVoter,
   type Member,
-} from "../../membership/index.js";
+} from "../../state/membership/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 import type { RawNode } from "../../raft/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";

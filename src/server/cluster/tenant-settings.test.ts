@@ -1,8 +1,8 @@
 /** The first setting for tenants: all members are asked whether they know it, and one that does not is named. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { EtcdError } from "../../errors/index.js";
-import type { Member } from "../../membership/index.js";
+import type { EtcdError } from "../../proto/errors/index.js";
+import type { Member } from "../../state/membership/index.js";
 import { decodeTenantChangeRequest, encodeTenantChangeRequest, newTenantSetting } from "../../proto/index.js";
 import { AskedPeers } from "./asked-peers.test-support.js";
 import { ClusterView } from "./cluster-view.js";

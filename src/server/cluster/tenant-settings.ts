@@ -5,8 +5,8 @@
  * Thread: main.
  */
 import type { TenantState } from "../../apply/index.js";
-import { type EtcdError, memberWithoutTenants } from "../../errors/index.js";
-import { memberIdText, type Member } from "../../membership/index.js";
+import { type EtcdError, memberWithoutTenants } from "../../proto/errors/index.js";
+import { memberIdText, type Member } from "../../state/membership/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 import {
   decodeTenantChangeRequest,

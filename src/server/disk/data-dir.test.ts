@@ -3,7 +3,7 @@ import { chmodSync, existsSync, mkdirSync, mkdtempSync, rmSync, statSync, writeF
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, test } from "node:test";
-import { silentLogger } from "../../base/index.js";
+import { silentLogger } from "../../platform/base/index.js";
 import { fileFormatOf } from "../../storage/snap/index.js";
 import { DataDirError, LogLossError } from "./data-access.js";
 import {

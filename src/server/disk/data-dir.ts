@@ -4,8 +4,8 @@
  */
 import { existsSync, readFileSync, renameSync, rmSync, statSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
-import { syncPath, type Logger } from "../../base/index.js";
-import { DirLock } from "../../native/index.js";
+import { syncPath, type Logger } from "../../platform/base/index.js";
+import { DirLock } from "../../platform/native/index.js";
 import {
   emptyEnvironment,
   environmentLockPath,

@@ -2,8 +2,8 @@
  * Keeps the database's file in memory (--memory-mlock), as it grows and when another takes its place.
  * Thread: main; what is to be read from the disk for it is read on a thread of libuv's pool.
  */
-import type { Logger } from "../../base/index.js";
-import { memoryLockOf, type MemoryLock } from "../../native/index.js";
+import type { Logger } from "../../platform/base/index.js";
+import { memoryLockOf, type MemoryLock } from "../../platform/native/index.js";
 
 const lookMs = 1000;
 

@@ -1,7 +1,7 @@
 /** Classifies what a data directory holds, and explains the combinations that no member can start from. Changes nothing. */
 import { existsSync, readFileSync, statSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { BoltError, BoltFile } from "../../bolt/index.js";
+import { BoltError, BoltFile } from "../../storage/bolt/index.js";
 import { Bucket, decodeUint64, metaKey } from "../../storage/backend/index.js";
 import { etcdSegments } from "../../storage/etcd-log/index.js";
 import { entriesOf, fileFormatOf, valueOf, type FileFormat } from "../../storage/snap/index.js";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { EntryBatch } from "../../base/index.js";
+import { EntryBatch } from "../../platform/base/index.js";
 import { DiskSpace } from "./disk-space.js";
 
 const mib = 1 << 20;

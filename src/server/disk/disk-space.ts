@@ -6,7 +6,7 @@
  * The log has a reserve of its own, its prepared segment, and tells when it cannot prepare the next; either shortage
  * counts. Thread: main.
  */
-import type { EntryBatch } from "../../base/index.js";
+import type { EntryBatch } from "../../platform/base/index.js";
 import { volumeShares, type VolumeSpace } from "../../storage/backend/index.js";
 
 /** What a client writes is written twice: to the log and to the database. */

@@ -1,7 +1,7 @@
 /** File operations that are on disk when they return. */
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { dirname, resolve } from "node:path";
-import { keepOwner, syncPath } from "../../base/index.js";
+import { keepOwner, syncPath } from "../../platform/base/index.js";
 
 /** Writes a small file. Not atomic: a crash can leave it empty. */
 export function writeDurably(path: string, text: string): void {

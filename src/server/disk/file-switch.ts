@@ -17,7 +17,7 @@
 import { randomBytes } from "node:crypto";
 import { existsSync, linkSync, readdirSync, readFileSync, renameSync, rmSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
-import { assert, keepOwner, syncPath } from "../../base/index.js";
+import { assert, keepOwner, syncPath } from "../../platform/base/index.js";
 import { environmentLockPath } from "../../storage/backend/index.js";
 import { DataDirError, filesIn } from "./data-access.js";
 import { makeSubdirectory, writeDurably } from "./durable-files.js";

@@ -3,7 +3,7 @@
  * The file formats are the same. One rename commits the migration; the steps before and after it can be repeated.
  */
 import { existsSync, linkSync, lstatSync, readdirSync, renameSync, rmdirSync, rmSync, statSync } from "node:fs";
-import { syncPath, type Logger } from "../../base/index.js";
+import { syncPath, type Logger } from "../../platform/base/index.js";
 import { DataDirError, filesIn } from "./data-access.js";
 import { makeSubdirectory } from "./durable-files.js";
 import { locateDatabase, type MemberPaths } from "./member-paths.js";

@@ -5,7 +5,7 @@
  *
  * Thread: main. Invariant: a mark lies neither above what LMDB has flushed nor above what Raft knows to be applied.
  */
-import { EntryType, type EntryBatch } from "../../base/index.js";
+import { EntryType, type EntryBatch } from "../../platform/base/index.js";
 import type { RawNode, Snapshot } from "../../raft/index.js";
 import type { ConfState } from "../../proto/index.js";
 

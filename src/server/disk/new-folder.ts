@@ -7,10 +7,10 @@
 import { randomBytes } from "node:crypto";
 import { existsSync, readdirSync, renameSync, rmdirSync, rmSync, statSync } from "node:fs";
 import { basename, join } from "node:path";
-import { silentLogger, syncPath } from "../../base/index.js";
+import { silentLogger, syncPath } from "../../platform/base/index.js";
 import { placeholderContent } from "../../storage/snap/index.js";
 import { Wal } from "../../storage/wal/index.js";
-import { encodeLogMetadata, type MemberIdentity } from "./bootstrap.js";
+import { encodeLogMetadata, type MemberIdentity } from "../bootstrap/bootstrap.js";
 import {
   guardWal,
   holdDataDir,

@@ -4,7 +4,7 @@
  * Thread: main.
  */
 import { Quota, requestCost, type ActiveAlarm } from "../../apply/index.js";
-import { ErrNoSpace } from "../../errors/index.js";
+import { ErrNoSpace } from "../../proto/errors/index.js";
 import { AlarmType } from "../../proto/index.js";
 import type { MemberSurroundings } from "../member/member-surroundings.js";
 import type { Publisher } from "../cluster/publisher.js";

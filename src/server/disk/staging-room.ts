@@ -1,8 +1,8 @@
 /** Checks for disk space before a restore or conversion writes anything large. */
 import { statSync } from "node:fs";
 import { dirname } from "node:path";
-import { bytesText } from "../../base/index.js";
-import type { BoltFile } from "../../bolt/index.js";
+import { bytesText } from "../../platform/base/index.js";
+import type { BoltFile } from "../../storage/bolt/index.js";
 import { buckets, rebuildRoom, spaceOf, volumeShares } from "../../storage/backend/index.js";
 import { entriesOf } from "../../storage/snap/index.js";
 import type { DataFolders } from "./member-paths.js";

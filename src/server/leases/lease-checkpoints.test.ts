@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { JudgedOp } from "../../apply/index.js";
-import { ErrTimeout } from "../../errors/index.js";
+import { ErrTimeout } from "../../proto/errors/index.js";
 import { LeaseRig, other } from "./lease-rig.test-support.js";
 
 const checkpoint = -1;

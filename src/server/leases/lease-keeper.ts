@@ -8,10 +8,10 @@
  * end together do not push aside what clients ask for.
  */
 import { appliedBefore, JudgedCallWriter, JudgedOp, readLeaseEvents } from "../../apply/index.js";
-import type { Prng } from "../../base/index.js";
-import type { Config } from "../../config/index.js";
-import type { EtcdError } from "../../errors/index.js";
-import { LeaseClock, leaseIdOf, Renewal, signedLeaseIdOf, writeVarintHalves } from "../../lease/index.js";
+import type { Prng } from "../../platform/base/index.js";
+import type { Config } from "../../platform/config/index.js";
+import type { EtcdError } from "../../proto/errors/index.js";
+import { LeaseClock, leaseIdOf, Renewal, signedLeaseIdOf, writeVarintHalves } from "../../state/lease/index.js";
 import type { LeaseStatus, PeerNetwork } from "../../peer/index.js";
 import {
   encodeLeaseCheckpointRequest,

@@ -1,8 +1,8 @@
 /** A lease keeper with a stand-in for apply, other members and the clock. */
 import assert from "node:assert/strict";
-import { copyOf, SeededPrng } from "../../base/index.js";
-import type { Member } from "../../membership/index.js";
-import { callHeaderBytes, CallBatchReader } from "../../native/index.js";
+import { copyOf, SeededPrng } from "../../platform/base/index.js";
+import type { Member } from "../../state/membership/index.js";
+import { callHeaderBytes, CallBatchReader } from "../../platform/native/index.js";
 import { decodeLeaseCheckpointRequest } from "../../proto/index.js";
 import type { BarrierDone } from "../requests/barriers.js";
 import { LeaderCalls } from "../requests/leader-calls.js";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { silentLogger } from "../../base/index.js";
+import { silentLogger } from "../../platform/base/index.js";
 import { CommitMonitor } from "./commit-monitor.js";
 
 const backendStall = "backend commits are not completing";

@@ -4,8 +4,8 @@
  * thread that hangs.
  * Thread: main.
  */
-import type { Logger } from "../../base/index.js";
-import type { Config } from "../../config/index.js";
+import type { Logger } from "../../platform/base/index.js";
+import type { Config } from "../../platform/config/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import { requestTimeoutMs } from "../requests/requests.js";
 

@@ -2,18 +2,24 @@
  * One member on this machine: its data folder, WAL and apply thread, the clock, and the core that runs on them.
  * Thread: main.
  */
-import { AlarmBoard, SeededPrng, type Logger, type ProfileQuestion, type Environment } from "../../base/index.js";
-import { hasFeature, type Config } from "../../config/index.js";
-import { openTokens, type Tokens } from "../../auth/index.js";
+import {
+  AlarmBoard,
+  SeededPrng,
+  type Logger,
+  type ProfileQuestion,
+  type Environment,
+} from "../../platform/base/index.js";
+import { hasFeature, type Config } from "../../platform/config/index.js";
+import { openTokens, type Tokens } from "../../state/auth/index.js";
 import { JobPool, Passwords, SnapshotClient } from "../../jobs/index.js";
-import { memberIdText } from "../../membership/index.js";
-import { registry } from "../../metrics/index.js";
-import { collectGarbage, releaseMemory } from "../../native/index.js";
+import { memberIdText } from "../../state/membership/index.js";
+import { registry } from "../../platform/metrics/index.js";
+import { collectGarbage, releaseMemory } from "../../platform/native/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 import { askSpaceOf } from "../../storage/backend/index.js";
 import type { WalStats } from "../../storage/wal/index.js";
 import type { ApplyClient } from "../requests/apply-client.js";
-import { Defragmentations } from "../upkeep/defragmentations.js";
+import { Defragmentations } from "../maintenance/defragmentations.js";
 import { markLost } from "../disk/data-dir.js";
 import { Backups } from "../backup/backups.js";
 import { backupQueryOf } from "../backup/leader-check.js";
@@ -28,7 +34,7 @@ import { Replies } from "../requests/replies.js";
 import { PeerService } from "./peer-service.js";
 import { SnapshotFiles } from "../cluster/snapshot-files.js";
 import type { FatalHandler, MemberSurroundings } from "./member-surroundings.js";
-import { openStorage, type OpenedStorage } from "../disk/storage.js";
+import { openStorage, type OpenedStorage } from "../bootstrap/storage.js";
 import { advanceFirstElection } from "../raft/first-election.js";
 
 /** What the server needs of its surroundings. */

@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { JudgedCallWriter, JudgedOp } from "../../apply/index.js";
-import { EntryBatch, EntryType } from "../../base/index.js";
-import type { EtcdError } from "../../errors/index.js";
-import { callRecord } from "../../native/index.js";
+import { EntryBatch, EntryType } from "../../platform/base/index.js";
+import type { EtcdError } from "../../proto/errors/index.js";
+import { callRecord } from "../../platform/native/index.js";
 import {
   ConfChangeType,
   decodeInternalRaftRequest,

@@ -6,8 +6,8 @@
  * Thread: main. No I/O, timer or clock of its own.
  */
 import type { ActiveAlarm } from "../../apply/index.js";
-import { autoCompactionRule, hasFeature } from "../../config/index.js";
-import { compareMajorMinor, memberIdText, parseVersion } from "../../membership/index.js";
+import { autoCompactionRule, hasFeature } from "../../platform/config/index.js";
+import { compareMajorMinor, memberIdText, parseVersion } from "../../state/membership/index.js";
 import { none, Role, type Message, type ReadState, type SoftState, type StepResult } from "../../raft/index.js";
 import { Cluster } from "../cluster/cluster.js";
 import { CorruptionChecks } from "../cluster/corruption-checks.js";
@@ -25,7 +25,7 @@ import { highestOwnSequence } from "../requests/request-header.js";
 import { RequestIdGenerator } from "../requests/request-id.js";
 import { Requests, requestTimeoutMs } from "../requests/requests.js";
 import { Waiters } from "../requests/waiters.js";
-import { AutoCompaction } from "../upkeep/auto-compaction.js";
+import { AutoCompaction } from "../maintenance/auto-compaction.js";
 import type { MemberCounters, MemberState, MemberSurroundings } from "./member-surroundings.js";
 
 /** Between two checkpoints of a lease. */

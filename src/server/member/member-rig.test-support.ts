@@ -1,14 +1,14 @@
 /** A member's surroundings for tests: its disk, its apply, the network and the clock do what the test says. */
 import assert from "node:assert/strict";
 import { emptyProgress, type CallsHeader } from "../../apply/index.js";
-import { SeededPrng, silentLogger, type EntryBatch } from "../../base/index.js";
-import { loadConfig, type Config } from "../../config/index.js";
-import type { EtcdError } from "../../errors/index.js";
-import type { Member } from "../../membership/index.js";
+import { SeededPrng, silentLogger, type EntryBatch } from "../../platform/base/index.js";
+import { loadConfig, type Config } from "../../platform/config/index.js";
+import type { EtcdError } from "../../proto/errors/index.js";
+import type { Member } from "../../state/membership/index.js";
 import { NoNetwork } from "../../peer/index.js";
 import { type Message, none } from "../../raft/index.js";
 import type { WalAppend } from "../../storage/wal/index.js";
-import { firstEntries, ReplayedLog } from "../disk/bootstrap.js";
+import { firstEntries, ReplayedLog } from "../bootstrap/bootstrap.js";
 import type { MemberState, MemberSurroundings } from "./member-surroundings.js";
 import { emptyConfState } from "../../proto/index.js";
 import type { LogWriter } from "../raft/raft-loop.js";

@@ -2,14 +2,14 @@
  * What a member's core is handed: the parts it runs on, and what it finds on its disk.
  */
 import type { ApplyProgress, CallsHeader } from "../../apply/index.js";
-import type { AlarmBoard, Logger, Prng } from "../../base/index.js";
-import type { Config } from "../../config/index.js";
-import type { Member } from "../../membership/index.js";
+import type { AlarmBoard, Logger, Prng } from "../../platform/base/index.js";
+import type { Config } from "../../platform/config/index.js";
+import type { Member } from "../../state/membership/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 import type { ApplyReady } from "../requests/apply-client.js";
 import type { MemberHashes } from "../cluster/corruption-checks.js";
 import type { Backups } from "../backup/backups.js";
-import type { MemberIdentity, ReplayedLog } from "../disk/bootstrap.js";
+import type { MemberIdentity, ReplayedLog } from "../bootstrap/bootstrap.js";
 import type { DiskSpace } from "../disk/disk-space.js";
 import type { ShortageMark } from "../disk/shortage-mark.js";
 import type { Applier, LogWriter } from "../raft/raft-loop.js";

@@ -1,9 +1,9 @@
 /**
  * The server's metrics on main, filled in when they are read: what they count is counted where it happens.
  */
-import { featureGateStates } from "../../config/index.js";
-import { registry, type Registry } from "../../metrics/index.js";
-import { memberIdText, serverVersionText } from "../../membership/index.js";
+import { featureGateStates } from "../../platform/config/index.js";
+import { registry, type Registry } from "../../platform/metrics/index.js";
+import { memberIdText, serverVersionText } from "../../state/membership/index.js";
 import { none } from "../../raft/index.js";
 import type { EtcdServer } from "./etcd-server.js";
 

@@ -3,16 +3,16 @@
  * Thread: main.
  */
 import { Permission } from "../../apply/index.js";
-import type { Tokens } from "../../auth/index.js";
-import { EtcdError, ErrMemberNotFound } from "../../errors/index.js";
-import { serverVersionText, type Member } from "../../membership/index.js";
+import type { Tokens } from "../../state/auth/index.js";
+import { EtcdError, ErrMemberNotFound } from "../../proto/errors/index.js";
+import { serverVersionText, type Member } from "../../state/membership/index.js";
 import type { PeerAnswerDone, PeerHandler, PeerQuestion, PeerTopic, SnapshotBytes } from "../../peer/index.js";
 import { emptyConfState } from "../../proto/index.js";
 import { message as raftMessage, MessageType, type Message, type StepResult } from "../../raft/index.js";
 import type { ConfChangeOutcome } from "../cluster/conf-changes.js";
 import type { MemberHashes } from "../cluster/corruption-checks.js";
 import type { MemberSnapshots } from "../raft/snapshot-sender.js";
-import type { MemberIdentity } from "../disk/bootstrap.js";
+import type { MemberIdentity } from "../bootstrap/bootstrap.js";
 import { anonymous, impostor } from "../requests/callers.js";
 import type { MemberCore } from "./member-core.js";
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EntryBatch, SeededPrng } from "../../base/index.js";
+import { EntryBatch, SeededPrng } from "../../platform/base/index.js";
 import { EntriesUnderWay } from "./entries-under-way.js";
 
 /** Entries with the given bytes each. */

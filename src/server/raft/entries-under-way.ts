@@ -3,7 +3,7 @@
  * the place of, never come to apply and count no longer.
  * Thread: main. Holds the log's own batches, nothing of its own.
  */
-import type { EntryBatch } from "../../base/index.js";
+import type { EntryBatch } from "../../platform/base/index.js";
 
 export class EntriesUnderWay {
   /** Consecutive; those before `#first` are with apply. */

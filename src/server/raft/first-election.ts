@@ -2,9 +2,9 @@
  * Shortens the wait for an election of a member that has just started (--initial-election-tick-advance): once it is
  * connected to others, it would hear of a leader within two heartbeats, and need not give one a whole election timeout.
  */
-import type { Logger } from "../../base/index.js";
-import type { Config } from "../../config/index.js";
-import { memberIdText } from "../../membership/index.js";
+import type { Logger } from "../../platform/base/index.js";
+import type { Config } from "../../platform/config/index.js";
+import { memberIdText } from "../../state/membership/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 import { none } from "../../raft/index.js";
 import type { MemberCore } from "../member/member-core.js";

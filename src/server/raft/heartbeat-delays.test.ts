@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { silentLogger, type Logger } from "../../base/index.js";
+import { silentLogger, type Logger } from "../../platform/base/index.js";
 import { HeartbeatDelays } from "./heartbeat-delays.js";
 
 test("a leader's heartbeats are late after two intervals, and count for each follower", () => {

@@ -2,9 +2,9 @@
  * Notices heartbeats that a leader sends late, as etcd does: a disk or a processor cannot follow.
  * Thread: main.
  */
-import type { Logger } from "../../base/index.js";
-import { printDuration } from "../../config/index.js";
-import { memberIdText } from "../../membership/index.js";
+import type { Logger } from "../../platform/base/index.js";
+import { printDuration } from "../../platform/config/index.js";
+import { memberIdText } from "../../state/membership/index.js";
 
 export class HeartbeatDelays {
   readonly #intervalMs: number;

@@ -7,7 +7,7 @@ import { mkdtempSync, readdirSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
-import { EntryBatch, EntryType } from "../../base/index.js";
+import { EntryBatch, EntryType } from "../../platform/base/index.js";
 import { message, MessageType, Role } from "../../raft/index.js";
 import { Wal } from "../../storage/wal/index.js";
 import { MemberRig } from "../member/member-rig.test-support.js";

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { nobodysCall } from "../../apply/index.js";
-import { EntryType, SeededPrng, silentLogger, type EntryBatch } from "../../base/index.js";
+import { EntryType, SeededPrng, silentLogger, type EntryBatch } from "../../platform/base/index.js";
 import { message, MessageType, none, RawNode, Role, type Message, type Status } from "../../raft/index.js";
 import type { WalAppend } from "../../storage/wal/index.js";
-import { firstEntries } from "../disk/bootstrap.js";
+import { firstEntries } from "../bootstrap/bootstrap.js";
 import { LogTruncation } from "../disk/log-truncation.js";
 import { anonymous, Callers } from "../requests/callers.js";
 import { ProposalBuilder } from "../requests/proposal-builder.js";

@@ -6,8 +6,8 @@
  * Thread: main. Owns the RawNode; nobody else touches it.
  * Invariants: storage work is done in the order Raft gave it; its responses are delivered in that order.
  */
-import { type EntryBatch, EntryType, fail, type Logger } from "../../base/index.js";
-import { printDuration } from "../../config/index.js";
+import { type EntryBatch, EntryType, fail, type Logger } from "../../platform/base/index.js";
+import { printDuration } from "../../platform/config/index.js";
 import {
   MessageType,
   none,
@@ -21,7 +21,7 @@ import {
   type SoftState,
   type Status,
 } from "../../raft/index.js";
-import { memberIdText } from "../../membership/index.js";
+import { memberIdText } from "../../state/membership/index.js";
 import type { ConfState, HardState, SnapshotMark } from "../../proto/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 import type { Backups } from "../backup/backups.js";

@@ -2,7 +2,7 @@
  * How a member sets Raft up: etcd's settings, and the state that its disk holds.
  */
 import { totalmem } from "node:os";
-import { fail } from "../../base/index.js";
+import { fail } from "../../platform/base/index.js";
 import { ConfChangeTransition, none, RawNode, type ConfChangeV2, type Snapshot } from "../../raft/index.js";
 import type { ApplyEvent } from "../requests/apply-client.js";
 import { LogTruncation } from "../disk/log-truncation.js";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { silentLogger } from "../../base/index.js";
+import { silentLogger } from "../../platform/base/index.js";
 import { MessageType, type Message, type Progress, type Snapshot, type Status } from "../../raft/index.js";
 import { SnapshotSender } from "./snapshot-sender.js";
 

@@ -2,8 +2,8 @@
  * Sends snapshots to followers that need entries which the log no longer has: a bounded number at a time, each outcome
  * told to Raft. Thread: main. No I/O of its own.
  */
-import type { Logger } from "../../base/index.js";
-import { memberIdText } from "../../membership/index.js";
+import type { Logger } from "../../platform/base/index.js";
+import { memberIdText } from "../../state/membership/index.js";
 import type { PeerNetwork, SnapshotBytes } from "../../peer/index.js";
 import type { Message, RawNode } from "../../raft/index.js";
 import type { LogTruncation } from "../disk/log-truncation.js";

@@ -20,10 +20,10 @@ import {
   type RebuildRequest,
   type ToApplyWorker,
 } from "../../apply/index.js";
-import { copyOf, type EntryBatch, type Logger, type ProfileQuestion, takeThread } from "../../base/index.js";
-import { ErrCompacted, ErrFutureRevision, type EtcdError } from "../../errors/index.js";
+import { copyOf, type EntryBatch, type Logger, type ProfileQuestion, takeThread } from "../../platform/base/index.js";
+import { ErrCompacted, ErrFutureRevision, type EtcdError } from "../../proto/errors/index.js";
 import type { JobPool } from "../../jobs/index.js";
-import { InboxBuffer, Mailbox, mailboxPrefixBytes } from "../../native/index.js";
+import { InboxBuffer, Mailbox, mailboxPrefixBytes } from "../../platform/native/index.js";
 import type { PeerHash } from "../../peer/index.js";
 import { StoreDamagedError } from "../../storage/backend/index.js";
 import { RevisionStatus, type KeyValueHash } from "../../storage/mvcc/index.js";

@@ -4,7 +4,7 @@
  * Thread: main.
  */
 import { JudgedCallWriter, JudgedOp } from "../../apply/index.js";
-import { ErrTimeout, ErrTimeoutWaitAppliedIndex, type EtcdError } from "../../errors/index.js";
+import { ErrTimeout, ErrTimeoutWaitAppliedIndex, type EtcdError } from "../../proto/errors/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Requests } from "./requests.js";
 

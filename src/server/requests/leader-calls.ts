@@ -3,8 +3,8 @@
  * held while nobody is known to, and given up after etcd's limit of a request.
  * Thread: main. Bound: one for each open call of a client.
  */
-import { ErrNoLeader, ErrTimeout, type EtcdError } from "../../errors/index.js";
-import type { Member, Membership } from "../../membership/index.js";
+import { ErrNoLeader, ErrTimeout, type EtcdError } from "../../proto/errors/index.js";
+import type { Member, Membership } from "../../state/membership/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 
 /** Between two attempts with the same leader, as etcd's. */

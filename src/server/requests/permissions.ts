@@ -4,7 +4,7 @@
  * Thread: main.
  */
 import { JudgedOp, type Permission } from "../../apply/index.js";
-import { type EtcdError, errorOf, type GrpcCode } from "../../errors/index.js";
+import { type EtcdError, errorOf, type GrpcCode } from "../../proto/errors/index.js";
 import type { ApplyCalls } from "./apply-calls.js";
 import type { Callers } from "./callers.js";
 import type { ApplyEvent } from "./apply-client.js";

@@ -4,7 +4,7 @@
  *
  * Thread: main. The buffer is reused; `take` copies the batch out of it once.
  */
-import { ByteSlab, EntryBatch, EntryType, fail } from "../../base/index.js";
+import { ByteSlab, EntryBatch, EntryType, fail } from "../../platform/base/index.js";
 import { RequestField, RequestHeaderTag, sizeVarint } from "../../proto/index.js";
 import type { Callers, Identity } from "./callers.js";
 import { requestIdVarintBytesMax, type RequestIdGenerator } from "./request-id.js";

@@ -11,7 +11,7 @@ import {
   ErrTimeoutDueToLeaderFail,
   ErrTooManyRequests,
   type EtcdError,
-} from "../../errors/index.js";
+} from "../../proto/errors/index.js";
 import { none, type RawNode } from "../../raft/index.js";
 import type { TakenProposals } from "./proposal-builder.js";
 import type { ErrorSink } from "./replies.js";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { callHeaderBytes, callRecord } from "../../native/index.js";
+import { callHeaderBytes, callRecord } from "../../platform/native/index.js";
 import { contextNumber, ReadIndexQueue } from "./read-index.js";
 
 /** A call-batch record with no message. */

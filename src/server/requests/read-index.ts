@@ -5,8 +5,8 @@
  *
  * Thread: main. Bound: so many bytes wait; a read beyond is refused.
  */
-import { ErrTimeout, ErrTooManyRequests, type EtcdErrorClass } from "../../errors/index.js";
-import { CallBatchReader, RecordBuffer } from "../../native/index.js";
+import { ErrTimeout, ErrTooManyRequests, type EtcdErrorClass } from "../../proto/errors/index.js";
+import { CallBatchReader, RecordBuffer } from "../../platform/native/index.js";
 import type { RawNode } from "../../raft/index.js";
 import type { ApplyCalls } from "./apply-calls.js";
 import type { ErrorSink } from "./replies.js";

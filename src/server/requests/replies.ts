@@ -2,8 +2,8 @@
  * Main's replies to calls, gathered and sent as one batch at the end of each wake-up.
  * Thread: main. (Apply has its own.)
  */
-import type { EtcdError } from "../../errors/index.js";
-import { ReplyBatchWriter, ReplyKind, replyBatch } from "../../native/index.js";
+import type { EtcdError } from "../../proto/errors/index.js";
+import { ReplyBatchWriter, ReplyKind, replyBatch } from "../../platform/native/index.js";
 
 /** Where errors of calls go; apply answers the rest. */
 export interface ErrorSink {

@@ -2,7 +2,7 @@
  * Finds the request ID in a committed entry: the key by which its proposer waits for it.
  * Runs once for every committed entry, so it reads in place and makes nothing.
  */
-import { EntryType, type EntryBatch } from "../../base/index.js";
+import { EntryType, type EntryBatch } from "../../platform/base/index.js";
 import type { RequestIdGenerator } from "./request-id.js";
 import { RequestField, RequestHeaderTag } from "../../proto/index.js";
 

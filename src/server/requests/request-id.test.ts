@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SeededPrng } from "../../base/index.js";
+import { SeededPrng } from "../../platform/base/index.js";
 import { RequestIdGenerator, requestIdVarintBytesMax } from "./request-id.js";
 
 function varintOf(value: bigint): number[] {

@@ -5,7 +5,7 @@
  *
  * The 48-bit part, here called the sequence, is a safe integer, so that the hot path needs no bigint.
  */
-import { fail, type Prng } from "../../base/index.js";
+import { fail, type Prng } from "../../platform/base/index.js";
 
 const counterBits = 8;
 const timestampBits = 40;

@@ -9,8 +9,13 @@
  * Thread: main. Bounds: `blocked` says when no more calls are to be taken.
  */
 import type { ApplyProgress, AuthState } from "../../apply/index.js";
-import { hasFeature, type Config } from "../../config/index.js";
-import { ErrInvalidAuthToken, ErrRequestTooLarge, ErrTooManyRequests, type EtcdError } from "../../errors/index.js";
+import { hasFeature, type Config } from "../../platform/config/index.js";
+import {
+  ErrInvalidAuthToken,
+  ErrRequestTooLarge,
+  ErrTooManyRequests,
+  type EtcdError,
+} from "../../proto/errors/index.js";
 import { RequestField } from "../../proto/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import { ApplyCalls, type ApplyCallsOptions } from "./apply-calls.js";

@@ -6,7 +6,7 @@
  * Thread: main.
  */
 import { nobodysCall } from "../../apply/index.js";
-import { fail } from "../../base/index.js";
+import { fail } from "../../platform/base/index.js";
 
 interface WaiterGroup {
   readonly firstSequence: number;

@@ -7,7 +7,7 @@
  * between two calls of `endEntry` is in one transaction, together with the consistent index and term
  * that `endEntry` gives. A crash therefore leaves the state as it was after some entry.
  */
-import type { RecordReads } from "../../native/index.js";
+import type { RecordReads } from "../../platform/native/index.js";
 import type { SmallBucket } from "./bucket.js";
 import type { RecordPin } from "./record-pins.js";
 

@@ -7,7 +7,7 @@
  * read. `consistent_index` and `term` of `meta`, written with each transaction, are outside its digest: the index is
  * repeated beside the digests.
  */
-import { crc32c, entryChecksum } from "../../native/index.js";
+import { crc32c, entryChecksum } from "../../platform/native/index.js";
 import type { RecordsDigest } from "./backend.js";
 import { buckets, type Bucket } from "./bucket.js";
 

@@ -5,7 +5,7 @@ import { open } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { writeThrough } from "../../native/index.js";
+import { writeThrough } from "../../platform/native/index.js";
 import { emptyRecordView, LmdbBackend, lmdbBackendDefaults } from "./index.js";
 
 const ext4 = 0xef53;

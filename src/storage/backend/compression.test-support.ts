@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { SeededPrng } from "../../base/index.js";
+import { SeededPrng } from "../../platform/base/index.js";
 import { Bucket, EnvironmentWriter, LmdbBackend, lmdbBackendDefaults, metaKey, PinnedReader } from "./index.js";
 
 type Dictionary = NonNullable<PinnedReader["dictionary"]>;

@@ -5,8 +5,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { open, type Database } from "lmdb";
-import { SeededPrng } from "../../base/index.js";
-import { environmentFault } from "../../native/index.js";
+import { SeededPrng } from "../../platform/base/index.js";
+import { environmentFault } from "../../platform/native/index.js";
 import { dictionaryOf, prepareCompressed, wordsOf, writeUntilCompressed } from "./compression.test-support.js";
 import {
   Bucket,

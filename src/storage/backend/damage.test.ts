@@ -15,8 +15,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { open } from "lmdb";
-import { SeededPrng } from "../../base/index.js";
-import { environmentFault } from "../../native/index.js";
+import { SeededPrng } from "../../platform/base/index.js";
+import { environmentFault } from "../../platform/native/index.js";
 import { prepareCompressed } from "./compression.test-support.js";
 import {
   Bucket,

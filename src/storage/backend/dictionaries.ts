@@ -3,7 +3,7 @@
  * that is stored stays as it is for as long as its environment.
  */
 import type { Database } from "lmdb";
-import { learnDictionary } from "../../native/index.js";
+import { learnDictionary } from "../../platform/native/index.js";
 import { checksDatabase, checksumBytes, checkStored, damagedEntry, keyText } from "./checks.js";
 
 const keyStart = "dictionary ";

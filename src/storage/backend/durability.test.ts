@@ -11,7 +11,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
-import { extendedTest, test } from "../../base/test-tier.test-support.js";
+import { extendedTest, test } from "../../platform/base/test-tier.test-support.js";
 import { Bucket, emptyRecordView, LmdbBackend, lmdbBackendDefaults, type LmdbBackendOptions } from "./index.js";
 
 const thisFile = fileURLToPath(import.meta.url);

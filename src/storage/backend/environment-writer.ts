@@ -4,8 +4,8 @@
  * last `flush` is one write transaction, made on a thread of libuv's pool. A failure leaves a file that is of no use
  * to anyone; whoever builds it removes it.
  */
-import { latin1Of } from "../../base/index.js";
-import type { LoadedRecords } from "../../native/index.js";
+import { latin1Of } from "../../platform/base/index.js";
+import type { LoadedRecords } from "../../platform/native/index.js";
 import { BlockPool } from "./blocks.js";
 import { Bucket, metaKey, smallBuckets, type SmallBucket } from "./bucket.js";
 import { checksKey, checksumOf, Digests } from "./checks.js";

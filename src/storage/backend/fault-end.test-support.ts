@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { closeSync, ftruncateSync, openSync, readSync, statSync, writeSync } from "node:fs";
 import { pathToFileURL } from "node:url";
-import { endByNameOnFaults } from "../../native/index.js";
+import { endByNameOnFaults } from "../../platform/native/index.js";
 import { LmdbBackend, lmdbBackendDefaults } from "./index.js";
 
 const pageBytes = 4096;

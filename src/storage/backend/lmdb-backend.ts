@@ -7,8 +7,8 @@
  * After `onFatal` the process must end without running exit handlers (SIGKILL itself): lmdb's own exit
  * handler flushes once more, and after a failed flush that would confirm pages which are lost.
  */
-import { assert, copyOf, fail } from "../../base/index.js";
-import { RecordReads } from "../../native/index.js";
+import { assert, copyOf, fail } from "../../platform/base/index.js";
+import { RecordReads } from "../../platform/native/index.js";
 import type {
   Backend,
   BackendEntry,

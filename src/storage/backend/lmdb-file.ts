@@ -24,8 +24,8 @@ import {
   statSync,
 } from "node:fs";
 import { dirname } from "node:path";
-import { keepOwner, syncPath } from "../../base/index.js";
-import { beginEnvironmentCheck, environmentFault, leavingFile } from "../../native/index.js";
+import { keepOwner, syncPath } from "../../platform/base/index.js";
+import { beginEnvironmentCheck, environmentFault, leavingFile } from "../../platform/native/index.js";
 import { StoreDamagedError } from "./checks.js";
 
 const lockSuffix = "-lock";

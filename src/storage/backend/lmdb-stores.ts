@@ -11,8 +11,8 @@
  */
 import { resolve } from "node:path";
 import { open, type Database, type RootDatabase } from "lmdb";
-import { assert } from "../../base/index.js";
-import { entryChecksum, openRecordFile, type RecordFile } from "../../native/index.js";
+import { assert } from "../../platform/base/index.js";
+import { entryChecksum, openRecordFile, type RecordFile } from "../../platform/native/index.js";
 import { checkAddressSpace } from "./address-space.js";
 import { Bucket, buckets, type SmallBucket } from "./bucket.js";
 import type { BackendEntry, BackendSizes, RecordVisitor, ScanLimits, ScanPosition } from "./backend.js";

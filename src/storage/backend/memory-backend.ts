@@ -3,7 +3,7 @@
  * obvious where LMDB's is fast. What a crash would leave is kept apart: `crashed()` gives a backend as a
  * restart would find it, with everything flushed and nothing else.
  */
-import { assert, copyOf, fail, latin1Of } from "../../base/index.js";
+import { assert, copyOf, fail, latin1Of } from "../../platform/base/index.js";
 import type {
   Backend,
   BackendEntry,

@@ -4,7 +4,7 @@
  * has come since, so the file has others instead.
  */
 import { closeSync, openSync, readSync } from "node:fs";
-import { copyOf } from "../../base/index.js";
+import { copyOf } from "../../platform/base/index.js";
 
 // Where the fields of a meta page are; see lmdb-file.ts.
 const metaAt = 24;

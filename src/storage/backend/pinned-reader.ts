@@ -4,8 +4,8 @@
  * not used anew and the file may grow, so whoever pins bounds the time.
  */
 import { open, type Database, type RootDatabase } from "lmdb";
-import { copyOf } from "../../base/index.js";
-import { emptyMaps, openRecordFile, type RecordFile, type RecordState } from "../../native/index.js";
+import { copyOf } from "../../platform/base/index.js";
+import { emptyMaps, openRecordFile, type RecordFile, type RecordState } from "../../platform/native/index.js";
 import { Bucket, buckets, type SmallBucket } from "./bucket.js";
 import { checksDatabase, checksKey, checkStored, damagedEntry, keyText } from "./checks.js";
 import { loadDictionaries, type Dictionary } from "./dictionaries.js";

@@ -2,7 +2,7 @@
  * How a backend goes over to an environment that was built beside its own: it writes no transaction while the other
  * takes its place. One rebuild at a time.
  */
-import { assert } from "../../base/index.js";
+import { assert } from "../../platform/base/index.js";
 import type { LmdbCommitter } from "./lmdb-committer.js";
 import { rebuildPath } from "./lmdb-file.js";
 import type { LmdbBackendOptions } from "./lmdb-options.js";

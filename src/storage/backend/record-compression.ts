@@ -5,8 +5,8 @@
  * is the first to use it: no record is ever without its dictionary. Until there is one, records are stored plain.
  * Thread: the one that writes the environment.
  */
-import { assert } from "../../base/index.js";
-import { newRecordPacker } from "../../native/index.js";
+import { assert } from "../../platform/base/index.js";
+import { newRecordPacker } from "../../platform/native/index.js";
 import { checksKey, compressedLayout } from "./checks.js";
 import { dictionaryKey, type Dictionary } from "./dictionaries.js";
 import type { LmdbStores } from "./lmdb-stores.js";

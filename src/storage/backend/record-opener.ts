@@ -2,7 +2,7 @@
  * Gives the plain values of stored records that have passed their checksum. Compressed ones, whose form
  * `native/core/src/environment/compression/` has, are expanded into memory that the next one reuses.
  */
-import { expandRecord, plainLength } from "../../native/index.js";
+import { expandRecord, plainLength } from "../../platform/native/index.js";
 import { checksumBytes } from "./checks.js";
 
 /** A compressed record begins with this; a plain one with the tag of its key. */

@@ -6,7 +6,7 @@
  * therefore serves all of them until the next flush.
  * Thread: apply.
  */
-import type { RecordState } from "../../native/index.js";
+import type { RecordState } from "../../platform/native/index.js";
 import type { LmdbCommitter } from "./lmdb-committer.js";
 import type { LmdbStores } from "./lmdb-stores.js";
 

@@ -2,7 +2,7 @@
  * The write segments in memory: the one being filled, those that wait, and those that LMDB is writing.
  * Records are found in all of them. Knows nothing of LMDB but the numbers of its databases.
  */
-import { assert } from "../../base/index.js";
+import { assert } from "../../platform/base/index.js";
 import type { RecordView, RecordVisitor, ScanLimits, ScanPosition } from "./backend.js";
 import type { BlockPool } from "./blocks.js";
 import { WriteSegment } from "./write-segment.js";

@@ -2,7 +2,7 @@
  * Changes of the small buckets that LMDB has not flushed yet: bucket → key → the value written last, or
  * its removal. Changes carry the number of their segment and go when that segment is flushed.
  */
-import { copyOf, latin1Of } from "../../base/index.js";
+import { copyOf, latin1Of } from "../../platform/base/index.js";
 import type { BackendEntry } from "./backend.js";
 import { smallBuckets, type SmallBucket } from "./bucket.js";
 

@@ -6,9 +6,9 @@
  * Invariants: records ascend in revision; the main revisions of a segment are consecutive, each with its
  * subs 0, 1, …; a revision is never spread over two segments.
  */
-import { fail } from "../../base/index.js";
+import { fail } from "../../platform/base/index.js";
 import type { RecordView } from "./backend.js";
-import { stampEntries } from "../../native/index.js";
+import { stampEntries } from "../../platform/native/index.js";
 import type { Block, BlockPool } from "./blocks.js";
 import { checksumBytes, checksumsModulus } from "./checks.js";
 import type { Dictionary } from "./dictionaries.js";

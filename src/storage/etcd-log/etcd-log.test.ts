@@ -3,7 +3,7 @@ import { mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, truncateSyn
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
-import { EntryBatch } from "../../base/index.js";
+import { EntryBatch } from "../../platform/base/index.js";
 import { emptyConfState } from "../../proto/index.js";
 import { entriesBehind, readEtcdLog, writeEtcdLog, type EtcdLogContent } from "./index.js";
 

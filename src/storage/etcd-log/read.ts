@@ -1,5 +1,5 @@
 /** What a log of etcd's says, as etcd's ReadAll and ValidSnapshotEntries understand it. */
-import { EntryBatch } from "../../base/index.js";
+import { EntryBatch } from "../../platform/base/index.js";
 import {
   decodeMetadata,
   decodeRaftEntry,

@@ -8,7 +8,7 @@
  */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { crc32c } from "../../native/index.js";
+import { crc32c } from "../../platform/native/index.js";
 import { decodeWalRecord, ProtoError, type WalRecord } from "../../proto/index.js";
 
 export const RecordType = { Metadata: 1, Entry: 2, State: 3, Crc: 4, Snapshot: 5 } as const;

@@ -1,8 +1,8 @@
 /** Writes a log for etcd to start from: one segment, which begins behind a state that the database holds. */
 import { closeSync, fsyncSync, mkdirSync, openSync, writeSync } from "node:fs";
 import { join } from "node:path";
-import { syncPath, type EntryBatch } from "../../base/index.js";
-import { crc32c } from "../../native/index.js";
+import { syncPath, type EntryBatch } from "../../platform/base/index.js";
+import { crc32c } from "../../platform/native/index.js";
 import {
   encodeMetadata,
   encodeRaftEntry,

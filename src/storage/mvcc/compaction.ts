@@ -7,7 +7,7 @@
  * Reads, puts and deletes go on between slices; they are above its revision. A crash at any point leaves the scheduled
  * revision above the finished one, and the whole pass is done again: what was removed by then is not met again.
  */
-import { assert } from "../../base/index.js";
+import { assert } from "../../platform/base/index.js";
 import { Bucket, metaKey, revisionKey, type Backend, type RecordVisitor } from "../backend/index.js";
 import type { KeyValueHash, MvccStoreOptions } from "./contract.js";
 import type { KeyIndex, KeyIndexScan } from "./key-index.js";

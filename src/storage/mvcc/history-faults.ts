@@ -2,7 +2,7 @@
  * Whether the records of a database make a history: each revision behind the last compaction is there, what a record says
  * of its key follows from those before it, and the leases of keys exist.
  */
-import { latin1Of } from "../../base/index.js";
+import { latin1Of } from "../../platform/base/index.js";
 import type { BackendEntry, RecordVisitor } from "../backend/index.js";
 import type { HistoryOptions } from "./contract.js";
 import { KeyIndex } from "./key-index.js";

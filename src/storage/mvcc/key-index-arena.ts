@@ -4,7 +4,7 @@
  * by its owner. Blocks are rounded up to a size class and a freed block serves its own class again; keys of up to
  * 256 bytes lose at most 3 bytes, longer ones at most an eighth. A key longer than a chunk gets a chunk of its own.
  */
-import { fail } from "../../base/index.js";
+import { fail } from "../../platform/base/index.js";
 
 export const arenaChunkShift = 20;
 const unitsPerChunk = 1 << arenaChunkShift;

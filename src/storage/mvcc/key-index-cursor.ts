@@ -6,7 +6,7 @@
  * revision, so whether the cursor meets it makes no difference. A compaction beyond the range's revision takes its
  * revisions away: the owner must check that before going on.
  */
-import { fail, latin1Of } from "../../base/index.js";
+import { fail, latin1Of } from "../../platform/base/index.js";
 import { arenaChunkShift, arenaUnitMask } from "./key-index-arena.js";
 import { leafKind } from "./key-index-nodes.js";
 import type { RevisionBounds } from "./contract.js";

@@ -5,7 +5,7 @@
  * present touches nothing else; the revisions before it are in the history.
  * Invariants: revisions grow along a key; every generation but a key's newest is closed (ends with a tombstone).
  */
-import { fail } from "../../base/index.js";
+import { fail } from "../../platform/base/index.js";
 import { addRevision, RevisionHistory } from "./key-index-history.js";
 import type { RevisionSet } from "./key-index-revision-set.js";
 import type { WordList } from "./word-list.js";

@@ -4,7 +4,7 @@
  * rehashes. Main 0 marks a free slot: a store's first revision is 1.
  * The arrays may be transferred to a job thread and opened there with `RevisionSet.from`.
  */
-import { fail } from "../../base/index.js";
+import { fail } from "../../platform/base/index.js";
 
 /** Slots per expected element: a load of 2/3 keeps probes short. */
 const slotsPerElement = 1.5;

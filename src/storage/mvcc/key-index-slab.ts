@@ -4,7 +4,7 @@
  * The first chunk begins small and doubles, so that a small index is small; from there on growth adds a chunk and never
  * copies, so that no single allocation is slow. A freed block serves only blocks of the same size again.
  */
-import { fail } from "../../base/index.js";
+import { fail } from "../../platform/base/index.js";
 
 export const slabChunkShift = 18;
 const slabChunkWords = 1 << slabChunkShift;

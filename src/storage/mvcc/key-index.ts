@@ -6,7 +6,7 @@
  * Keys go in as (bytes, start, end) and are copied. Results come in fields, which hold until the next call.
  * Invariant: a key's revisions grow; a key leaves the index only by compaction.
  */
-import { fail } from "../../base/index.js";
+import { fail } from "../../platform/base/index.js";
 import { KeyArena } from "./key-index-arena.js";
 import { GenerationTable } from "./key-index-generations.js";
 import { LifeLog } from "./key-index-lives.js";

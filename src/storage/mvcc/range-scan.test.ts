@@ -1,7 +1,7 @@
 /** The counts of the pages of lists, while keys come and go. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SeededPrng } from "../../base/index.js";
+import { SeededPrng } from "../../platform/base/index.js";
 import { MemoryBackend } from "../backend/index.js";
 import { KeyValueReader, MvccStore, RevisionStatus, type RangeSink } from "./index.js";
 

@@ -3,7 +3,7 @@
  * revisions and are not seen. A compaction takes away what a scan below it reads: whoever holds a suspended scan
  * looks whether `revision` is still at or above the compact revision before it goes on.
  */
-import { assert, fail } from "../../base/index.js";
+import { assert, fail } from "../../platform/base/index.js";
 import { emptyRecordView, type Backend } from "../backend/index.js";
 import {
   RevisionStatus,

@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { SeededPrng } from "../../base/index.js";
+import { SeededPrng } from "../../platform/base/index.js";
 import {
   Bucket,
   emptyRecordView,

@@ -2,7 +2,7 @@
  * The store: the state that writes, ranges, restore and hash share, and the write path.
  * See `index.ts` for how it is used.
  */
-import { assert, fail, prefixEnd } from "../../base/index.js";
+import { assert, fail, prefixEnd } from "../../platform/base/index.js";
 import { Bucket, metaKey, revisionKey, type Backend, type RecordView } from "../backend/index.js";
 import { Compaction, type ScheduledCompaction } from "./compaction.js";
 import { CompactionHashes } from "./compaction-hashes.js";

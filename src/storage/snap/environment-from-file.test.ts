@@ -4,8 +4,8 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { SeededPrng } from "../../base/index.js";
-import { BoltFile, drive } from "../../bolt/index.js";
+import { SeededPrng } from "../../platform/base/index.js";
+import { BoltFile, drive } from "../bolt/index.js";
 import { checkEnvironment, LmdbBackend, lmdbBackendDefaults, PinnedReader, type Backend } from "../backend/index.js";
 import { copyFile, SnapshotFileWriter } from "./index.js";
 

@@ -2,8 +2,8 @@
  * Makes an LMDB environment that holds what a file of etcd's does. The records, which are nearly all of it, are
  * read and written by native code; the few other entries are put one by one.
  */
-import type { BoltFile } from "../../bolt/index.js";
-import type { LoadedRecords } from "../../native/index.js";
+import type { BoltFile } from "../bolt/index.js";
+import type { LoadedRecords } from "../../platform/native/index.js";
 import {
   EnvironmentWriter,
   makeEnvironment,

@@ -4,8 +4,8 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
-import { SeededPrng } from "../../base/index.js";
-import { drive, PageOutput, sizeBuckets, writeBuckets, type BucketSource } from "../../bolt/index.js";
+import { SeededPrng } from "../../platform/base/index.js";
+import { drive, PageOutput, sizeBuckets, writeBuckets, type BucketSource } from "../bolt/index.js";
 import { writeUntilCompressed, wordsOf } from "../backend/compression.test-support.js";
 import {
   Bucket,

@@ -1,6 +1,6 @@
 /** The records' tree in a bbolt file, which is nearly all of it: native code makes it from the pages of LMDB's file. */
-import { pageBytes, type PageOutput, type TreeSize, type TreeSource } from "../../bolt/index.js";
-import type { RecordState } from "../../native/index.js";
+import { pageBytes, type PageOutput, type TreeSize, type TreeSource } from "../bolt/index.js";
+import type { RecordState } from "../../platform/native/index.js";
 import { StoreDamagedError } from "../backend/index.js";
 
 /** Made at a time, in less than a millisecond unless a record is longer. */

@@ -2,8 +2,8 @@
  * The store at one commit as a bbolt file for another member, in pieces. What the file says of itself (index, term,
  * configuration) is of the same commit, so whoever installs it stands exactly there.
  */
-import { copyOf } from "../../base/index.js";
-import { PageOutput, sizeBuckets, writeBuckets, type BoltLayout, type BucketSource } from "../../bolt/index.js";
+import { copyOf } from "../../platform/base/index.js";
+import { PageOutput, sizeBuckets, writeBuckets, type BoltLayout, type BucketSource } from "../bolt/index.js";
 import { decodeTenantSettings } from "../../proto/index.js";
 import {
   Bucket,

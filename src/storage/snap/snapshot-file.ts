@@ -4,8 +4,8 @@
  * it is checked before anything is changed.
  */
 import { join } from "node:path";
-import { BoltFile, type BoltEntry } from "../../bolt/index.js";
-import { environmentPosition, loadRecords, type RecordLoad } from "../../native/index.js";
+import { BoltFile, type BoltEntry } from "../bolt/index.js";
+import { environmentPosition, loadRecords, type RecordLoad } from "../../platform/native/index.js";
 import { AlarmMemberDescriptor, LeaseDescriptor, validate } from "../../proto/index.js";
 import { Bucket, decodeUint64, isEnvironmentFile, metaKey, smallBuckets, type SmallBucket } from "../backend/index.js";
 

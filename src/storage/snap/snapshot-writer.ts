@@ -4,8 +4,8 @@
  * window when the last one has been taken, so memory is bounded by two windows however slow the client is.
  */
 import { createHash } from "node:crypto";
-import { PageOutput, sizeBuckets, writeBuckets, type BoltLayout, type BucketSource } from "../../bolt/index.js";
-import { ReplyKind, type ReplyBatchWriter } from "../../native/index.js";
+import { PageOutput, sizeBuckets, writeBuckets, type BoltLayout, type BucketSource } from "../bolt/index.js";
+import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
 import { writeVarint } from "../../proto/index.js";
 import { Bucket, metaKey, type PinnedRead } from "../backend/index.js";
 import { bucketSources } from "./snapshot-file-writer.js";

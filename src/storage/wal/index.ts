@@ -31,4 +31,4 @@ export {
   WalInvalidError,
   WalIoError,
   WalLockedError,
-} from "../../native/index.js";
+} from "../../platform/native/index.js";

@@ -4,7 +4,7 @@
  *
  * Thread: the log's owner. A writer allocates nothing a record once its buffer has grown.
  */
-import { EntryBatch, fail } from "../../base/index.js";
+import { EntryBatch, fail } from "../../platform/base/index.js";
 import type { HardState } from "../../proto/index.js";
 
 /** Kinds of records that are built or read here. */

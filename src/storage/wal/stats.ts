@@ -1,7 +1,7 @@
 /**
  * The log's counters, for etcd_disk_wal_*; they are counted in Rust and read when metrics are asked for.
  */
-import { walBuckets, walStatsNumbers, type WalDoor } from "../../native/index.js";
+import { walBuckets, walStatsNumbers, type WalDoor } from "../../platform/native/index.js";
 
 /** Observations by bucket of `walBuckets`, one more for those above; sums in seconds. */
 export interface WalStats {

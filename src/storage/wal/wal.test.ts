@@ -3,8 +3,8 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "n
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, test } from "node:test";
-import { EntryBatch, SeededPrng } from "../../base/index.js";
-import { crc32c } from "../../native/index.js";
+import { EntryBatch, SeededPrng } from "../../platform/base/index.js";
+import { crc32c } from "../../platform/native/index.js";
 import {
   Wal,
   walBuckets,

@@ -7,7 +7,7 @@
  */
 import { existsSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { assert, type EntryBatch, fail } from "../../base/index.js";
+import { assert, type EntryBatch, fail } from "../../platform/base/index.js";
 import {
   createWalDoor,
   openWalDoor,
@@ -18,7 +18,7 @@ import {
   type WalDoorOptions,
   type WalError,
   type WalRecovered,
-} from "../../native/index.js";
+} from "../../platform/native/index.js";
 import {
   type ConfState,
   decodeRaftConfState,

@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { BoltFile } from "../../../src/bolt/index.js";
+import { BoltFile } from "../../../src/storage/bolt/index.js";
 import { type AuthCall, AuthCalls } from "../../conformance/auth-calls.js";
 import {
   base64,

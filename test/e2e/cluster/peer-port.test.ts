@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { request } from "node:http";
 import { request as secureRequest } from "node:https";
 import type { TestContext } from "node:test";
-import { test } from "../../../src/base/test-tier.test-support.js";
+import { test } from "../../../src/platform/base/test-tier.test-support.js";
 import {
   base64,
   callAt,

@@ -5,9 +5,9 @@
 import assert from "node:assert/strict";
 import { copyFileSync, existsSync, readdirSync, writeFileSync } from "node:fs";
 import type { TestContext } from "node:test";
-import { silentLogger } from "../../../src/base/index.js";
-import { test } from "../../../src/base/test-tier.test-support.js";
-import { BoltFile } from "../../../src/bolt/index.js";
+import { silentLogger } from "../../../src/platform/base/index.js";
+import { test } from "../../../src/platform/base/test-tier.test-support.js";
+import { BoltFile } from "../../../src/storage/bolt/index.js";
 import { convertInPlace, locateDatabase, prepareDataDir, restoreMember } from "../../../src/server/index.js";
 import { databaseBytes } from "../../../src/storage/snap/index.js";
 import { etcdTest, temporaryFolder } from "../../support/index.js";

@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { constants, createSecretKey, generateKeyPairSync, randomBytes, sign, type KeyObject } from "node:crypto";
 import { test } from "node:test";
 import { jwtVerify, SignJWT } from "jose";
-import { silentLogger } from "../../../src/base/index.js";
-import { JwtTokens } from "../../../src/auth/index.js";
+import { silentLogger } from "../../../src/platform/base/index.js";
+import { JwtTokens } from "../../../src/state/auth/index.js";
 
 interface KeyPair {
   readonly publicKey: KeyObject;

@@ -6,7 +6,7 @@ import { createSecureServer, type IncomingHttpHeaders } from "node:http2";
 import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { test } from "node:test";
-import { Authority } from "../../../src/tls/authority.test-support.js";
+import { Authority } from "../../../src/platform/tls/authority.test-support.js";
 import { base64, callAt, Member, optionsAlike, ourCommand, temporaryFolder, until } from "../../support/index.js";
 
 test("spans reach a dns:/// collector over mutual TLS, with the configured header", async (t) => {

@@ -1,6 +1,6 @@
 /** Changes to one certificate, which may be the leaf, an intermediate or the root. */
 import { ECDH } from "node:crypto";
-import { der, tag } from "../../../src/tls/x509.test-support.js";
+import { der, tag } from "../../../src/platform/tls/x509.test-support.js";
 import { inDays, integer, isTrue, name, oid, sequence, text } from "./certificate.js";
 import type { Draft, Extension, KeyType } from "./certificate.js";
 import { altNames, loopback } from "./scenario.js";

@@ -3,7 +3,7 @@ import { constants, createHash, createPrivateKey, createPublicKey, generateKeyPa
 import type { KeyObject } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { der, tag, time } from "../../../src/tls/x509.test-support.js";
+import { der, tag, time } from "../../../src/platform/tls/x509.test-support.js";
 import { packageRoot } from "../../support/index.js";
 
 export const directory = join(packageRoot, "test", "fuzz", "certificates");

@@ -1,6 +1,6 @@
 /** A PKI and the options that go with it, and the files that result. Variations modify a valid default. */
 import type { KeyObject } from "node:crypto";
-import { der, pem, tag } from "../../../src/tls/x509.test-support.js";
+import { der, pem, tag } from "../../../src/platform/tls/x509.test-support.js";
 import { encodeCertificate, inDays, integer, isTrue, keyOf, name, sequence, signed, text } from "./certificate.js";
 import type { Draft, Extension } from "./certificate.js";
 

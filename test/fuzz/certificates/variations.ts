@@ -1,6 +1,6 @@
 /** All the ways in which a scenario can differ from the default, and the seeded generator that combines them. */
 import type { KeyObject } from "node:crypto";
-import { der, pem, tag } from "../../../src/tls/x509.test-support.js";
+import { der, pem, tag } from "../../../src/platform/tls/x509.test-support.js";
 import type { Prng } from "../../support/index.js";
 import { certificateChanges, slowChanges } from "./certificate-variations.js";
 import { inDays, integer, keyOf, oid, sequence, type Draft } from "./certificate.js";

@@ -5,9 +5,9 @@ import { EventEmitter, once } from "node:events";
 import { Socket } from "node:net";
 import { promisify } from "node:util";
 import { loadTlsDialer } from "../../../src/client/index.js";
-import { EdgeRig } from "../../../src/native/edge-rig.test-support.js";
-import { CallKind, MetadataTag, tlsDialConfig, TlsSockets, type TlsRules } from "../../../src/native/index.js";
-import { anonymousDialRules } from "../../../src/tls/index.js";
+import { EdgeRig } from "../../../src/platform/native/edge-rig.test-support.js";
+import { CallKind, MetadataTag, tlsDialConfig, TlsSockets, type TlsRules } from "../../../src/platform/native/index.js";
+import { anonymousDialRules } from "../../../src/platform/tls/index.js";
 import { temporaryFolder } from "../../support/index.js";
 import type { Files } from "./scenario.js";
 

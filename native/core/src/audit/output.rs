@@ -170,7 +170,7 @@ fn wait_until_writable(file: &File) {
     unsafe { libc::poll(&mut poll, 1, -1) };
 }
 
-/// Adds the time to the file's name, in the form that src/base/rotating-file.ts prunes and compresses.
+/// Adds the time to the file's name, in the form that src/platform/base/rotating-file.ts prunes and compresses.
 fn rename_to_backup(path: &Path) -> io::Result<()> {
     let mut name = path.with_extension("").into_os_string();
     name.push("-");

@@ -1,5 +1,5 @@
-//! The binary batches that cross to and from JavaScript; twin of `src/native/call-batch.ts` and
-//! `src/native/reply-batch.ts`, which describe the layout.
+//! The binary batches that cross to and from JavaScript; twin of `src/platform/native/call-batch.ts` and
+//! `src/platform/native/reply-batch.ts`, which describe the layout.
 
 /// What a call record says.
 pub mod call_kind {

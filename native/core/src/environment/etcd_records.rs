@@ -1,4 +1,4 @@
-//! The records of a file of etcd's: the bucket `key` of a bbolt file, whose meta pages JavaScript has read (`src/bolt/`).
+//! The records of a file of etcd's: the bucket `key` of a bbolt file, whose meta pages JavaScript has read (`src/storage/bolt/`).
 //! Nothing in it is trusted: every number is checked before it leads anywhere, each record before it is used, and no more
 //! pages are read than the file has.
 //!

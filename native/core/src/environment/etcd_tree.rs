@@ -1,7 +1,7 @@
 //! Makes of an environment's records what they are in a file of etcd's: the tree of the bucket `key`, page by page.
 //! `etcd_records.rs` reads such files, and has their layout.
 //!
-//! Pages are filled by the rules of `src/bolt/tree-sizer.ts`, by which the small buckets are written: of the same entries
+//! Pages are filled by the rules of `src/storage/bolt/tree-sizer.ts`, by which the small buckets are written: of the same entries
 //! both make the same pages. A file begins with where its root is, so a pass that only counts comes first.
 
 use super::records::{Pass, Records};

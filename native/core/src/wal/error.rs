@@ -1,4 +1,4 @@
-//! What can go wrong. Names cross to JavaScript, see `src/native/wal-errors.ts`.
+//! What can go wrong. Names cross to JavaScript, see `src/platform/native/wal-errors.ts`.
 
 use std::fmt;
 use std::io;

@@ -1,0 +1,247 @@
+/** Checkpoints of the key index, written while entries go on, beside databases of every other moment. */
+import assert from "node:assert/strict";
+import { copyFileSync, existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { SeededPrng, silentLogger } from "../../platform/base/index.js";
+import { crc32c } from "../../platform/native/index.js";
+import { LmdbBackend, lmdbBackendDefaults } from "../../storage/backend/index.js";
+import { CompactionStep, type MvccStoreOptions } from "../../storage/mvcc/index.js";
+import { Checkpointer } from "./checkpointer.js";
+import { loadCheckpoint, openStore, type OpenedStore } from "./open-store.js";
+
+const seed = Number(process.env["SEED"] ?? 618);
+const tick = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
+const mvcc: Pick<MvccStoreOptions, "yield" | "crc32c"> = { yield: tick, crc32c };
+
+function openBackend(dbPath: string): LmdbBackend {
+  return LmdbBackend.open({ dbPath, ...lmdbBackendDefaults, onFatal: (error) => assert.fail(error) });
+}
+
+/** Whatever the checkpoint says, it must be what the records say. */
+async function open(backend: LmdbBackend, dbPath: string): Promise<OpenedStore> {
+  const checkpoint = await loadCheckpoint(`${dbPath}.key-index`, mvcc, silentLogger);
+  return openStore({ backend, mvcc, leaseTtlMin: 2, hashBasis: 1, checkpoint, verifies: true, logger: silentLogger });
+}
+
+/** A store in a folder, and entries that change it. */
+class Member {
+  readonly dbPath: string;
+  readonly prng: SeededPrng;
+  readonly backend: LmdbBackend;
+  readonly opened: OpenedStore;
+  readonly checkpointer: Checkpointer;
+  /** What happens whenever others have their turn: entries change what a checkpoint is being written of. */
+  meanwhile = (): void => this.apply(this.prng.below(4));
+  /** What is left of a revoke under way. */
+  #rest: (() => void) | null = null;
+  #index: number;
+
+  static async start(dbPath: string, prng: SeededPrng): Promise<Member> {
+    const backend = openBackend(dbPath);
+    return new Member(dbPath, prng, backend, await open(backend, dbPath));
+  }
+
+  private constructor(dbPath: string, prng: SeededPrng, backend: LmdbBackend, opened: OpenedStore) {
+    this.dbPath = dbPath;
+    this.prng = prng;
+    this.backend = backend;
+    this.opened = opened;
+    this.#index = backend.consistentIndex;
+    const options = {
+      path: `${dbPath}.key-index`,
+      store: opened.store,
+      backend,
+      compactor: { withoutCompaction: <T>(work: () => Promise<T>) => work() },
+      crc32c,
+      recordsMin: 1,
+      revisionsMin: 1,
+      pauseMsMin: 0,
+      isBusy: () => this.#rest !== null,
+      yield: () => this.#goOn(),
+      sleep: tick,
+      clock: performance,
+      logger: silentLogger,
+    };
+    this.checkpointer = new Checkpointer(options, opened.checkpointRevision);
+  }
+
+  async #goOn(): Promise<void> {
+    await tick();
+    this.meanwhile();
+  }
+
+  apply(entries: number): void {
+    for (let i = 0; i < entries; i++) {
+      if (this.#rest === null) this.#apply();
+      else this.#rest();
+    }
+  }
+
+  #apply(): void {
+    const { store, leases } = this.opened;
+    const { prng } = this;
+    const low = 1 + prng.below(4);
+    const key = Buffer.from(`key/${prng.below(60)}`);
+    const what = prng.below(20);
+    if (what === 0 && leases.has(low, 0)) return this.revoke(low);
+    if (what < 3 && !leases.has(low, 0)) leases.grant(low, 0, 100);
+    store.begin();
+    for (let i = prng.below(3); i >= 0; i--) {
+      const leased = leases.has(low, 0) ? low : 0;
+      if (what < 15) store.put(key, 0, key.length, key, 0, prng.below(key.length), leased, 0);
+      else store.deleteKey(key, 0, key.length);
+    }
+    store.end();
+    this.endEntry();
+  }
+
+  endEntry(): void {
+    this.backend.endEntry(++this.#index, 1);
+  }
+
+  /** In two turns: some keys are no longer attached while the entry has not ended. */
+  revoke(low: number): void {
+    const { store, leases } = this.opened;
+    const keys = leases.keysOf(low, 0);
+    const half = keys.length >> 1;
+    store.begin();
+    for (const key of keys.slice(0, half)) store.deleteKey(key, 0, key.length);
+    this.#rest = () => {
+      this.#rest = null;
+      for (const key of keys.slice(half)) store.deleteKey(key, 0, key.length);
+      store.end();
+      leases.remove(low, 0);
+      this.endEntry();
+    };
+  }
+
+  /** Up to a step of it, as if the member had ended there. */
+  async compact(steps: number): Promise<void> {
+    const { store } = this.opened;
+    if (this.#rest !== null) this.#rest();
+    store.compact(store.currentRevision - this.prng.below(10));
+    this.endEntry();
+    const compaction = store.beginCompaction();
+    if (compaction === undefined || steps === 0) return;
+    while (compaction.stepIndex());
+    await this.backend.flush();
+    for (let step = 1; compaction.stepRecords(10) !== CompactionStep.Done; step++) if (step >= steps) return;
+    store.endCompaction(compaction);
+  }
+
+  /** What a crash now would leave, at another path. */
+  async copyTo(dbPath: string): Promise<void> {
+    do {
+      this.#rest?.();
+      await this.backend.flush();
+    } while (this.backend.overlayBytes > 0);
+    for (const suffix of ["", ".key-index"]) {
+      if (existsSync(this.dbPath + suffix)) copyFileSync(this.dbPath + suffix, dbPath + suffix);
+    }
+  }
+}
+
+function temporaryFolder(t: { after: (fn: () => void) => void }): string {
+  const folder = mkdtempSync(join(tmpdir(), "etcd-ts-checkpoint-"));
+  t.after(() => rmSync(folder, { recursive: true, force: true }));
+  return folder;
+}
+
+test("a checkpoint of any moment beside the database of any other leads to what the records say", async (t) => {
+  const folder = temporaryFolder(t);
+  const prng = new SeededPrng(seed);
+  let member = await Member.start(join(folder, "member"), prng);
+  const moments = 8;
+  for (let moment = 0; moment < moments; moment++) {
+    member.apply(prng.below(200));
+    if (prng.below(3) === 0) await member.compact(prng.below(4));
+    const written = prng.below(3) === 0 ? undefined : member.checkpointer.end();
+    if (prng.below(2) === 0) await written;
+    await member.copyTo(join(folder, `${moment}`));
+    await written;
+    if (prng.below(4) > 0) continue;
+    await member.backend.close();
+    member = await Member.start(member.dbPath, prng);
+  }
+  await member.backend.close();
+  let used = 0;
+  for (let database = 0; database < moments; database++) {
+    for (let checkpoint = 0; checkpoint < moments; checkpoint++) {
+      const file = join(folder, `${checkpoint}.key-index`);
+      if (!existsSync(file)) continue;
+      const dbPath = join(folder, `${database}-${checkpoint}`);
+      copyFileSync(join(folder, `${database}`), dbPath);
+      copyFileSync(file, `${dbPath}.key-index`);
+      const backend = openBackend(dbPath);
+      const { checkpointRevision } = await open(backend, dbPath);
+      if (checkpointRevision > 0) used++;
+      // So that it cannot come to fit once the store has grown.
+      assert.equal(existsSync(`${dbPath}.key-index`), checkpointRevision > 0);
+      await backend.close();
+      rmSync(dbPath, { recursive: true });
+    }
+  }
+  assert.ok(used >= 2, `only ${used} checkpoints were of use`);
+});
+
+test("a lease's keys that an entry under way has deleted are not missing beside a database without it", async (t) => {
+  const folder = temporaryFolder(t);
+  const member = await Member.start(join(folder, "member"), new SeededPrng(seed));
+  const { store, leases } = member.opened;
+  leases.grant(9, 0, 100);
+  store.begin();
+  for (const name of ["a", "b", "c", "d"]) store.put(Buffer.from(name), 0, 1, Buffer.from(name), 0, 1, 9, 0);
+  store.end();
+  member.endEntry();
+  await member.copyTo(join(folder, "before"));
+  member.revoke(9);
+  await member.checkpointer.end();
+  copyFileSync(`${member.dbPath}.key-index`, join(folder, "before.key-index"));
+  const backend = openBackend(join(folder, "before"));
+  const opened = await open(backend, join(folder, "before"));
+  assert.equal(opened.leases.keyCountOf(9, 0), 4);
+  await Promise.all([backend.close(), member.backend.close()]);
+});
+
+test("a checkpoint that is damaged or cut is not used", async (t) => {
+  const dbPath = join(temporaryFolder(t), "db");
+  const prng = new SeededPrng(seed);
+  const member = await Member.start(dbPath, prng);
+  member.apply(300);
+  await member.checkpointer.end();
+  await member.backend.close();
+  const path = `${dbPath}.key-index`;
+  const whole = readFileSync(path);
+  const backend = openBackend(dbPath);
+  assert.ok((await open(backend, dbPath)).checkpointRevision > 0);
+  for (let round = 0; round < 60; round++) {
+    const bytes = Uint8Array.from(whole);
+    // The head is small, and more depends on it.
+    const at = prng.below(round % 2 === 0 ? 80 : whole.length);
+    bytes[at]! ^= 1 << prng.below(8);
+    writeFileSync(path, round % 5 === 0 ? whole.subarray(0, at) : bytes);
+    assert.equal((await open(backend, dbPath)).checkpointRevision, 0, `byte ${at}, round ${round}`);
+  }
+  await backend.close();
+});
+
+test("a checkpoint is written when there is something new, and none that a snapshot has overtaken", async (t) => {
+  const dbPath = join(temporaryFolder(t), "db");
+  const member = await Member.start(dbPath, new SeededPrng(seed));
+  const path = `${dbPath}.key-index`;
+  member.meanwhile = () => {};
+  member.apply(50);
+  await member.checkpointer.end();
+  const { ino } = statSync(path);
+  await member.checkpointer.end();
+  assert.equal(statSync(path).ino, ino, "nothing has changed");
+  member.apply(50);
+  const other = await Member.start(`${dbPath}-other`, new SeededPrng(seed + 1));
+  member.meanwhile = () => member.opened.store.adopt(other.opened.store);
+  await member.checkpointer.end();
+  assert.equal(statSync(path).ino, ino, "the store has become another");
+  assert.equal(existsSync(`${path}.new`), false);
+  await Promise.all([member.backend.close(), other.backend.close()]);
+});

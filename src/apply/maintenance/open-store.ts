@@ -1,0 +1,96 @@
+/** Opens store and leases at a start: from a checkpoint of the key index if one fits, else from all records. */
+import { assert, fail, type Logger } from "../../platform/base/index.js";
+import { LeaseTable } from "../../state/lease/index.js";
+import type { Backend } from "../../storage/backend/index.js";
+import { IndexCheckpoint, MvccStore, removeCheckpoint, type MvccStoreOptions } from "../../storage/mvcc/index.js";
+
+/** What is opened. */
+export interface OpenedStore {
+  readonly leases: LeaseTable;
+  readonly store: MvccStore;
+  /** Of the checkpoint that is there; 0: there is none. */
+  readonly checkpointRevision: number;
+}
+
+type Mvcc = Pick<MvccStoreOptions, "yield" | "crc32c">;
+
+export interface OpenStoreOptions {
+  readonly backend: Backend;
+  readonly mvcc: Mvcc;
+  readonly leaseTtlMin: number;
+  /** Of the table of leases. */
+  readonly hashBasis: number;
+  /** What `loadCheckpoint` gave; it is closed. */
+  readonly checkpoint: IndexCheckpoint | null;
+  /** Compares what a checkpoint gives with what the records say, and ends the member where it differs. */
+  readonly verifies: boolean;
+  readonly logger: Logger;
+}
+
+/** Reads the checkpoint, which needs no database; null: there is none, or it is of no use. */
+export async function loadCheckpoint(path: string, mvcc: Mvcc, logger: Logger): Promise<IndexCheckpoint | null> {
+  let checkpoint: IndexCheckpoint | null = null;
+  try {
+    checkpoint = IndexCheckpoint.open(path, mvcc.crc32c);
+    await checkpoint?.load(mvcc.yield);
+    return checkpoint;
+  } catch (error) {
+    checkpoint?.close();
+    giveUp(path, error as Error, logger);
+    return null;
+  }
+}
+
+export async function openStore(options: OpenStoreOptions): Promise<OpenedStore> {
+  const loaded = options.checkpoint === null ? null : await openLoaded(options, options.checkpoint);
+  if (loaded === null) return open(options);
+  if (options.verifies) verify(loaded, await open(options));
+  return loaded;
+}
+
+async function openLoaded(options: OpenStoreOptions, checkpoint: IndexCheckpoint): Promise<OpenedStore | null> {
+  const { path, revision } = checkpoint;
+  try {
+    const opened = await open(options, checkpoint);
+    const currentRevision = opened.store.currentRevision;
+    options.logger.info("read the key index from its checkpoint", { revision, "current-revision": currentRevision });
+    return opened;
+  } catch (error) {
+    giveUp(path, error as Error, options.logger);
+    return null;
+  } finally {
+    checkpoint.close();
+  }
+}
+
+/** Whatever it is: the records say the same, and if they cannot be read either, that is said next. */
+function giveUp(path: string, { message: reason }: Error, logger: Logger): void {
+  logger.info("the checkpoint of the key index is of no use; reading all records", { reason });
+  removeCheckpoint(path);
+}
+
+async function open(options: OpenStoreOptions, checkpoint?: IndexCheckpoint): Promise<OpenedStore> {
+  const { backend, mvcc, leaseTtlMin, hashBasis } = options;
+  const leases = new LeaseTable(backend, leaseTtlMin, hashBasis);
+  const store = await MvccStore.open({ ...mvcc, backend, keyLeases: leases, checkpoint });
+  return { leases, store, checkpointRevision: checkpoint?.revision ?? 0 };
+}
+
+function verify(loaded: OpenedStore, built: OpenedStore): void {
+  const revision = loaded.store.currentRevision;
+  const builtRevision = built.store.currentRevision;
+  if (revision !== builtRevision) fail("the checkpoint leads to another revision", { revision, builtRevision });
+  assert(loaded.store.hasSameKeys(built.store), "the checkpoint of the key index has led to another index");
+  const attached = attachedTexts(loaded.leases);
+  const builtAttached = attachedTexts(built.leases);
+  for (let i = 0; i < Math.max(attached.length, builtAttached.length); i++) {
+    const [text, builtText] = [attached[i], builtAttached[i]];
+    if (text !== builtText) fail("the checkpoint has led to other keys of leases", { text, builtText });
+  }
+}
+
+/** Each key with its lease, in order. */
+function attachedTexts(leases: LeaseTable): string[] {
+  const keys = [...leases.attached()].map(({ key, low, high }) => `${Buffer.from(key).toString("hex")} ${high} ${low}`);
+  return keys.toSorted();
+}

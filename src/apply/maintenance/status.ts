@@ -1,0 +1,80 @@
+/** Answers that are read from this member's state at once: Status, MemberList and Tenants' List. */
+import { ErrNoLeader } from "../../proto/errors/index.js";
+import { serverVersionText, type MembershipStore } from "../../state/membership/index.js";
+import {
+  encodeMemberListResponse,
+  encodeStatusResponse,
+  encodeTenantListResponse,
+  type ResponseHeaderInit,
+} from "../../proto/index.js";
+import type { Backend } from "../../storage/backend/index.js";
+import type { MvccStore } from "../../storage/mvcc/index.js";
+import type { AlarmStore } from "../write/alarm-store.js";
+import type { TenantStore } from "../write/tenant-store.js";
+import type { CallsHeader } from "../messages/messages.js";
+import { defaultQuotaBytes } from "../messages/control.js";
+
+export interface StatusSources {
+  readonly clusterId: bigint;
+  readonly localId: bigint;
+  readonly quotaBackendBytes: number;
+  readonly store: MvccStore;
+  readonly backend: Backend;
+  readonly membership: MembershipStore;
+  readonly alarms: AlarmStore;
+  readonly tenants: TenantStore;
+}
+
+const alarmNames: Readonly<Record<number, string>> = { 1: "NOSPACE", 2: "CORRUPT" };
+
+/** As Go prints the message, though Go's choice of one or two spaces changes from build to build. */
+function alarmText(memberId: bigint, alarm: number): string {
+  const member = memberId === 0n ? "" : `memberID:${memberId} `;
+  return `${member}alarm:${alarmNames[alarm] ?? alarm}`;
+}
+
+/** A StatusResponse. `appliedIndex` is this member's own. */
+export function encodeStatus(sources: StatusSources, header: CallsHeader, appliedIndex: number): Uint8Array {
+  const { backend, membership, alarms, quotaBackendBytes } = sources;
+  const sizes = backend.sizes();
+  const noLeader = header.leaderId === 0n ? [ErrNoLeader.message] : [];
+  return encodeStatusResponse({
+    header: responseHeader(sources, header),
+    version: serverVersionText,
+    dbSize: sizes.total,
+    leader: header.leaderId,
+    raftIndex: header.commitIndex,
+    raftTerm: header.raftTerm,
+    raftAppliedIndex: appliedIndex,
+    errors: [...noLeader, ...alarms.all.map(({ memberId, alarm }) => alarmText(memberId, alarm))],
+    dbSizeInUse: sizes.inUse,
+    isLearner: membership.localIsLearner,
+    storageVersion: membership.storageVersion,
+    dbSizeQuota: quotaBackendBytes === 0 ? defaultQuotaBytes : quotaBackendBytes,
+    downgradeInfo: membership.downgrade,
+  });
+}
+
+/** A MemberListResponse: in order of ID, the header without a revision. */
+export function encodeMemberList(sources: StatusSources, header: CallsHeader): Uint8Array {
+  return encodeMemberListResponse({
+    header: { clusterId: sources.clusterId, memberId: sources.localId, raftTerm: header.raftTerm },
+    members: sources.membership.sortedMembers().map((member) => ({
+      ID: member.id,
+      name: member.name,
+      peerURLs: member.peerURLs,
+      clientURLs: member.clientURLs,
+      isLearner: member.isLearner,
+    })),
+  });
+}
+
+export function encodeTenantList(sources: StatusSources, header: CallsHeader): Uint8Array {
+  const { quotas, state } = sources.tenants;
+  const usage = quotas.all.map(({ keys, bytes }) => ({ keys, bytes }));
+  return encodeTenantListResponse({ header: responseHeader(sources, header), settings: state.settings, usage });
+}
+
+function responseHeader({ clusterId, localId, store }: StatusSources, { raftTerm }: CallsHeader): ResponseHeaderInit {
+  return { clusterId, memberId: localId, revision: store.currentRevision, raftTerm };
+}

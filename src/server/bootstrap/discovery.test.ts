@@ -1,0 +1,36 @@
+/** How the discovery service is dialled; test/e2e/discovery.test.ts has the rest. */
+import assert from "node:assert/strict";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import { loadConfig, type Config } from "../../platform/config/index.js";
+import { discoveryTls } from "./discovery.js";
+
+const folder = mkdtempSync(join(tmpdir(), "etcd-ts-discovery-"));
+after(() => rmSync(folder, { recursive: true }));
+
+const tls = (...flags: string[]): ReturnType<typeof discoveryTls> => {
+  const base = ["--discovery-token=t", "--discovery-endpoints=a:1"];
+  return discoveryTls((loadConfig([...base, ...flags], {}) as { config: Config }).config);
+};
+
+test("without TLS, unless an option asks for it", () => {
+  assert.equal(tls(), undefined);
+  assert.equal(tls("--discovery-insecure-transport=false")?.skipVerify, false);
+  assert.equal(tls("--discovery-insecure-skip-tls-verify")?.skipVerify, true);
+  assert.notEqual(tls("--discovery-endpoints=https://a:1"), undefined);
+});
+
+test("with the certificates that are given", () => {
+  const fileOf = (name: string): string => {
+    writeFileSync(join(folder, name), name);
+    return join(folder, name);
+  };
+  const given = tls(
+    `--discovery-cert=${fileOf("cert")}`,
+    `--discovery-key=${fileOf("key")}`,
+    `--discovery-cacert=${fileOf("cacert")}`,
+  );
+  assert.deepEqual([String(given?.cert), String(given?.key), String(given?.ca)], ["cert", "key", "cacert"]);
+});

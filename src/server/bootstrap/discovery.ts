@@ -1,0 +1,147 @@
+/**
+ * v3 discovery (etcd's api/v3discovery): members of a new cluster find each other by a token at a cluster that is there
+ * already. Each puts its name and peer URLs below the token, and waits until as many are there as the size key says;
+ * those who came first are the cluster.
+ */
+import { setTimeout as delay } from "node:timers/promises";
+import type { Logger } from "../../platform/base/index.js";
+import { EtcdClient, type TlsOptions } from "../../client/index.js";
+import type { Config } from "../../platform/config/index.js";
+import { memberIdText } from "../../state/membership/index.js";
+import {
+  decodeRangeResponse,
+  encodePutRequest,
+  encodeRangeRequest,
+  SortOrder,
+  SortTarget,
+  type KeyValue,
+} from "../../proto/index.js";
+import { discoveryClientOptions } from "../../platform/tls/index.js";
+import { BootstrapError } from "./bootstrap.js";
+
+const registry = "/_etcd/registry";
+/** Between two looks for members that are still to come. */
+const lookMs = 500;
+/** Pauses after failures double up to here. */
+const pauseMsMax = 256_000;
+
+/** Registers `self`, which is `name=url,…`, and returns the cluster in the form of --initial-cluster. */
+export async function discoverCluster(
+  config: Config,
+  { memberId, self, logger }: { readonly memberId: bigint; readonly self: string; readonly logger: Logger },
+): Promise<string> {
+  const about = {
+    "discovery-token": config.discoveryToken,
+    "discovery-endpoints": config.discoveryEndpoints.join(","),
+  };
+  const service = new DiscoveryService(config, (message, fields) => logger.warn(message, { ...about, ...fields }));
+  const members = `${registry}/${config.discoveryToken}/members`;
+  const ownKey = `${members}/${memberIdText(memberId)}`;
+  try {
+    const size = await clusterSize(service, `${registry}/${config.discoveryToken}/_config/size`);
+    const isRoom = (found: readonly KeyValue[]): boolean =>
+      found.length < size || found.slice(0, size).some(({ key }) => textOf(key) === ownKey);
+    if (!isRoom(await service.list(members))) throw new BootstrapError("discovery: cluster is full");
+    await service.put(ownKey, self);
+    logger.info("waiting for peers from discovery service", { ...about, clusterSize: size });
+    for (;;) {
+      const found = await service.list(members);
+      if (!isRoom(found)) throw new BootstrapError("discovery: cluster is full");
+      if (found.length >= size) {
+        const cluster = found
+          .slice(0, size)
+          .map(({ value }) => textOf(value))
+          .join();
+        logger.info("discovery joined cluster successfully", { ...about, cluster });
+        return cluster;
+      }
+      await delay(lookMs);
+    }
+  } finally {
+    service.close();
+  }
+}
+
+const textOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString().trim();
+
+async function clusterSize(service: DiscoveryService, key: string): Promise<number> {
+  const [found] = await service.get(key);
+  if (found === undefined) throw new BootstrapError("discovery: size key not found");
+  const text = textOf(found.value);
+  if (!/^\+?0*[1-9]\d{0,8}$/.test(text)) throw new BootstrapError("discovery: size key is bad");
+  return Number(text);
+}
+
+type Warn = (message: string, fields: Readonly<Record<string, unknown>>) => void;
+
+/** The cluster that knows others by their token; whoever of it answers. It is asked until it does. */
+class DiscoveryService {
+  readonly #client: EtcdClient;
+  readonly #config: Config;
+  readonly #warn: Warn;
+  #isLoggedIn = false;
+
+  constructor(config: Config, warn: Warn) {
+    const { discoveryEndpoints: endpoints, discoveryUser: name, discoveryPassword: password } = config;
+    const user = name === "" ? undefined : { name, password };
+    this.#client = new EtcdClient({ endpoints, tls: discoveryTls(config), user });
+    this.#config = config;
+    this.#warn = warn;
+  }
+
+  get(key: string): Promise<readonly KeyValue[]> {
+    return this.#range({ key: Buffer.from(key) });
+  }
+
+  /** All below `prefix`, in the order in which they came. */
+  list(prefix: string): Promise<readonly KeyValue[]> {
+    return this.#range({
+      key: Buffer.from(`${prefix}/`),
+      // "0" follows "/".
+      rangeEnd: Buffer.from(`${prefix}0`),
+      sortTarget: SortTarget.CREATE,
+      sortOrder: SortOrder.ASCEND,
+    });
+  }
+
+  async put(key: string, value: string): Promise<void> {
+    const request = encodePutRequest({ key: Buffer.from(key), value: Buffer.from(value) });
+    await this.#call("/etcdserverpb.KV/Put", request, "register member itself");
+  }
+
+  close(): void {
+    this.#client.close();
+  }
+
+  async #range(request: Parameters<typeof encodeRangeRequest>[0]): Promise<readonly KeyValue[]> {
+    const answer = await this.#call("/etcdserverpb.KV/Range", encodeRangeRequest(request), "cluster status check");
+    return decodeRangeResponse(answer).kvs;
+  }
+
+  async #call(path: string, request: Uint8Array, reason: string): Promise<Uint8Array> {
+    for (let pauseMs = 2000; ; pauseMs = Math.min(2 * pauseMs, pauseMsMax)) {
+      try {
+        if (!this.#isLoggedIn) await this.#client.authenticate(performance.now() + this.#config.discoveryDialTimeout);
+        this.#isLoggedIn = true;
+        const deadline = performance.now() + this.#config.discoveryRequestTimeout;
+        return await this.#client.call(path, request, { deadline, isRepeatable: true });
+      } catch (error) {
+        this.#warn("failed to reach the discovery service", { error: (error as Error).message });
+      }
+      this.#warn("retry connecting to discovery service", { reason, backoff: `${pauseMs / 1000}s` });
+      await delay(pauseMs);
+    }
+  }
+}
+
+/** Undefined where nothing asks for TLS; an endpoint with http:// has none in any case. */
+export function discoveryTls(config: Config): TlsOptions | undefined {
+  const { discoveryCert, discoveryKey, discoveryCacert, discoveryEndpoints } = config;
+  const isWanted =
+    discoveryCert + discoveryKey + discoveryCacert !== "" ||
+    !config.discoveryInsecureTransport ||
+    config.discoveryInsecureSkipTlsVerify ||
+    discoveryEndpoints.some((endpoint) => endpoint.startsWith("https:"));
+  if (!isWanted) return undefined;
+  return discoveryClientOptions(config);
+}

@@ -1,0 +1,75 @@
+/**
+ * Compares peer URLs at startup, where a host name and its address count as equal. In Kubernetes a pod's name often
+ * resolves only some seconds after the pod has started, so names are retried for as long as etcd does.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Logger } from "../../platform/base/index.js";
+import { resolveHost } from "../../platform/native/index.js";
+
+const waitMsMax = 30_000;
+const retryMs = 1000;
+
+/** Resolves host names during one start. All of them share one deadline. */
+export class StartupNames {
+  readonly #logger: Logger;
+  readonly #resolve: typeof resolveHost;
+  readonly #deadline: number;
+
+  constructor(logger: Logger, resolve = resolveHost, waitMs = waitMsMax) {
+    this.#logger = logger;
+    this.#resolve = resolve;
+    this.#deadline = performance.now() + waitMs;
+  }
+
+  /** Repeats `attempt` until it reports no failures or the deadline has passed, and returns its last result. */
+  async retry<T>(attempt: (failures: Error[]) => Promise<T>): Promise<T> {
+    for (;;) {
+      const failures: Error[] = [];
+      const result = await attempt(failures);
+      if (failures.length === 0 || performance.now() + retryMs > this.#deadline) return result;
+      for (const error of new Set(failures.map(({ message }) => message)))
+        this.#logger.warn("failed to resolve URL Host", { "retry-interval": "1s", error });
+      await sleep(retryMs);
+    }
+  }
+
+  /** Returns the addresses of a URL's host. If there are none, the error is added to `failures`. */
+  addressesOf(hostname: string, failures: Error[]): Promise<readonly string[]> {
+    return this.#resolve(hostname.replace(/^\[|\]$/g, "")).catch((error: Error) => {
+      failures.push(error);
+      return [];
+    });
+  }
+
+  /** Returns the candidate whose peer URLs lead to the same places as `urls`. Equal text needs no lookup. */
+  async find<T extends { readonly peerURLs: readonly string[] }>(
+    candidates: readonly T[],
+    urls: readonly string[],
+  ): Promise<T | undefined> {
+    const literal = candidates.find(({ peerURLs }) => peerURLs.toSorted().join() === urls.toSorted().join());
+    if (literal !== undefined) return literal;
+    return this.retry(async (failures) => {
+      const verdicts = await Promise.all(candidates.map(({ peerURLs }) => this.#areEqual(peerURLs, urls, failures)));
+      const found = candidates[verdicts.indexOf(true)];
+      // Names of other candidates no longer matter.
+      if (found !== undefined) failures.length = 0;
+      return found;
+    });
+  }
+
+  async #areEqual(a: readonly string[], b: readonly string[], failures: Error[]): Promise<boolean> {
+    if (a.length !== b.length) return false;
+    const pairs = await Promise.all(a.map((one) => Promise.all(b.map((other) => this.#isSame(one, other, failures)))));
+    return pairs.every((row) => row.includes(true)) && b.every((_, i) => pairs.some((row) => row[i]));
+  }
+
+  /** A name can have several addresses, in any order; one in common is enough. */
+  async #isSame(a: string, b: string, failures: Error[]): Promise<boolean> {
+    if (a === b) return true;
+    if (!/^https?:/.test(a) || !URL.canParse(a) || !URL.canParse(b)) return false;
+    const [one, other] = [new URL(a), new URL(b)];
+    if (one.protocol !== other.protocol || one.port !== other.port) return false;
+    const [these, those] = await Promise.all([one, other].map(({ hostname }) => this.addressesOf(hostname, failures)));
+    return these!.some((address) => those!.includes(address));
+  }
+}

@@ -1,0 +1,33 @@
+/** The first step of a start: brings the data directory into a state that the member can open. Thread: main. */
+import type { Logger } from "../../platform/base/index.js";
+import { adoptDataDir, type AdoptionConfig } from "../offline/adoption.js";
+import { checkAccess, holdDataDir, needsBootstrap, recoverDataDir, type HeldDataDir } from "../disk/data-dir.js";
+import { refuseMemberDir, refuseUnfinished } from "../disk/directory-contents.js";
+import { memberPaths, type DataFolders } from "../disk/member-paths.js";
+
+export interface PreparedDataDir {
+  readonly held: HeldDataDir;
+  /** Whether the directory holds no member yet. */
+  readonly isNew: boolean;
+}
+
+/** Locks the directory, recovers from interrupted operations, and migrates or adopts it. Throws DataDirError. */
+export async function prepareDataDir(config: DataFolders & AdoptionConfig, logger: Logger): Promise<PreparedDataDir> {
+  // These come before the lock, which creates `member`.
+  const paths = memberPaths(config.dataDir, config.walDir);
+  checkAccess(paths);
+  refuseUnfinished(paths);
+  refuseMemberDir(paths);
+  const held = holdDataDir(config, logger);
+  try {
+    recoverDataDir(held, logger);
+    await adoptDataDir(held, config, logger);
+    const isNew = needsBootstrap(paths);
+    if (isNew && config.forceNewCluster)
+      logger.warn("--force-new-cluster found no data; starting an empty member", { "data-dir": config.dataDir });
+    return { held, isNew };
+  } catch (error) {
+    held.release();
+    throw error;
+  }
+}

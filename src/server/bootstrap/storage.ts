@@ -1,0 +1,278 @@
+/**
+ * Opens what a member keeps: data folder, WAL and apply's backend; makes them for a new member.
+ * Thread: main, at start.
+ */
+import { randomBytes } from "node:crypto";
+import { existsSync } from "node:fs";
+import type { InstallMark } from "../../apply/index.js";
+import { hasFeature } from "../../platform/config/index.js";
+import type { JobPool } from "../../jobs/index.js";
+import { minimumTtl } from "../../state/lease/index.js";
+import { memberIdText, type Member } from "../../state/membership/index.js";
+import { beginCheck, StoreDamagedError } from "../../storage/backend/index.js";
+import { snapshotPath } from "../../storage/snap/index.js";
+import { Wal, WalCorruptError, type WalOptions } from "../../storage/wal/index.js";
+import { ApplyClient, type ApplyEvent, type ApplyReady } from "../requests/apply-client.js";
+import { decodeLogMetadata, encodeLogMetadata, firstEntries, ReplayedLog, type MemberIdentity } from "./bootstrap.js";
+import { DataDirError, LogLossError } from "../disk/data-access.js";
+import { forceNewCluster } from "../recovery/force-new-cluster.js";
+import { checkHalvesFit } from "../recovery/halves.js";
+import { planMember } from "./join.js";
+import { othersOf, takeState, type TakenState } from "../recovery/mend.js";
+import { prepareDataDir } from "./prepare-data-dir.js";
+import {
+  beginBootstrap,
+  beginMending,
+  checkPairId,
+  endBootstrap,
+  endMending,
+  guardWal,
+  noteWalDir,
+  pairIdBytes,
+  refuseLost,
+  setAside,
+  writePairId,
+  type HeldDataDir,
+} from "../disk/data-dir.js";
+import type { ServerSurroundings } from "../member/etcd-server.js";
+
+/** What the opened parts tell the server. */
+export interface StorageHooks {
+  durable(token: number): void;
+  progress(): void;
+  leases(view: DataView, start: number): void;
+  event(event: ApplyEvent): void;
+  /** The disk has no room to prepare the log's next segment, or has again. */
+  space(low: boolean): void;
+}
+
+/** What a member's data is opened with. */
+type Surroundings = ServerSurroundings & { readonly jobs: JobPool };
+
+/** What `openStorage` gives. */
+export interface OpenedStorage {
+  readonly dataDir: HeldDataDir;
+  /** Whether this start has bootstrapped the member. */
+  readonly isNew: boolean;
+  readonly identity: MemberIdentity;
+  readonly wal: Wal;
+  readonly log: ReplayedLog;
+  readonly apply: ApplyClient;
+  readonly ready: ApplyReady;
+  /** Members of the cluster that this one has just joined. */
+  readonly joined: readonly Member[];
+  /** Bytes of entries at which the log is cut early. */
+  readonly logBytesMax: number;
+}
+
+type OpenedFiles = Omit<OpenedStorage, "isNew">;
+
+/** Opens or makes everything. Throws DataDirError, WalCorruptError, BootstrapError, or what the backend says. */
+export async function openStorage(surroundings: Surroundings, hooks: StorageHooks): Promise<OpenedStorage> {
+  const { config, logger } = surroundings;
+  const { held: dataDir, isNew } = await prepareDataDir(config, logger);
+  try {
+    return { ...(await (isNew ? create : reopen)(surroundings, hooks, dataDir)), isNew };
+  } catch (error) {
+    dataDir.release();
+    const isLoss = error instanceof LogLossError || error instanceof WalCorruptError;
+    if (!isLoss || !config.rejoinAfterLoss || othersOf(config).length === 0) throw withAdvice(error);
+    logger.error("the log has lost entries; this member is to come back as a new one", { error: error.message });
+    setAside(dataDir.paths);
+    return openStorage({ ...surroundings, dataDirHeld: () => {} }, hooks);
+  }
+}
+
+function withAdvice(error: unknown): unknown {
+  if (!(error instanceof WalCorruptError)) return error;
+  const advice =
+    "Replace this member, or start it with --rejoin-after-loss; if it is the last one, see docs/recovery.md";
+  return new DataDirError(`${error.message}. ${advice}`, { cause: error });
+}
+
+/** A new member: its first entries are durable and its backend exists before anything else happens. Both are made at a time. */
+async function create(surroundings: Surroundings, hooks: StorageHooks, dataDir: HeldDataDir): Promise<OpenedFiles> {
+  const isRejoining = existsSync(dataDir.paths.rejoinMark);
+  const { founders, joined, memberId, clusterId } = await planMember({ ...surroundings, isRejoining });
+  const identity = { memberId, clusterId };
+  beginBootstrap(dataDir.paths);
+  const log = new ReplayedLog();
+  if (founders.length > 0) log.entriesRecord(firstEntries(founders));
+  log.hardStateRecord({ term: founders.length > 0 ? 1 : 0, vote: 0n, commit: founders.length });
+  const pairId = randomBytes(pairIdBytes);
+  const metadata = encodeLogMetadata({ identity, pairId });
+  const parts = [
+    startApply(surroundings, hooks, dataDir, identity),
+    createWal(surroundings, hooks, dataDir, metadata, log),
+  ] as const;
+  surroundings.dataDirHeld();
+  const [{ client: apply, ready }, wal] = await Promise.all(parts);
+  writePairId(dataDir.paths, pairId);
+  guardWal(dataDir.paths);
+  noteWalDir(dataDir.paths);
+  endBootstrap(dataDir.paths);
+  surroundings.logger.info("bootstrapped a new member", identityFields(identity));
+  return { dataDir, identity, wal, log, apply, ready, joined, logBytesMax: dataDir.logShares.logBytesMax };
+}
+
+async function createWal(
+  surroundings: Surroundings,
+  hooks: StorageHooks,
+  dataDir: HeldDataDir,
+  metadata: Uint8Array,
+  log: ReplayedLog,
+): Promise<Wal> {
+  let written: () => void = () => {};
+  const durable = new Promise<void>((resolve) => (written = resolve));
+  let first = true;
+  const options = walOptions(surroundings, hooks, dataDir, (token) => {
+    if (first) written();
+    else hooks.durable(token);
+    first = false;
+  });
+  const wal = await Wal.create(options, metadata);
+  wal.append({ batches: log.batches, hardState: log.hardState, token: 0 });
+  await durable;
+  return wal;
+}
+
+async function reopen(surroundings: Surroundings, hooks: StorageHooks, dataDir: HeldDataDir): Promise<OpenedFiles> {
+  const { logger, config } = surroundings;
+  logger.info("restarting local member from its data; --initial-cluster is ignored", { "data-dir": config.dataDir });
+  refuseLost(dataDir.paths);
+  surroundings.dataDirHeld();
+  // Apply's thread asks for its result once the log has been read.
+  if (existsSync(dataDir.paths.dbPath)) beginCheck(dataDir.paths.dbPath);
+  let written: () => void = () => {};
+  const onDurable = (token: number): void => {
+    written();
+    hooks.durable(token);
+  };
+  const wal = await Wal.open(walOptions(surroundings, hooks, dataDir, onDurable));
+  /** Waits for the one thing that this start has to write before Raft runs. */
+  const write = (append: () => void): Promise<void> =>
+    new Promise((resolve) => {
+      written = resolve;
+      append();
+    });
+  if (wal.cut !== null)
+    logger.warn("cut a torn write, which nobody had been told of, from the end of the log", { ...wal.cut });
+  const { identity, pairId } = decodeLogMetadata(wal.metadata);
+  checkPairId(dataDir.paths, pairId);
+  guardWal(dataDir.paths);
+  noteWalDir(dataDir.paths);
+  const log = new ReplayedLog();
+  await wal.replay(log).catch(async (error: unknown) => {
+    await wal.close();
+    throw error;
+  });
+  const start = (): ReturnType<typeof startApply> =>
+    startApply(surroundings, hooks, dataDir, identity, installable(dataDir, log));
+  const { client: apply, ready } = await start().catch(async (error: unknown) => {
+    if (!(error instanceof StoreDamagedError) || config.forceNewCluster || othersOf(config).length === 0) throw error;
+    logger.error("the database is damaged; taking the state of another member", { error: error.message });
+    const taken = await takeState({ ...surroundings, identity, snapDir: dataDir.paths.snapDir }, log);
+    if (taken !== null) await write(() => noteTaken(wal, taken));
+    beginMending(dataDir.paths, pairId);
+    return start();
+  });
+  endMending(dataDir.paths, pairId);
+  try {
+    checkHalvesFit(dataDir, log, ready);
+  } catch (error) {
+    await apply.stop();
+    await wal.close();
+    throw error;
+  }
+  if (config.forceNewCluster) {
+    const entries = forceNewCluster(log, ready, identity.memberId);
+    const work = { batches: entries === null ? [] : [entries], hardState: log.hardState, token: 0 };
+    await write(() => wal.append(work));
+    logger.info("forcing restart member", { ...identityFields(identity), "commit-index": log.lastIndex });
+  }
+  logger.info("restarted local member", {
+    ...identityFields(identity),
+    "commit-index": log.hardState?.commit ?? 0,
+    "last-index": log.lastIndex,
+    "consistent-index": ready.consistentIndex,
+  });
+  return { dataDir, identity, wal, log, apply, ready, joined: [], logBytesMax: dataDir.logShares.logBytesMax };
+}
+
+function noteTaken(wal: Wal, { mark, restart }: TakenState): void {
+  if (restart === null) wal.appendSnapshotMark(mark, 0);
+  else wal.appendInstall(mark, restart, 0);
+}
+
+/** The log's mark, if there is a snapshot of it, whose installation may have been cut short. */
+function installable({ paths }: HeldDataDir, { mark }: ReplayedLog): InstallMark | undefined {
+  return existsSync(snapshotPath(paths.snapDir, mark.index)) ? mark : undefined;
+}
+
+function startApply(
+  { config, methods, logger, fatal, alarmBoard, jobs, verifies = false }: Surroundings,
+  hooks: StorageHooks,
+  { paths, shares }: HeldDataDir,
+  { memberId, clusterId }: MemberIdentity,
+  mark?: InstallMark,
+): Promise<{ client: ApplyClient; ready: ApplyReady }> {
+  return ApplyClient.start(
+    {
+      backendPath: paths.dbPath,
+      overlayBytesMax: shares.overlayBytesMax,
+      memberId,
+      clusterId,
+      methods,
+      quotaBackendBytes: config.quotaBackendBytes,
+      backendBatchLimit: config.backendBatchLimit,
+      backendCompression: config.backendCompression,
+      backendBatchIntervalMs: config.backendBatchInterval,
+      snapshotDir: paths.snapDir,
+      ...(mark === undefined ? {} : { mark }),
+      bootstrapDefragBytes: config.bootstrapDefragThresholdMegabytes * 2 ** 20,
+      maxLearners: config.maxLearners,
+      alarmBoard,
+      leaseTtlMin: minimumTtl(config),
+      leaseCheckpointPersist: hasFeature(config, "LeaseCheckpointPersist"),
+      warningApplyDurationMs: config.warningApplyDuration,
+      compactionBatchLimit: config.compactionBatchLimit,
+      compactionSleepMs: config.compactionSleepInterval,
+      maxRequestBytes: config.maxRequestBytes,
+      watchProgressNotifyIntervalMs: config.watchProgressNotifyInterval,
+      mainTimeOrigin: performance.timeOrigin,
+      logLevel: config.logLevel,
+      samplesHeap: config.enablePprof,
+      verifies,
+    },
+    {
+      progress: hooks.progress,
+      leases: hooks.leases,
+      event: hooks.event,
+      fatal: (message, stack) => fatal("apply failed", { error: message, stack }),
+    },
+    logger,
+    jobs,
+  );
+}
+
+function walOptions(
+  { config, logger, fatal }: ServerSurroundings,
+  hooks: StorageHooks,
+  { paths, logShares }: HeldDataDir,
+  onDurable: (token: number) => void,
+): WalOptions {
+  return {
+    dir: paths.walDir,
+    segmentBytes: logShares.segmentBytes,
+    unsafeNoFsync: config.unsafeNoFsync,
+    onDurable,
+    onFatal: (error) => fatal("failed to write the log", { error: error.message }),
+    onBuffered: (reason) =>
+      logger.warn("the log's file system refuses direct I/O; writing through its cache", { reason }),
+    onSpace: (low) => hooks.space(low),
+  };
+}
+
+function identityFields({ memberId, clusterId }: MemberIdentity): Record<string, string> {
+  return { "local-member-id": memberIdText(memberId), "cluster-id": memberIdText(clusterId) };
+}

@@ -1,0 +1,158 @@
+/**
+ * Takes over, at startup, a data directory that etcd-ts did not write: that of an etcd member, or one that holds only a
+ * database or snapshot file and is started with --force-new-cluster. Thread: main, before the member runs.
+ */
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { bytesText, type Logger } from "../../platform/base/index.js";
+import { BoltError, BoltFile } from "../../storage/bolt/index.js";
+import type { Config } from "../../platform/config/index.js";
+import { memberIdText } from "../../state/membership/index.js";
+import { ProtoError } from "../../proto/index.js";
+import { EtcdLogError } from "../../storage/etcd-log/index.js";
+import { checkDigest, databaseBytes, hasDigest, SnapshotFileError } from "../../storage/snap/index.js";
+import { foundCluster, initialMembers } from "../bootstrap/bootstrap.js";
+import { isEtcdMember, removeOwnMarkers, switchFromEtcd } from "./conversion.js";
+import type { CopyProgress } from "./converted.js";
+import { DataDirError } from "../disk/data-access.js";
+import { lockEtcdDatabase, noteWalDir, type HeldDataDir } from "../disk/data-dir.js";
+import { contentsOf, refuseMisplacedWal } from "../disk/directory-contents.js";
+import { keepName, retireFiles, switchFiles } from "../disk/file-switch.js";
+import { directoryFlags, type DataFolders, type MemberPaths } from "../disk/member-paths.js";
+import { makeMember, RestoreError } from "../disk/new-folder.js";
+import { writeNewCluster } from "../recovery/restore.js";
+import { requireRoom } from "../disk/staging-room.js";
+import { boltCopyOf } from "./to-etcd.js";
+
+export type AdoptionConfig = Pick<
+  Config,
+  "adoptEtcdDataDir" | "forceNewCluster" | "name" | "initialCluster" | "initialClusterToken"
+>;
+
+const progressIntervalMs = 5000;
+/** Longest time that the copy keeps the main thread from handling a signal. */
+const turnMs = 50;
+
+/** Errors that describe the files, not a bug. */
+const inputErrors = [RestoreError, EtcdLogError, SnapshotFileError, BoltError, ProtoError];
+
+/** Does nothing to a directory of etcd-ts. Throws DataDirError, and then etcd can still start on the directory. */
+export async function adoptDataDir(held: HeldDataDir, config: AdoptionConfig, logger: Logger): Promise<void> {
+  const { paths } = held;
+  const isMember = isEtcdMember(paths);
+  if (!isMember && !(config.forceNewCluster && hasOnlyDatabase(paths))) return;
+  if (!config.adoptEtcdDataDir && contentsOf(paths).database === "bbolt") throw adoptionDisabled(paths, isMember);
+  try {
+    await (isMember ? adoptMember(held, logger) : adoptDatabase(paths, config, logger));
+  } catch (error) {
+    if (!inputErrors.some((kind) => error instanceof kind)) throw error;
+    throw new DataDirError(`cannot adopt ${paths.dataDir}: ${(error as Error).message}. Its data is unchanged.`, {
+      cause: error,
+    });
+  }
+}
+
+/** Returns whether the directory has a database file without a WAL of the same format. */
+function hasOnlyDatabase(paths: MemberPaths): boolean {
+  const { database, hasOwnWal, hasEtcdWal } = contentsOf(paths);
+  if (hasEtcdWal) return false;
+  if (!hasOwnWal) refuseMisplacedWal(paths);
+  return database === "bbolt" || (database === "lmdb" && !hasOwnWal && !existsSync(paths.bootstrapMark));
+}
+
+function adoptionDisabled(paths: MemberPaths, isMember: boolean): DataDirError {
+  const command = isMember
+    ? `etcdutl convert ${directoryFlags(paths)}`
+    : `etcdutl snapshot restore ${paths.dbPath} --data-dir NEW`;
+  return new DataDirError(
+    `${paths.dataDir} holds data in etcd's format, and --adopt-etcd-data-dir is false. Remove that flag, or run ` +
+      `"${command}" (docs/migrate.md). Nothing was changed.`,
+  );
+}
+
+async function adoptMember(held: HeldDataDir, logger: Logger): Promise<void> {
+  const { paths } = held;
+  logger.info("adopting the data directory of an etcd member", { "data-dir": paths.dataDir, "wal-dir": paths.walDir });
+  const began = performance.now();
+  const adopted = await switchFromEtcd(held, loggedProgress(logger));
+  if (adopted.torn !== null)
+    logger.warn("ignored an unacknowledged torn write at the end of etcd's WAL", { ...adopted.torn });
+  if (adopted.endsTenants) logger.warn("dropped tenant settings, which etcd did not enforce");
+  logger.warn("adopted the data directory of an etcd member; etcd no longer starts on it", {
+    "local-member-id": memberIdText(adopted.memberId),
+    "cluster-id": memberIdText(adopted.clusterId),
+    "cluster-version": adopted.clusterVersion,
+    took: `${((performance.now() - began) / 1000).toFixed(1)}s`,
+    "original-files": keptDirectories(paths, adopted.keptAs),
+    rollback:
+      `stop this member and run "etcdutl convert --to etcd ${directoryFlags(paths)}". Do not move the original files ` +
+      "back: they lack later writes. Before you return to etcd 3.6 or older, see docs/migrate.md",
+  });
+}
+
+/** Builds a new one-member cluster from the database file, as `snapshot restore` would. */
+async function adoptDatabase(paths: MemberPaths, config: AdoptionConfig, logger: Logger): Promise<void> {
+  const { self } = initialMembers(config);
+  const identity = foundCluster([self], self);
+  const progress = loggedProgress(logger);
+  logger.warn("starting a new cluster from a database without its WAL", { path: paths.dbPath });
+  const lock = lockEtcdDatabase(paths);
+  try {
+    const keptAs = keepName("database");
+    await switchFiles(paths, keptAs, async (staging) => {
+      const path = await boltFileOf(paths, staging, progress);
+      const fileBytes = databaseBytes(path);
+      const file = BoltFile.open(path, fileBytes);
+      const copying = {
+        ...progress,
+        bumpRevision: 0,
+        onProgress: (done: number) => progress.onProgress(done, fileBytes),
+      };
+      try {
+        await makeMember(staging, (held) =>
+          writeNewCluster(held, { file, fileBytes }, { identity, members: [self] }, copying),
+        );
+      } finally {
+        file.close();
+      }
+      // The new files have the same names as those of a previous member. Retire these only now that nothing can fail.
+      retireFiles(paths, keepName("files"));
+      removeOwnMarkers(paths);
+    });
+    noteWalDir(paths);
+    logger.info("built a new member from the database", { "original-database": join(paths.snapDir, keptAs, "db") });
+  } finally {
+    lock.release();
+  }
+}
+
+/** Returns the path of a verified bbolt file with the database's content. */
+async function boltFileOf(paths: MemberPaths, staging: DataFolders, progress: CopyProgress): Promise<string> {
+  const isBolt = contentsOf(paths).database === "bbolt";
+  requireRoom(staging, databaseBytes(paths.dbPath) * (isBolt ? 1 : 2));
+  if (!isBolt) return boltCopyOf(paths.dbPath, staging.dataDir, progress.onProgress);
+  if (hasDigest(paths.dbPath)) checkDigest(paths.dbPath);
+  return paths.dbPath;
+}
+
+function keptDirectories({ snapDir, walDir }: MemberPaths, keptAs: string): readonly string[] {
+  return [join(snapDir, keptAs), join(walDir, keptAs)];
+}
+
+function loggedProgress(logger: Logger): CopyProgress {
+  let loggedAt = performance.now();
+  let yieldedAt = loggedAt;
+  return {
+    onProgress: (bytes, total) => {
+      if (performance.now() - loggedAt < progressIntervalMs) return;
+      loggedAt = performance.now();
+      logger.info("converting the database", { done: bytesText(bytes), total: bytesText(total) });
+    },
+    turn: () => {
+      if (performance.now() - yieldedAt < turnMs) return undefined;
+      yieldedAt = performance.now();
+      return nextTurn();
+    },
+  };
+}

@@ -1,0 +1,106 @@
+/** Converts a stopped member's data between the formats of etcd and etcd-ts, in place or into a new directory. */
+import { existsSync, rmSync } from "node:fs";
+import { silentLogger } from "../../platform/base/index.js";
+import type { Converted, CopyProgress, ProgressListener } from "./converted.js";
+import { holdDataDir, lockEtcdDatabase, noteWalDir, recoverDataDir, type HeldDataDir } from "../disk/data-dir.js";
+import { contentsOf, refuseIncomplete, refuseMisplacedWal, refuseUnfinished } from "../disk/directory-contents.js";
+import { keepName, switchFiles } from "../disk/file-switch.js";
+import { stageFromEtcd } from "./from-etcd.js";
+import { refuseOverwrittenLegacy } from "../disk/legacy-layout.js";
+import { locateDatabase, memberPaths, type DataFolders, type MemberPaths } from "../disk/member-paths.js";
+import { makeFolders, RestoreError } from "../disk/new-folder.js";
+import { holdMember, refuseUnsettled } from "./stopped-member.js";
+import { stageForEtcd } from "./to-etcd.js";
+
+/** The server whose format a data directory has. */
+export type DataFormat = "etcd" | "etcd-ts";
+
+export interface Conversion {
+  readonly from: DataFolders;
+  readonly format: DataFormat;
+  readonly onProgress: ProgressListener;
+}
+
+/** The result of a conversion in place. */
+export interface ConvertedInPlace extends Converted {
+  /** Name of the subdirectories of the snap and WAL directories that hold the original files. */
+  readonly keptAs: string;
+}
+
+/** Leaves the source as it is. Throws RestoreError, DataDirError or the error of a corrupt file, and then leaves nothing. */
+export async function convertInto(to: DataFolders, { from, format, onProgress }: Conversion): Promise<Converted> {
+  if (format === "etcd-ts") {
+    const paths = memberPaths(from.dataDir, from.walDir);
+    refuseNotEtcd(paths);
+    return makeFolders(to, (staging) => stageFromEtcd(paths, staging, { onProgress }));
+  }
+  const held = holdMember(from);
+  try {
+    return await makeFolders(to, (staging) => stageForEtcd(held, staging, onProgress));
+  } finally {
+    held.release();
+  }
+}
+
+/** Returns null if the directory already has that format. Throws as `convertInto` does, and then has changed nothing. */
+export async function convertInPlace({ from, format, onProgress }: Conversion): Promise<ConvertedInPlace | null> {
+  const paths = memberPaths(from.dataDir, from.walDir);
+  refuseUnfinished(paths);
+  if (!existsSync(locateDatabase(paths).dbPath))
+    throw new RestoreError(`${from.dataDir} is not a member's data directory: it has no ${paths.dbPath}`);
+  if (!existsSync(paths.walDir)) refuseIncomplete(paths);
+  const held = holdDataDir(from, silentLogger);
+  try {
+    recoverDataDir(held, silentLogger);
+    if (isEtcdMember(paths)) return format === "etcd" ? null : await switchFromEtcd(held, { onProgress });
+    refuseIncomplete(paths);
+    return format === "etcd-ts" ? null : await switchToEtcd(held, onProgress);
+  } finally {
+    held.release();
+  }
+}
+
+/** Returns whether the directory holds both the database and the WAL of an etcd member. */
+export function isEtcdMember(paths: MemberPaths): boolean {
+  const { database, hasEtcdWal, hasOwnWal } = contentsOf(paths);
+  return database === "bbolt" && hasEtcdWal && !hasOwnWal;
+}
+
+/** Converts the etcd member in a locked directory. Throws DataDirError if etcd is still running. */
+export async function switchFromEtcd({ paths }: HeldDataDir, copying: CopyProgress): Promise<ConvertedInPlace> {
+  const lock = lockEtcdDatabase(paths);
+  try {
+    removeOwnMarkers(paths);
+    const keptAs = keepName("etcd");
+    const converted = await switchFiles(paths, keptAs, (staging) => stageFromEtcd(paths, staging, copying));
+    noteWalDir(paths);
+    return { ...converted, keptAs };
+  } finally {
+    lock.release();
+  }
+}
+
+/** Markers left by an earlier run of etcd-ts describe files that are gone, and would harm those that replace them. */
+export function removeOwnMarkers({ bootstrapMark, mendingMark, lostMark, rejoinMark }: MemberPaths): void {
+  for (const path of [bootstrapMark, mendingMark, lostMark, rejoinMark]) rmSync(path, { force: true });
+}
+
+async function switchToEtcd(held: HeldDataDir, onProgress: ProgressListener): Promise<ConvertedInPlace> {
+  refuseUnsettled(held.paths);
+  const keptAs = keepName("etcd-ts");
+  const converted = await switchFiles(held.paths, keptAs, (staging) => stageForEtcd(held, staging, onProgress));
+  return { ...converted, keptAs };
+}
+
+function refuseNotEtcd(paths: MemberPaths): void {
+  refuseUnfinished(paths);
+  refuseOverwrittenLegacy(paths);
+  const { database, hasEtcdWal } = contentsOf(locateDatabase(paths));
+  const notEtcd = (reason: string): RestoreError =>
+    new RestoreError(`${paths.dataDir} is not a data directory of etcd: ${reason}`);
+  if (database === null) throw notEtcd(`it has no ${paths.dbPath}`);
+  if (database === "lmdb") throw notEtcd("it already has the format of etcd-ts. Use --to etcd to convert it back");
+  if (hasEtcdWal) return;
+  refuseMisplacedWal(paths);
+  throw notEtcd(`it has no WAL in ${paths.walDir}`);
+}

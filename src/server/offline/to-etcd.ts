@@ -1,0 +1,148 @@
+/**
+ * Builds etcd's files from those of a stopped etcd-ts member, which are only read. The member keeps its identity, as in
+ * from-etcd.ts; entries that the database lacks are in the new WAL.
+ */
+import { constants, copyFileSync, chmodSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
+import { open } from "node:fs/promises";
+import { join } from "node:path";
+import { syncPath, writePieces } from "../../platform/base/index.js";
+import { drive } from "../../storage/bolt/index.js";
+import { parseConfState } from "../../state/membership/index.js";
+import { crc32c } from "../../platform/native/index.js";
+import { encodeRaftSnapshot, encodeSnapFile, type SnapshotMark } from "../../proto/index.js";
+import { checkEnvironment, environmentFileFault, PinnedReader } from "../../storage/backend/index.js";
+import { writeEtcdLog } from "../../storage/etcd-log/index.js";
+import { SnapshotFileWriter, type SnapshotState } from "../../storage/snap/index.js";
+import { v2StoreOf } from "../cluster/snapshot-files.js";
+import type { ReplayedLog } from "../bootstrap/bootstrap.js";
+import type { Converted, ProgressListener } from "./converted.js";
+import { refuseLost, type HeldDataDir } from "../disk/data-dir.js";
+import { checkHalvesFit } from "../recovery/halves.js";
+import { memberPaths, type DataFolders } from "../disk/member-paths.js";
+import { RestoreError } from "../disk/new-folder.js";
+import { requireRoomToConvert } from "../disk/staging-room.js";
+import { readMemberLog } from "./stopped-member.js";
+
+/** Throws RestoreError, DataDirError, WalError or StoreDamagedError. */
+export async function stageForEtcd(
+  from: HeldDataDir,
+  staging: DataFolders,
+  onProgress: ProgressListener,
+): Promise<Converted> {
+  refuseLost(from.paths);
+  const { identity, log } = await readMemberLog(from);
+  checkEnvironment(from.paths.dbPath);
+  const { snapDir, walDir, dbPath } = memberPaths(staging.dataDir, staging.walDir);
+  mkdirSync(snapDir, { recursive: true, mode: 0o700 });
+  const state = await writeBoltFile(from.paths.dbPath, dbPath, onProgress, (bytes) =>
+    requireRoomToConvert(staging, bytes),
+  );
+  const mark = markOf(state);
+  checkHalvesFit(from, log, { consistentIndex: mark.index, term: mark.term });
+  if (state.hasTenants && log.lastIndex > mark.index) throw new RestoreError(unappliedTenantEntries);
+  log.snapshotMark(mark);
+  const hardState = hardStateOf(log);
+  writeSnapshotFile(snapDir, state);
+  writeEtcdLog(walDir, { ...identity, mark, hardState, batches: log.batches });
+  const clusterVersion = state.clusterVersion === null ? null : Buffer.from(state.clusterVersion).toString();
+  const { lastIndex } = log;
+  return {
+    ...identity,
+    hardState,
+    index: mark.index,
+    lastIndex,
+    clusterVersion,
+    torn: null,
+    endsTenants: state.hasTenants,
+  };
+}
+
+/** etcd would apply writes that a quota has rejected. */
+const unappliedTenantEntries =
+  "the WAL has entries that the database has not applied, and tenant settings decide their outcome: start the member " +
+  "and stop it with SIGTERM, or delete the settings first";
+
+/** A change of the commit index alone is not written at once, so the database may be ahead of it. */
+function hardStateOf({ hardState, mark }: ReplayedLog): Converted["hardState"] {
+  const { term, vote, commit } = hardState ?? { term: mark.term, vote: 0n, commit: 0 };
+  return { term, vote, commit: Math.max(commit, mark.index) };
+}
+
+const markOf = ({ index, term, confState }: SnapshotState): SnapshotMark => ({
+  index,
+  term,
+  confState: parseConfState(confState),
+});
+
+/**
+ * Writes the content of any LMDB file as a bbolt file in `scratchDir`, and returns its path. It verifies and reads a
+ * private copy, so the original may be read-only or in use. Throws RestoreError, which calls the file `name`.
+ */
+export async function boltCopyOf(
+  path: string,
+  scratchDir: string,
+  onProgress: ProgressListener,
+  name = path,
+): Promise<string> {
+  const [copy, target] = [join(scratchDir, "lmdb-copy"), join(scratchDir, "bbolt-copy")];
+  mkdirSync(scratchDir, { recursive: true, mode: 0o700 });
+  try {
+    copyFileSync(path, copy, constants.COPYFILE_FICLONE);
+    chmodSync(copy, 0o600);
+    const fault = environmentFileFault(copy);
+    if (fault !== undefined) {
+      throw new RestoreError(
+        `${name} cannot be used: ${fault}. A file that was copied or read while its member was writing can be torn: ` +
+          "use etcdctl snapshot save, or stop the member first",
+      );
+    }
+    await writeBoltFile(copy, target, onProgress);
+    return target;
+  } finally {
+    rmSync(copy, { force: true });
+  }
+}
+
+/** Writes the verified LMDB file `dbPath` as a bbolt file. `checkSize` receives its size first, and may throw. */
+export async function writeBoltFile(
+  dbPath: string,
+  path: string,
+  onProgress: ProgressListener,
+  checkSize?: (fileBytes: number) => void,
+): Promise<SnapshotState> {
+  const reader = new PinnedReader(dbPath);
+  const read = reader.pin();
+  try {
+    const writer = new SnapshotFileWriter(read);
+    const layout = drive(writer.size());
+    checkSize?.(layout.fileBytes);
+    await writeFile(path, writer.write(layout), (done) => onProgress(done, layout.fileBytes));
+    return writer.stateOf(layout.fileBytes);
+  } finally {
+    read.release();
+    await reader.close();
+  }
+}
+
+async function writeFile(
+  path: string,
+  pieces: Iterable<Uint8Array | null>,
+  onProgress: (bytes: number) => void,
+): Promise<void> {
+  const file = await open(path, "wx", 0o600);
+  try {
+    await writePieces(file, pieces, onProgress);
+    await file.sync();
+  } finally {
+    await file.close();
+  }
+}
+
+/** Writes the `.snap` file from which etcd before 3.7 starts. */
+function writeSnapshotFile(snapDir: string, state: SnapshotState): void {
+  const data = encodeRaftSnapshot({ data: v2StoreOf(state), metadata: markOf(state) });
+  const hex = (value: number): string => value.toString(16).padStart(16, "0");
+  const bytes = encodeSnapFile({ crc: crc32c(0, data) >>> 0, data });
+  writeFileSync(join(snapDir, `${hex(state.term)}-${hex(state.index)}.snap`), bytes, { mode: 0o600, flush: true });
+  syncPath(snapDir);
+}

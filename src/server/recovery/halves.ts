@@ -1,0 +1,32 @@
+/** Whether a member's log and its database belong together. */
+import { snapshotPath } from "../../storage/snap/index.js";
+import type { ReplayedLog } from "../bootstrap/bootstrap.js";
+import { DataDirError, LogLossError } from "../disk/data-access.js";
+import type { HeldDataDir } from "../disk/data-dir.js";
+
+/** The backend never runs ahead of the durable log, nor behind what the log still holds. */
+export function checkHalvesFit(
+  { paths }: HeldDataDir,
+  log: ReplayedLog,
+  ready: { readonly consistentIndex: number; readonly term: number },
+): void {
+  if (ready.consistentIndex > log.lastIndex) {
+    throw new LogLossError(
+      `the WAL in ${paths.walDir} ends at entry ${log.lastIndex}, but ${paths.dbPath} holds entries up to ${ready.consistentIndex}: ` +
+        `they do not belong together, or the WAL is corrupt (docs/recovery.md). Nothing was changed.`,
+    );
+  }
+  if (ready.consistentIndex > log.mark.index && ready.term !== log.termOf(ready.consistentIndex)) {
+    throw new DataDirError(
+      `entry ${ready.consistentIndex} is of term ${log.termOf(ready.consistentIndex)} in the WAL in ${paths.walDir}, but of term ` +
+        `${ready.term} in ${paths.dbPath}: they do not belong together (docs/recovery.md). Nothing was changed.`,
+    );
+  }
+  if (ready.consistentIndex < log.mark.index) {
+    throw new DataDirError(
+      `the WAL in ${paths.walDir} begins after entry ${log.mark.index}, but ${paths.dbPath} holds entries only up to ` +
+        `${ready.consistentIndex}, and the snapshot ${snapshotPath(paths.snapDir, log.mark.index)} is not there: ` +
+        `they do not belong together (docs/recovery.md). Nothing was changed.`,
+    );
+  }
+}

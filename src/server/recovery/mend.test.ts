@@ -1,0 +1,79 @@
+/** How a log goes on from the state that another member gave. */
+import assert from "node:assert/strict";
+import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { EntryBatch, silentLogger } from "../../platform/base/index.js";
+import { makeConfig } from "../../platform/config/index.js";
+import type { Member } from "../../state/membership/index.js";
+import { NoNetwork, type PeerNetwork } from "../../peer/index.js";
+import { emptyConfState } from "../../proto/index.js";
+import { ReplayedLog } from "../bootstrap/bootstrap.js";
+import { goOnFrom, takeState } from "./mend.js";
+
+/** Entries 11 to 20 of term 3 behind a mark at 10; the member has voted in term 4. */
+function log(): ReplayedLog {
+  const made = new ReplayedLog();
+  made.snapshotMark({ index: 10, term: 2, confState: emptyConfState });
+  const types = new Uint8Array(10);
+  const ends = Uint32Array.from({ length: 10 }, (_, i) => i + 1);
+  made.entriesRecord(new EntryBatch({ term: 3, firstIndex: 11, types, ends, bytes: new Uint8Array(10) }));
+  made.hardStateRecord({ term: 4, vote: 7n, commit: 12 });
+  return made;
+}
+const initialCluster = (members: readonly Member[]): string =>
+  members.map(({ name, peerURLs }) => `${name}=${peerURLs.join()}`).join();
+const mark = (index: number, term: number) => ({ index, term, confState: emptyConfState });
+
+test("entries behind the state stay, since they may have been acknowledged; so does the vote", () => {
+  for (const index of [10, 15, 20]) {
+    const member = log();
+    const taken = goOnFrom(member, mark(index, index === 10 ? 2 : 3));
+    assert.equal(taken.restart, null, `state at ${index}`);
+    assert.deepEqual([member.mark.index, member.lastIndex], [index, 20]);
+    assert.deepEqual(member.hardState, { term: 4, vote: 7n, commit: Math.max(12, index) });
+  }
+});
+
+test("a log without the state's last entry begins anew behind it, and the vote stays as long as the term does", () => {
+  const behind = log();
+  assert.deepEqual(goOnFrom(behind, mark(30, 4)).restart, { term: 4, vote: 7n, commit: 30 });
+  assert.deepEqual([behind.mark.index, behind.lastIndex], [30, 30]);
+  const later = log();
+  assert.deepEqual(goOnFrom(later, mark(30, 6)).restart, { term: 6, vote: 0n, commit: 30 });
+  // Entry 15 was another one here, never committed, and with it all that came later.
+  const other = log();
+  assert.deepEqual(goOnFrom(other, mark(15, 4)).restart, { term: 4, vote: 7n, commit: 15 });
+  assert.equal(other.lastIndex, 15);
+});
+
+test("members that answer are asked for their state first: another one may be waiting for this one's", async (t) => {
+  const snapDir = mkdtempSync(join(tmpdir(), "etcd-ts-mend-"));
+  t.after(() => rmSync(snapDir, { recursive: true }));
+  const members = [1n, 2n, 3n].map((id): Member => {
+    const [peerURLs, clientURLs] = [[`http://127.0.0.1:${id}`], ["http://127.0.0.1:9"]];
+    return { id, name: `m${id}`, peerURLs, clientURLs, isLearner: false };
+  });
+  const asked: bigint[] = [];
+  const ask: PeerNetwork["ask"] = ({ peerURLs }, { topic }, done) => {
+    const value = topic === "members" ? { clusterId: 9n, members } : {};
+    done(peerURLs[0] === members[1]!.peerURLs[0] ? null : ({ value } as Parameters<typeof done>[0]));
+  };
+  const fetchStore: PeerNetwork["fetchStore"] = ({ id }) => {
+    asked.push(id);
+    return Promise.reject(new Error("none today"));
+  };
+  const mending = {
+    config: makeConfig(new Map([["name", "m1"] as const, ["initial-cluster", initialCluster(members)] as const])),
+    network: Object.assign(new NoNetwork(silentLogger), { ask, fetchStore }),
+    jobs: { checkSnapshot: () => assert.fail("there is none") },
+    logger: silentLogger,
+    identity: { memberId: 1n, clusterId: 9n },
+    snapDir,
+  };
+  writeFileSync(join(snapDir, "mending.snap.db.tmp-4711"), "of an attempt that was killed");
+  await assert.rejects(takeState(mending, log()), /no other member has given its state/);
+  assert.deepEqual(asked, [3n, 2n]);
+  assert.deepEqual(readdirSync(snapDir), []);
+});

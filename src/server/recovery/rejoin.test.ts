@@ -1,0 +1,33 @@
+/** Who a member without data is to be, where nothing has to be changed in the cluster for it. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { silentLogger } from "../../platform/base/index.js";
+import { makeConfig } from "../../platform/config/index.js";
+import type { Member } from "../../state/membership/index.js";
+import { NoNetwork } from "../../peer/index.js";
+import { rejoin } from "./rejoin.js";
+
+const member = (id: bigint, fields: Partial<Member> = {}): Member => ({
+  id,
+  name: `m${id}`,
+  peerURLs: [`http://m${id}:2380`],
+  clientURLs: [`http://m${id}:2379`],
+  isLearner: false,
+  ...fields,
+});
+const surroundings = { config: makeConfig(new Map()), logger: silentLogger, network: new NoNetwork(silentLogger) };
+const unstarted = { name: "", clientURLs: [] };
+const self = member(1n, { clientURLs: [] });
+
+test("a founder that starts late founds; one that was added and waits to be started joins under its new ID", async () => {
+  const ask = (...members: Member[]) => rejoin({ clusterId: 9n, members }, self, surroundings);
+  assert.equal(await ask(member(1n, { clientURLs: [] }), member(2n, { clientURLs: [] })), null, "nobody has started");
+  assert.equal(await ask(member(1n, { clientURLs: [] }), member(2n)), null, "it is a founder");
+  const added = member(7n, { ...unstarted, peerURLs: self.peerURLs, isLearner: true });
+  assert.deepEqual(await ask(added, member(2n)), { founders: [], joined: [member(2n)], memberId: 7n, clusterId: 9n });
+});
+
+test("without somebody to ask for the change, it does not start", async () => {
+  const other = member(2n, { clientURLs: ["http://127.0.0.1:1"], isLearner: true });
+  await assert.rejects(rejoin({ clusterId: 9n, members: [member(1n), other] }, self, surroundings), /cannot come back/);
+});

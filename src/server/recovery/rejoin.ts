@@ -1,0 +1,105 @@
+/**
+ * --rejoin-after-loss: a member that has lost its log, or entries of it, may have acknowledged what it does not know any
+ * more. It must not vote again, so it comes back as another one: the old one is removed from the cluster, and a learner
+ * is added with the same URLs, which asks for its vote once it has caught up. Thread: main, at start.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Logger } from "../../platform/base/index.js";
+import { GrpcClient } from "../../client/index.js";
+import type { Config } from "../../platform/config/index.js";
+import { ErrMemberNotFound, ErrUnhealthy } from "../../proto/errors/index.js";
+import { memberIdText, type Member } from "../../state/membership/index.js";
+import type { ClusterMembers, PeerAnswer, PeerNetwork } from "../../peer/index.js";
+import { decodeMemberAddResponse, encodeMemberAddRequest, encodeMemberRemoveRequest } from "../../proto/index.js";
+import { memberClientOptions } from "../../platform/tls/index.js";
+import { BootstrapError, type NewMember } from "../bootstrap/bootstrap.js";
+
+/** How long another member may take for a change of membership. */
+const changeMsMax = 10_000;
+/** Members refuse changes until they have been connected with each other for five seconds. */
+const unhealthyMsMax = 30_000;
+const retryMs = 1000;
+
+const urlsOf = ({ peerURLs }: Member): string => peerURLs.toSorted().join();
+/** It has told the cluster of itself, and so may have voted. */
+export const hasStarted = ({ name, clientURLs }: Member): boolean => name !== "" && clientURLs.length > 0;
+
+interface Surroundings {
+  readonly config: Config;
+  readonly logger: Logger;
+  readonly network: Pick<PeerNetwork, "ask">;
+}
+
+/** Who `self`, which has no data, is to be in a cluster that is there; null: that is only being founded. */
+export async function rejoin(
+  { clusterId, members }: ClusterMembers,
+  self: Member,
+  { config, logger, network }: Surroundings,
+): Promise<NewMember | null> {
+  const others = members.filter((member) => urlsOf(member) !== urlsOf(self) && hasStarted(member));
+  if (others.length === 0) return null;
+  const former = members.find((member) => urlsOf(member) === urlsOf(self));
+  // A founder that starts late, or one that was added and waits to be started.
+  if (former !== undefined && !hasStarted(former))
+    return former.id === self.id ? null : { founders: [], joined: others, memberId: former.id, clusterId };
+  const failures: string[] = [];
+  const voters = others.filter(({ isLearner }) => !isLearner);
+  for (const { other, url } of voters.flatMap((each) => each.clientURLs.map((one) => ({ other: each, url: one })))) {
+    const client = new GrpcClient(url, changeMsMax, memberClientOptions(config));
+    try {
+      const memberId = await whenHealthy(
+        async () => (await replaceAsMember(network, other, self)) ?? replaceAsClient(client, former, self),
+      );
+      const ids = { "former-member-id": former && memberIdText(former.id), "local-member-id": memberIdText(memberId) };
+      logger.warn("this member comes back as a new one, which learns first", ids);
+      return { founders: [], joined: others, memberId, clusterId };
+    } catch (error) {
+      failures.push(`${url}: ${(error as Error).message}`);
+    } finally {
+      client.close();
+    }
+  }
+  throw new BootstrapError(`cannot come back as a new member: ${failures.join("; ")}`);
+}
+
+/** Tries again while the cluster says that it is not healthy, which it does for a while after a member has ended. */
+async function whenHealthy<T>(change: () => Promise<T>): Promise<T> {
+  const untilMs = performance.now() + unhealthyMsMax;
+  for (;;) {
+    try {
+      return await change();
+    } catch (error) {
+      if (!(error instanceof ErrUnhealthy) || performance.now() > untilMs) throw error;
+      await sleep(retryMs);
+    }
+  }
+}
+
+/** Returns the new member's ID; null: `other` is of etcd, and takes such wishes from clients alone. */
+async function replaceAsMember(
+  network: Pick<PeerNetwork, "ask">,
+  other: Member,
+  { peerURLs }: Member,
+): Promise<bigint | null> {
+  const answer = await new Promise<PeerAnswer<"replaceMember">>((resolve) =>
+    network.ask(other, { topic: "replaceMember", peerURLs }, resolve),
+  );
+  if (answer === null) return null;
+  if ("error" in answer) throw answer.error;
+  return answer.value;
+}
+
+/** Returns the new member's ID. While users are on, this is refused, unless the certificate names an administrator. */
+async function replaceAsClient(client: GrpcClient, former: Member | undefined, { peerURLs }: Member): Promise<bigint> {
+  if (former !== undefined) {
+    const removal = encodeMemberRemoveRequest({ ID: former.id });
+    await client.unary("/etcdserverpb.Cluster/MemberRemove", removal).catch((error: unknown) => {
+      // Another attempt may have got so far.
+      if (!(error instanceof ErrMemberNotFound)) throw error;
+    });
+  }
+  const addition = encodeMemberAddRequest({ peerURLs: [...peerURLs], isLearner: true });
+  const { member } = decodeMemberAddResponse(await client.unary("/etcdserverpb.Cluster/MemberAdd", addition));
+  if (member === undefined) throw new Error("an answer without a member");
+  return member.ID;
+}

@@ -1,0 +1,377 @@
+/**
+ * Users, roles and whether auth is on, as the log's entries make them: the state that every member shares, in etcd's
+ * buckets byte for byte. Every change raises the auth revision, by which old tokens are known.
+ *
+ * Thread: apply. Invariant: what a method writes and answers follows from the store and the request alone. Each answers
+ * why it has refused, or null.
+ */
+import type { Logger } from "../../platform/base/index.js";
+import {
+  type EtcdErrorClass,
+  ErrInvalidAuthManagement,
+  ErrPasswordForNoPasswordUser,
+  ErrPermissionNotGiven,
+  ErrPermissionNotGranted,
+  ErrRoleAlreadyExists,
+  ErrRoleEmpty,
+  ErrRoleNotFound,
+  ErrRoleNotGranted,
+  ErrRootRoleNotExist,
+  ErrRootUserNotExist,
+  ErrUserAlreadyExists,
+  ErrUserEmpty,
+  ErrUserNotFound,
+} from "../../proto/errors/index.js";
+import {
+  type AuthRoleGrantPermissionRequest,
+  type AuthRoleRevokePermissionRequest,
+  type AuthUserAddRequest,
+  type AuthUserChangePasswordRequest,
+  type AuthUserGrantRoleRequest,
+  type AuthUserRevokeRoleRequest,
+  decodeRole,
+  decodeUser,
+  encodeRole,
+  encodeUser,
+  type Permission,
+  PermissionType,
+  type Role,
+  type User,
+} from "../../proto/index.js";
+import { Bucket, type Backend, type SmallBucket } from "../../storage/backend/index.js";
+import { decodeBase64 } from "./base64.js";
+import { isOpenEnd, Rights } from "./rights.js";
+import { sortAsGo } from "./go-sort.js";
+
+const rootName = "root";
+const encoder = new TextEncoder();
+const enabledKey = encoder.encode("authEnabled");
+const revisionKey = encoder.encode("authRevision");
+/** Of a store without users and roles. */
+const firstRevision = 1;
+
+/** What etcd's roles lack; it is stored elsewhere. */
+export interface RoleExtensions {
+  /** By role: others whose permissions its users have, too. */
+  readonly included: ReadonlyMap<string, readonly string[]>;
+  /** Roles of callers without credentials. */
+  readonly anonymous: readonly string[];
+}
+
+/** What role root stands for: every key. */
+const rootPermission: Permission = {
+  permType: PermissionType.READWRITE,
+  key: new Uint8Array(0),
+  rangeEnd: Uint8Array.of(0),
+};
+
+function textOf(bytes: Uint8Array): string {
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString();
+}
+
+/** In order of their bytes, as Go sorts strings. */
+function sorted(names: readonly string[]): string[] {
+  return names.toSorted((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)));
+}
+
+function load<T extends { name: Uint8Array }>(
+  backend: Backend,
+  bucket: SmallBucket,
+  decode: (bytes: Uint8Array) => T,
+): Map<string, T> {
+  return new Map(backend.entries(bucket).map(({ key, value }) => [textOf(key), decode(value)]));
+}
+
+export class AuthStore {
+  readonly #backend: Backend;
+  readonly #logger: Logger;
+  #users: Map<string, User>;
+  #roles: Map<string, Role>;
+  #isEnabled: boolean;
+  #revision: number;
+  /** By user, made when first asked for; "" is whoever has no credentials. */
+  readonly #rights = new Map<string, Rights>();
+  #extensions: RoleExtensions = { included: new Map(), anonymous: [] };
+
+  /** Loads what the backend holds. */
+  constructor(backend: Backend, logger: Logger) {
+    this.#backend = backend;
+    this.#logger = logger;
+    this.#users = load(backend, Bucket.AuthUsers, decodeUser);
+    this.#roles = load(backend, Bucket.AuthRoles, decodeRole);
+    this.#isEnabled = backend.get(Bucket.Auth, enabledKey)?.[0] === 1;
+    const revision = backend.get(Bucket.Auth, revisionKey);
+    this.#revision = revision === undefined ? firstRevision : Number(Buffer.from(revision).readBigUInt64BE());
+  }
+
+  /** Becomes what `other` is, as a snapshot has it. */
+  adopt(other: AuthStore): void {
+    this.#users = other.#users;
+    this.#roles = other.#roles;
+    this.#isEnabled = other.#isEnabled;
+    this.#revision = other.#revision;
+    this.extensions = other.#extensions;
+  }
+
+  /** Stores the revision of a new store, as etcd does before the first entry. */
+  begin(): void {
+    if (this.#backend.get(Bucket.Auth, revisionKey) === undefined)
+      this.#backend.putApart(Bucket.Auth, revisionKey, this.#revisionBytes);
+  }
+
+  get isEnabled(): boolean {
+    return this.#isEnabled;
+  }
+  get revision(): number {
+    return this.#revision;
+  }
+  /** Both, for main. */
+  get state(): { readonly isEnabled: boolean; readonly revision: number } {
+    return { isEnabled: this.#isEnabled, revision: this.#revision };
+  }
+
+  /** In order of name. */
+  get userNames(): string[] {
+    return sorted([...this.#users.keys()]);
+  }
+  get roleNames(): string[] {
+    return sorted([...this.#roles.keys()]);
+  }
+
+  userOf(name: string): User | undefined {
+    return this.#users.get(name);
+  }
+
+  /** Undefined: there is no such role. */
+  permissionsOf(role: string): readonly Permission[] | undefined {
+    return role === rootName && this.#roles.has(role) ? [rootPermission] : this.#roles.get(role)?.keyPermission;
+  }
+
+  set extensions(extensions: RoleExtensions) {
+    this.#extensions = extensions;
+    this.#rights.clear();
+  }
+
+  /** Undefined: there is no such user, or (name "") callers without credentials may do nothing. */
+  rightsOf(name: string): Rights | undefined {
+    const known = this.#rights.get(name);
+    if (known !== undefined) return known;
+    const { anonymous, included } = this.#extensions;
+    const given = name === "" ? anonymous : (this.#users.get(name)?.roles ?? []);
+    if (given.length === 0 && !this.#users.has(name)) return undefined;
+    const roles = new Set(given);
+    // Those that are added are walked as well.
+    for (const role of roles) for (const other of included.get(role) ?? []) roles.add(other);
+    const permissions = [...roles].flatMap((role) => this.#roles.get(role)?.keyPermission ?? []);
+    const rights = new Rights(roles.has(rootName), permissions);
+    this.#rights.set(name, rights);
+    return rights;
+  }
+
+  enable(): EtcdErrorClass | null {
+    if (this.#isEnabled) {
+      this.#logger.info("authentication is already enabled; ignored auth enable request");
+      return null;
+    }
+    const root = this.#users.get(rootName);
+    if (root === undefined) return ErrRootUserNotExist;
+    if (!root.roles.includes(rootName)) return ErrRootRoleNotExist;
+    this.#setEnabled(true);
+    this.#logger.info("enabled authentication");
+    return null;
+  }
+
+  disable(): null {
+    if (!this.#isEnabled) return null;
+    this.#setEnabled(false);
+    this.#changed();
+    this.#logger.info("disabled authentication");
+    return null;
+  }
+
+  addUser({ name, options = { noPassword: false }, hashedPassword }: AuthUserAddRequest): EtcdErrorClass | null {
+    if (name === "") return ErrUserEmpty;
+    if (this.#users.has(name)) return ErrUserAlreadyExists;
+    const password = options.noPassword ? new Uint8Array(0) : decodeBase64(hashedPassword);
+    if (password === null) return ErrPasswordForNoPasswordUser;
+    this.#putUser({ name: encoder.encode(name), password, roles: [], options });
+    this.#changed();
+    this.#logger.info("added a user", { "user-name": name });
+    return null;
+  }
+
+  deleteUser(name: string): EtcdErrorClass | null {
+    if (this.#isEnabled && name === rootName) {
+      this.#logger.error("cannot delete 'root' user", { "user-name": name });
+      return ErrInvalidAuthManagement;
+    }
+    const user = this.#users.get(name);
+    if (user === undefined) return ErrUserNotFound;
+    this.#users.delete(name);
+    this.#backend.delete(Bucket.AuthUsers, encoder.encode(name));
+    this.#changed();
+    this.#logger.info("deleted a user", { "user-name": name, "user-roles": user.roles });
+    return null;
+  }
+
+  changePassword({ name, hashedPassword }: AuthUserChangePasswordRequest): EtcdErrorClass | null {
+    const user = this.#users.get(name);
+    if (user === undefined) return ErrUserNotFound;
+    const password = user.options?.noPassword === true ? new Uint8Array(0) : decodeBase64(hashedPassword);
+    if (password === null) return ErrPasswordForNoPasswordUser;
+    this.#putUser({ ...user, password });
+    this.#changed();
+    this.#logger.info("changed a password of a user", { "user-name": name, "user-roles": user.roles });
+    return null;
+  }
+
+  grantRole({ user: name, role }: AuthUserGrantRoleRequest): EtcdErrorClass | null {
+    const user = this.#users.get(name);
+    if (user === undefined) return ErrUserNotFound;
+    if (role !== rootName && !this.#roles.has(role)) return ErrRoleNotFound;
+    const fields = { "user-name": name, "user-roles": user.roles };
+    if (user.roles.includes(role)) {
+      this.#logger.warn("ignored grant role request to a user", { ...fields, "duplicate-role-name": role });
+      return null;
+    }
+    const roles = sorted([...user.roles, role]);
+    this.#putUser({ ...user, roles });
+    this.#changed();
+    this.#logger.info("granted a role to a user", { ...fields, "user-roles": roles, "added-role-name": role });
+    return null;
+  }
+
+  revokeRole({ name, role }: AuthUserRevokeRoleRequest): EtcdErrorClass | null {
+    if (this.#isEnabled && name === rootName && role === rootName) {
+      this.#logger.error("'root' user cannot revoke 'root' role", { "user-name": name, "role-name": role });
+      return ErrInvalidAuthManagement;
+    }
+    const user = this.#users.get(name);
+    if (user === undefined) return ErrUserNotFound;
+    if (!user.roles.includes(role)) return ErrRoleNotGranted;
+    const roles = user.roles.filter((other) => other !== role);
+    this.#putUser({ ...user, roles });
+    this.#changed();
+    this.#logger.info("revoked a role from a user", {
+      "user-name": name,
+      "old-user-roles": user.roles,
+      "new-user-roles": roles,
+      "revoked-role-name": role,
+    });
+    return null;
+  }
+
+  addRole(name: string): EtcdErrorClass | null {
+    if (name === "") return ErrRoleEmpty;
+    if (this.#roles.has(name)) return ErrRoleAlreadyExists;
+    this.#putRole({ name: encoder.encode(name), keyPermission: [] });
+    this.#changed();
+    this.#logger.info("created a role", { "role-name": name });
+    return null;
+  }
+
+  deleteRole(name: string): EtcdErrorClass | null {
+    if (this.#isEnabled && name === rootName) {
+      this.#logger.error("cannot delete 'root' role", { "role-name": name });
+      return ErrInvalidAuthManagement;
+    }
+    if (!this.#roles.delete(name)) return ErrRoleNotFound;
+    this.#backend.delete(Bucket.AuthRoles, encoder.encode(name));
+    for (const user of this.#users.values()) {
+      if (user.roles.includes(name)) this.#putUser({ ...user, roles: user.roles.filter((role) => role !== name) });
+    }
+    this.#changed();
+    this.#logger.info("deleted a role", { "role-name": name });
+    return null;
+  }
+
+  grantPermission({ name, perm }: AuthRoleGrantPermissionRequest): EtcdErrorClass | null {
+    if (perm === undefined) return ErrPermissionNotGiven;
+    if (!isGrantable(perm)) return ErrInvalidAuthManagement;
+    const role = this.#roles.get(name);
+    if (role === undefined) return ErrRoleNotFound;
+    this.#putRole({ ...role, keyPermission: withPermission(role.keyPermission, copyOfPermission(perm)) });
+    this.#changed();
+    this.#logger.info("granted/updated a permission to a user", {
+      "user-name": name,
+      "permission-name": ["READ", "WRITE", "READWRITE"][perm.permType] ?? "",
+      key: textOf(perm.key),
+      "range-end": textOf(perm.rangeEnd),
+    });
+    return null;
+  }
+
+  revokePermission({ role: name, key, rangeEnd }: AuthRoleRevokePermissionRequest): EtcdErrorClass | null {
+    const role = this.#roles.get(name);
+    if (role === undefined) return ErrRoleNotFound;
+    const keyPermission = role.keyPermission.filter((perm) => !isOn(perm, key, rangeEnd));
+    if (keyPermission.length === role.keyPermission.length) return ErrPermissionNotGranted;
+    this.#putRole({ ...role, keyPermission });
+    this.#changed();
+    this.#logger.info("revoked a permission on range", {
+      "role-name": name,
+      key: textOf(key),
+      "range-end": textOf(rangeEnd),
+    });
+    return null;
+  }
+
+  /** Somebody's rights have become others by a change of what this store does not hold. */
+  rightsChanged(): void {
+    this.#changed();
+  }
+
+  #putUser(user: User): void {
+    this.#users.set(textOf(user.name), user);
+    this.#backend.put(Bucket.AuthUsers, user.name, encodeUser(user));
+  }
+
+  #putRole(role: Role): void {
+    this.#roles.set(textOf(role.name), role);
+    this.#backend.put(Bucket.AuthRoles, role.name, encodeRole(role));
+  }
+
+  #setEnabled(isEnabled: boolean): void {
+    this.#isEnabled = isEnabled;
+    this.#backend.put(Bucket.Auth, enabledKey, Uint8Array.of(isEnabled ? 1 : 0));
+  }
+
+  #changed(): void {
+    this.#revision++;
+    this.#rights.clear();
+    this.#backend.put(Bucket.Auth, revisionKey, this.#revisionBytes);
+  }
+
+  get #revisionBytes(): Uint8Array {
+    const bytes = new Uint8Array(8);
+    new DataView(bytes.buffer).setBigUint64(0, BigInt(this.#revision));
+    return bytes;
+  }
+}
+
+/** A range needs a key, and an end behind it if it has one. */
+function isGrantable({ key, rangeEnd }: Permission): boolean {
+  if (key.length === 0) return false;
+  return rangeEnd.length === 0 || isOpenEnd(rangeEnd, 0, rangeEnd.length) || Buffer.compare(key, rangeEnd) < 0;
+}
+
+function isOn(permission: Permission, key: Uint8Array, rangeEnd: Uint8Array): boolean {
+  return Buffer.compare(permission.key, key) === 0 && Buffer.compare(permission.rangeEnd, rangeEnd) === 0;
+}
+
+/** A decoded request's bytes are views of its entry. */
+function copyOfPermission({ permType, key, rangeEnd }: Permission): Permission {
+  return { permType, key: Uint8Array.from(key), rangeEnd: Uint8Array.from(rangeEnd) };
+}
+
+/**
+ * As in etcd only the first permission on the key is looked at: if it is on another range, a further one is added, even
+ * when there is one on this range.
+ */
+function withPermission(permissions: readonly Permission[], added: Permission): Permission[] {
+  const at = permissions.findIndex(({ key }) => Buffer.compare(key, added.key) >= 0);
+  const first = permissions[at];
+  if (first !== undefined && isOn(first, added.key, added.rangeEnd))
+    return permissions.with(at, { ...first, permType: added.permType });
+  return sortAsGo([...permissions, added], (a, b) => Buffer.compare(a.key, b.key) < 0);
+}

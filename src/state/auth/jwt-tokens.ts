@@ -1,0 +1,226 @@
+/**
+ * JSON web tokens (RFC 7519), signed by the member that was asked and read by all that have the key: user, auth revision
+ * and end stand in them. With a public key alone a member reads them and makes none.
+ */
+import {
+  constants,
+  createHmac,
+  createPrivateKey,
+  createPublicKey,
+  type KeyObject,
+  sign,
+  timingSafeEqual,
+  verify,
+} from "node:crypto";
+import type { Logger } from "../../platform/base/index.js";
+import { ErrVerifyOnlyKey, EtcdError, GrpcCode } from "../../proto/errors/index.js";
+import type { TokenOwner, Tokens } from "./tokens.js";
+
+/** Tokens that were found good, and need not be verified again. */
+const knownMax = 10_000;
+
+interface Claims extends TokenOwner {
+  readonly endMs: number;
+}
+
+interface Method {
+  readonly family: "hmac" | "rsa" | "pss" | "ecdsa" | "eddsa";
+  /** null: the key says it. */
+  readonly hash: string | null;
+  /** Of ECDSA. */
+  readonly curve?: string;
+}
+
+/** By their names in tokens (RFC 7518, RFC 8037). */
+const methods: Readonly<Record<string, Method>> = {
+  HS256: { family: "hmac", hash: "sha256" },
+  HS384: { family: "hmac", hash: "sha384" },
+  HS512: { family: "hmac", hash: "sha512" },
+  RS256: { family: "rsa", hash: "sha256" },
+  RS384: { family: "rsa", hash: "sha384" },
+  RS512: { family: "rsa", hash: "sha512" },
+  PS256: { family: "pss", hash: "sha256" },
+  PS384: { family: "pss", hash: "sha384" },
+  PS512: { family: "pss", hash: "sha512" },
+  ES256: { family: "ecdsa", hash: "sha256", curve: "prime256v1" },
+  ES384: { family: "ecdsa", hash: "sha384", curve: "secp384r1" },
+  ES512: { family: "ecdsa", hash: "sha512", curve: "secp521r1" },
+  EdDSA: { family: "eddsa", hash: null },
+};
+
+/** What --auth-token says of them; keys as the files hold them, empty where none was named. */
+export interface JwtOptions {
+  readonly signMethod: string;
+  readonly publicKey: Uint8Array;
+  readonly privateKey: Uint8Array;
+  readonly ttlMs: number;
+}
+
+/** Whether there is such a method. */
+export function isSignMethod(name: string): boolean {
+  return Object.hasOwn(methods, name);
+}
+
+/** The keys do not fit the method or each other. */
+export class JwtKeyError extends Error {
+  override readonly name = "JwtKeyError";
+}
+
+const keyTypes = { rsa: "rsa", pss: "rsa", ecdsa: "ec", eddsa: "ed25519" } as const;
+
+function readKey(pem: Uint8Array, make: (pem: Buffer) => KeyObject, type: string): KeyObject | null {
+  if (pem.length === 0) return null;
+  let key: KeyObject;
+  try {
+    key = make(Buffer.from(pem));
+  } catch (cause) {
+    throw new JwtKeyError("invalid key: Key must be a PEM encoded PKCS1 or PKCS8 key", { cause });
+  }
+  if (key.asymmetricKeyType !== type) throw new JwtKeyError(`key is not a valid ${type.toUpperCase()} key`);
+  return key;
+}
+
+function encode(value: unknown): string {
+  return Buffer.from(JSON.stringify(value)).toString("base64url");
+}
+
+function decode(segment: string): Record<string, unknown> | null {
+  if (!/^[A-Za-z0-9_-]*$/.test(segment)) return null;
+  try {
+    const value = JSON.parse(Buffer.from(segment, "base64url").toString()) as unknown;
+    return typeof value === "object" ? (value as Record<string, unknown> | null) : null;
+  } catch {
+    return null;
+  }
+}
+
+export class JwtTokens implements Tokens {
+  readonly #name: string;
+  readonly #method: Method;
+  readonly #ttlMs: number;
+  readonly #wallMs: () => number;
+  readonly #logger: Logger;
+  /** Of HMAC. */
+  readonly #secret: Uint8Array;
+  readonly #private: KeyObject | null = null;
+  readonly #public: KeyObject | null = null;
+  readonly #known = new Map<string, Claims>();
+
+  /** Throws JwtKeyError. */
+  constructor({ signMethod, publicKey, privateKey, ttlMs }: JwtOptions, wallMs: () => number, logger: Logger) {
+    const method = methods[signMethod]!;
+    this.#name = signMethod;
+    this.#method = method;
+    this.#ttlMs = ttlMs;
+    this.#wallMs = wallMs;
+    this.#logger = logger;
+    this.#secret = privateKey;
+    const isMissing = privateKey.length === 0 && (method.family === "hmac" || publicKey.length === 0);
+    if (isMissing) throw new JwtKeyError("auth: missing key data");
+    if (method.family === "hmac") return;
+    const type = keyTypes[method.family];
+    this.#private = readKey(privateKey, createPrivateKey, type);
+    const given = readKey(publicKey, createPublicKey, type);
+    this.#public = this.#private === null ? given : createPublicKey(this.#private);
+    if (given !== null && !given.equals(this.#public!))
+      throw new JwtKeyError("auth: public and private keys don't match");
+  }
+
+  find(token: string): TokenOwner | null {
+    const known = this.#known.get(token) ?? this.#read(token);
+    if (known === null || this.isGood(known)) return known;
+    this.#known.delete(token);
+    this.#logger.warn("failed to parse a JWT token", { error: "token has invalid claims: token is expired" });
+    return null;
+  }
+
+  isGood(owner: TokenOwner): boolean {
+    // Only this class makes them.
+    return (owner as Claims).endMs > this.#wallMs();
+  }
+
+  indexOf(): null {
+    return null;
+  }
+
+  newPrefix(): string {
+    return "";
+  }
+
+  loggedIn(): void {}
+
+  tokenFor(username: string, _simple: string, revision: number): string {
+    if (this.#method.family !== "hmac" && this.#private === null) throw new ErrVerifyOnlyKey();
+    const exp = Math.floor((this.#wallMs() + this.#ttlMs) / 1000);
+    const text = `${encode({ alg: this.#name, typ: "JWT" })}.${encode({ exp, revision, username })}`;
+    return `${text}.${Buffer.from(this.#sign(text)).toString("base64url")}`;
+  }
+
+  forget(): void {}
+
+  clear(): void {}
+
+  tick(): void {}
+
+  #read(token: string): Claims | null {
+    const [header = "", claims = "", signature = "", ...more] = token.split(".");
+    const isGood =
+      more.length === 0 &&
+      decode(header)?.["alg"] === this.#name &&
+      /^[A-Za-z0-9_-]+$/.test(signature) &&
+      this.#verifies(`${header}.${claims}`, Buffer.from(signature, "base64url"));
+    const owner = isGood ? this.#ownerOf(decode(claims) ?? {}) : null;
+    if (owner === null)
+      this.#logger.warn("failed to parse a JWT token", { error: "token is malformed or its signature is invalid" });
+    else {
+      if (this.#known.size >= knownMax) this.#known.clear();
+      this.#known.set(token, owner);
+    }
+    return owner;
+  }
+
+  #ownerOf(claims: Record<string, unknown>): Claims | null {
+    const { username: user, revision, exp, nbf } = claims;
+    if (typeof user !== "string" || typeof revision !== "number") return null;
+    if (exp !== undefined && typeof exp !== "number") return null;
+    if (nbf !== undefined && (typeof nbf !== "number" || nbf * 1000 > this.#wallMs())) return null;
+    return { user, revision: Math.trunc(revision), endMs: exp === undefined ? Infinity : exp * 1000 };
+  }
+
+  #sign(text: string): Uint8Array {
+    const { family, hash } = this.#method;
+    if (family === "hmac") return createHmac(hash!, this.#secret).update(text).digest();
+    this.#checkCurve();
+    return sign(hash, Buffer.from(text), { key: this.#private!, ...signatureOptions(family, true) });
+  }
+
+  #verifies(text: string, signature: Uint8Array): boolean {
+    const { family, hash } = this.#method;
+    if (family === "hmac") {
+      const right = this.#sign(text);
+      return right.length === signature.length && timingSafeEqual(right, signature);
+    }
+    const options = { key: this.#public!, ...signatureOptions(family, false) };
+    return this.#hasCurve && verify(hash, Buffer.from(text), options, signature);
+  }
+
+  get #hasCurve(): boolean {
+    const { curve } = this.#method;
+    return curve === undefined || this.#public!.asymmetricKeyDetails?.namedCurve === curve;
+  }
+
+  #checkCurve(): void {
+    if (!this.#hasCurve) throw new EtcdError(GrpcCode.Unknown, "key is invalid");
+  }
+}
+
+/**
+ * ECDSA signatures are the two integers concatenated (RFC 7518 §3.4). The PSS salt is as long as the hash (§3.5). Like
+ * etcd, verification accepts any salt length, so tokens that earlier builds signed with the longest salt stay valid.
+ */
+function signatureOptions(family: Method["family"], signs: boolean): object {
+  if (family === "ecdsa") return { dsaEncoding: "ieee-p1363" };
+  if (family !== "pss") return {};
+  const saltLength = signs ? constants.RSA_PSS_SALTLEN_DIGEST : constants.RSA_PSS_SALTLEN_AUTO;
+  return { padding: constants.RSA_PKCS1_PSS_PADDING, saltLength };
+}

@@ -1,0 +1,58 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { SeededPrng } from "../../platform/base/index.js";
+import { type Permission, PermissionType } from "../../proto/index.js";
+import { Access, Rights } from "./rights.js";
+
+const bytesOf = (text: string): Uint8Array => Buffer.from(text);
+const noKeys = new Uint8Array(0);
+
+/** Every name of up to three letters of "ab", in order. */
+const names = ["a", "b"]
+  .flatMap((x) => [x, ...["a", "b"].flatMap((y) => [x + y, x + y + "a", x + y + "b"])])
+  .toSorted();
+
+function asks(rights: Rights, access: Access, key: string, rangeEnd: string): boolean {
+  const bytes = Buffer.from(key + rangeEnd);
+  return rights.allows(access, bytes, 0, key.length, key.length, bytes.length);
+}
+
+test("a range is allowed when the granted ones together hold each of its keys", () => {
+  const prng = new SeededPrng(5);
+  const pick = (list: readonly string[]): string => list[prng.below(list.length)]!;
+  for (let round = 0; round < 2000; round++) {
+    const granted = Array.from({ length: prng.below(6) }, (): Permission => {
+      const [key, end] = [pick(names), pick([...names, "", "\0"])];
+      const isForward = end === "" || end === "\0" || key < end;
+      return { permType: PermissionType.READ, key: bytesOf(key), rangeEnd: isForward ? bytesOf(end) : noKeys };
+    });
+    const rights = new Rights(false, granted);
+    const holds = (key: string): boolean =>
+      granted.some(({ key: start, rangeEnd }) => {
+        const [from, to] = [Buffer.from(start).toString(), Buffer.from(rangeEnd).toString()];
+        return to === "" ? key === from : key >= from && (to === "\0" || key < to);
+      });
+    const key = pick(names);
+    assert.equal(asks(rights, Access.Read, key, ""), holds(key));
+    assert.equal(asks(rights, Access.Write, key, ""), false);
+    const end = pick(names);
+    // Between two names lie others, which a point does not hold.
+    const between = [...names, ...names.map((name) => `${name}\0`), ...names.map((name) => `${name}\0x`)];
+    if (key < end) {
+      const isHeld = between.filter((name) => name >= key && name < end).every(holds);
+      assert.equal(asks(rights, Access.Read, key, end), isHeld, `${key}..${end}`);
+    }
+  }
+});
+
+test("role root may do all, and an open end wants an open end", () => {
+  assert.ok(asks(new Rights(true, []), Access.Write, "a", "\0"));
+  const perm = (rangeEnd: string): Permission => ({
+    permType: PermissionType.READWRITE,
+    key: bytesOf("b"),
+    rangeEnd: bytesOf(rangeEnd),
+  });
+  assert.ok(!asks(new Rights(false, [perm("z")]), Access.Write, "c", "\0"));
+  assert.ok(asks(new Rights(false, [perm("\0")]), Access.Write, "c", "\0"));
+  assert.ok(!asks(new Rights(false, [perm("\0")]), Access.Write, "a", "\0"));
+});

@@ -1,0 +1,112 @@
+import assert from "node:assert/strict";
+import { generateKeyPairSync } from "node:crypto";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import { silentLogger } from "../../platform/base/index.js";
+import { ErrInvalidAuthOptions, ErrVerifyOnlyKey } from "../../proto/errors/index.js";
+import { JwtKeyError, JwtTokens } from "./jwt-tokens.js";
+import { openTokens } from "./open-tokens.js";
+import { SimpleTokens } from "./simple-tokens.js";
+
+const folder = mkdtempSync(join(tmpdir(), "etcd-ts-tokens-"));
+after(() => rmSync(folder, { recursive: true }));
+
+const file = (name: string, content: string): string => {
+  const path = join(folder, name);
+  writeFileSync(path, content);
+  return path;
+};
+const open = (text: string) => openTokens(text, { ttlSeconds: 300, logger: silentLogger });
+
+test("a simple token lasts as long as it is used, and not beyond a new password", () => {
+  let now = 0;
+  const tokens = new SimpleTokens(10_000, () => now);
+  tokens.loggedIn("alice", "abc.7");
+  tokens.loggedIn("bob", "def.8");
+  for (; now < 30_000; now += 1000) {
+    tokens.tick();
+    assert.deepEqual(tokens.find("abc.7")?.user, "alice");
+  }
+  assert.equal(tokens.find("def.8"), null, "it was not used");
+  tokens.forget("bob");
+  assert.ok(tokens.find("abc.7"));
+  tokens.forget("alice");
+  assert.equal(tokens.find("abc.7"), null);
+  assert.match(tokens.newPrefix(), /^[a-zA-Z]{16}$/);
+  assert.deepEqual(
+    ["a.12", "a", "a.b", "a.1.2", "a.-1"].map((text) => tokens.indexOf(text)),
+    [12, null, null, null, null],
+  );
+});
+
+const keyPairs = {
+  RS: () => generateKeyPairSync("rsa", { modulusLength: 2048 }),
+  PS: () => generateKeyPairSync("rsa", { modulusLength: 2048 }),
+  ES256: () => generateKeyPairSync("ec", { namedCurve: "P-256" }),
+  ES384: () => generateKeyPairSync("ec", { namedCurve: "P-384" }),
+  ES512: () => generateKeyPairSync("ec", { namedCurve: "P-521" }),
+  EdDSA: () => generateKeyPairSync("ed25519"),
+};
+
+for (const method of ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA"]) {
+  test(`${method}: who has the public key reads tokens, and makes none`, () => {
+    const make = keyPairs[method as keyof typeof keyPairs] ?? keyPairs[method.slice(0, 2) as "RS" | "PS"];
+    const { publicKey, privateKey } = make();
+    const pub = file(`${method}.pub`, publicKey.export({ type: "spki", format: "pem" }) as string);
+    const priv = file(`${method}.key`, privateKey.export({ type: "pkcs8", format: "pem" }) as string);
+    const signer = open(`jwt,sign-method=${method},priv-key=${priv},pub-key=${pub},ttl=1m`);
+    const reader = open(`jwt,sign-method=${method},pub-key=${pub}`);
+    const token = signer.tokenFor("alice", "", 12);
+    for (const tokens of [signer, reader]) {
+      const { user, revision } = tokens.find(token)!;
+      assert.deepEqual([user, revision], ["alice", 12]);
+      assert.equal(tokens.find(token.slice(0, -8) + "AAAAAAAA"), null);
+      assert.equal(tokens.find(`${token}.x`), null);
+    }
+    assert.throws(() => reader.tokenFor("alice", "", 1), ErrVerifyOnlyKey);
+  });
+}
+
+test("HS256: header and claims are etcd's; a token ends, and one of another method is none", () => {
+  let now = 1_000_500;
+  const make = (signMethod: string): JwtTokens =>
+    new JwtTokens(
+      { signMethod, publicKey: new Uint8Array(0), privateKey: Buffer.from("secret"), ttlMs: 60_000 },
+      () => now,
+      silentLogger,
+    );
+  const tokens = make("HS256");
+  const token = tokens.tokenFor("alice", "", 3);
+  const [header, claims] = token.split(".").map((part) => Buffer.from(part, "base64url").toString());
+  assert.deepEqual([header, claims], ['{"alg":"HS256","typ":"JWT"}', '{"exp":1060,"revision":3,"username":"alice"}']);
+  assert.ok(tokens.find(token));
+  assert.equal(make("HS512").find(token), null);
+  for (const method of ["HS384", "HS512"]) {
+    const own = make(method);
+    assert.equal(own.find(own.tokenFor("alice", "", 3))?.user, "alice");
+  }
+  now += 60_000;
+  assert.equal(tokens.find(token), null);
+});
+
+test("what --auth-token cannot mean is refused as by etcd", () => {
+  const wrong = [
+    "other",
+    "jwt",
+    "jwt,sign-method=none",
+    "simple,x",
+    "jwt,ttl=1m,ttl=2m",
+    "jwt,sign-method=HS256,ttl=x",
+  ];
+  for (const text of [...wrong, `jwt,sign-method=HS256,priv-key=${folder}/none`])
+    assert.throws(() => open(text), ErrInvalidAuthOptions, text);
+  assert.throws(() => open("jwt,sign-method=RS256"), JwtKeyError);
+  const [one, other] = [keyPairs.EdDSA(), keyPairs.EdDSA()];
+  const pub = file("other.pub", other.publicKey.export({ type: "spki", format: "pem" }) as string);
+  const priv = file("one.key", one.privateKey.export({ type: "pkcs8", format: "pem" }) as string);
+  assert.throws(() => open(`jwt,sign-method=EdDSA,priv-key=${priv},pub-key=${pub}`), /don't match/);
+  assert.throws(() => open(`jwt,sign-method=RS256,priv-key=${priv}`), JwtKeyError);
+  assert.equal(open("").find("x"), null);
+});

@@ -1,0 +1,263 @@
+/**
+ * Commands and their finding, as Go's cobra package does it: names may be shortened, flags stand anywhere, and what
+ * goes wrong is said in its words.
+ */
+import { isTypoOf, suggestionText, type Environment } from "../../platform/base/index.js";
+import { reportFailure } from "./failure.js";
+import { truth, FlagError, FlagSet, UnknownFlagError, type Flags, type Values } from "./flags.js";
+import { ExitCode, print, printError } from "./output.js";
+import { quoted } from "./text.js";
+import { helpText, usageText } from "./usage.js";
+
+/** A command that was found, with its flags read. */
+export interface Call<F extends Flags = Flags> {
+  readonly args: readonly string[];
+  readonly flags: Values<F>;
+  /** All that followed the command's name, flags and "--" included. */
+  readonly line: readonly string[];
+  /** All flags, those of the commands above it, too. */
+  readonly set: FlagSet;
+  readonly command: Command;
+  readonly environment: Environment;
+  /** Called when it is done, however it ended. */
+  readonly cleanups: (() => void)[];
+}
+
+export interface CommandSpec<F extends Flags, P extends Flags> {
+  /** The name, and what follows it. */
+  readonly use: string;
+  readonly short: string;
+  readonly long?: string;
+  readonly example?: string;
+  /** Under which title of the parent's help it stands. */
+  readonly group?: string;
+  readonly flags?: F;
+  /** Flags that etcd's command of the same name lacks. The help lists them in a section of their own. */
+  readonly extensionFlags?: Flags;
+  /** Known to the commands below it, too. */
+  readonly persistentFlags?: P;
+  readonly commands?: readonly Command[];
+  /** The words that may follow, and only one of them. */
+  readonly choices?: readonly string[];
+  /** Its line in the help says nothing of flags. */
+  readonly noFlagsInUse?: boolean;
+  readonly run?: (call: Call<F & P>) => Promise<void> | void;
+  /** Flags that must be given. */
+  readonly required?: readonly string[];
+  /** Its flags are not read here: `args` has them all. */
+  readonly passesFlagsOn?: boolean;
+  /** It is run when it is named, but no list has it. */
+  readonly isHidden?: boolean;
+  /** etcd lacks this command. The help lists it in a section of its own, and its name cannot be abbreviated. */
+  readonly isExtension?: boolean;
+  /** Of a root: how helps and errors of all its commands look. */
+  readonly style?: Style;
+}
+
+export interface Style {
+  /** Titles under which a root's commands stand, in their order; without them there is one list. */
+  readonly groups?: Readonly<Record<string, string>>;
+  /** What ends each help. */
+  readonly footer?: string;
+  /** Helps do not show the flags of all commands. */
+  readonly hidesFlags?: boolean;
+  /** Helps say nothing but how a command is used. */
+  readonly isBrief?: boolean;
+  /** An error of the command line is printed again behind its explanation, or the bare text of it at the very end. */
+  readonly repeatsErrors?: boolean | "bare";
+}
+
+const helpFlag = (name: string): Flags => ({ help: truth(`help for ${name}`, false, { short: "h" }) });
+
+export class Command {
+  readonly name: string;
+  readonly spec: CommandSpec<Flags, Flags>;
+  readonly commands: Command[];
+  parent: Command | undefined;
+
+  constructor(spec: CommandSpec<Flags, Flags>) {
+    this.name = spec.use.split(" ")[0]!;
+    this.spec = spec;
+    this.commands = [...(spec.commands ?? [])];
+    for (const command of this.commands) command.parent = this;
+  }
+
+  get path(): string {
+    return this.parent === undefined ? this.name : `${this.parent.path} ${this.name}`;
+  }
+
+  get style(): Style {
+    return this.parent === undefined ? (this.spec.style ?? {}) : this.parent.style;
+  }
+
+  /** Whether etcd lacks this command or one of its parents. */
+  get isExtension(): boolean {
+    return this.spec.isExtension === true || this.parent?.isExtension === true;
+  }
+
+  /** The subcommands that the regular part of the help lists. */
+  get listedCommands(): Command[] {
+    return this.commands.filter(({ spec }) => spec.isHidden !== true && spec.isExtension !== true);
+  }
+
+  /** What is its own; with `help`, which a command gets when it is run. */
+  ownFlags(): FlagSet {
+    const set = new FlagSet();
+    const isQuiet = this.parent === undefined && this.style.hidesFlags === true;
+    set.add(this.spec.flags ?? {});
+    set.add(this.spec.extensionFlags ?? {}, true);
+    set.add(this.spec.persistentFlags ?? {}, isQuiet);
+    set.add(helpFlag(this.name), isQuiet);
+    return set;
+  }
+
+  /** What it has from the commands above; a root's are hidden in all helps. */
+  inheritedFlags(): FlagSet {
+    const set = new FlagSet();
+    for (let at = this.parent; at !== undefined; at = at.parent)
+      set.add(at.spec.persistentFlags ?? {}, at.parent === undefined && this.style.hidesFlags === true);
+    return set;
+  }
+
+  allFlags(): FlagSet {
+    const set = new FlagSet();
+    set.add(this.spec.flags ?? {});
+    set.add(this.spec.extensionFlags ?? {}, true);
+    set.add(this.spec.persistentFlags ?? {});
+    for (let at = this.parent; at !== undefined; at = at.parent) set.add(at.spec.persistentFlags ?? {});
+    set.add(helpFlag(this.name));
+    return set;
+  }
+
+  /** The command that `args` name, and the arguments without its name. */
+  find(args: readonly string[]): { command: Command; rest: readonly string[] } {
+    const set = this.allFlags();
+    const at = nextWord(args, set);
+    const next = at === -1 ? undefined : this.#next(args[at]!);
+    return next === undefined
+      ? { command: this, rest: args }
+      : next.find([...args.slice(0, at), ...args.slice(at + 1)]);
+  }
+
+  /** By its name, or by the beginning of it that no other has. */
+  #next(word: string): Command | undefined {
+    const exact = this.commands.find(({ name }) => name === word);
+    const short = this.listedCommands.filter(({ name }) => name.startsWith(word));
+    return exact ?? (short.length === 1 ? short[0] : undefined);
+  }
+
+  /** Returns the subcommands of which `word` may be a misspelling. */
+  similarCommands(word: string): Command[] {
+    return this.commands.filter(
+      ({ name, spec }) => spec.use !== helpUse && spec.isHidden !== true && isTypoOf(word, name),
+    );
+  }
+
+  /** Returns the extension flags of which `word` may be a misspelling. etcd suggests none of its own. */
+  similarFlags(word: string): string[] {
+    const names = Object.keys({ ...this.spec.extensionFlags, ...(this.isExtension && this.spec.flags) });
+    return names.filter((name) => isTypoOf(word, name)).map((name) => `--${name}`);
+  }
+}
+
+/** Declares a command; its flags give the types of what `run` gets. */
+export function command<F extends Flags = Flags, P extends Flags = Flags>(spec: CommandSpec<F, P>): Command {
+  return new Command(spec as unknown as CommandSpec<Flags, Flags>);
+}
+
+/** Where the first argument is that is neither a flag nor a flag's value; -1 if there is none. */
+export function nextWord(args: readonly string[], set: FlagSet): number {
+  for (let at = 0; at < args.length; at++) {
+    const arg = args[at]!;
+    if (arg === "--") return -1;
+    if (set.takesNext(arg)) at++;
+    else if (arg !== "" && !arg.startsWith("-")) return at;
+  }
+  return -1;
+}
+
+const helpUse = "help [command]";
+
+function helpCommand(root: Command, group: string): Command {
+  return command({
+    use: helpUse,
+    short: "Help about any command",
+    long: `Help provides help for any command in the application.\nSimply type ${root.name} help [path to command] for full details.`,
+    group,
+    run: ({ args }) => {
+      const { command: found, rest } = root.find(args);
+      if (found !== root || rest.length === 0) return print(helpText(found));
+      // As in cobra, a root has --help only when it is run itself.
+      const usage = usageText(root).replace(/^ +-h, --help .*\n/m, "");
+      printError(`Unknown help topic [${args.map((arg) => `\`${arg}\``).join(" ")}]\n${usage}`);
+    },
+  });
+}
+
+/** Adds `help` to a tool's commands, under a title of its help. */
+export function withHelp(root: Command, group = ""): Command {
+  const help = helpCommand(root, group);
+  help.parent = root;
+  root.commands.push(help);
+  return root;
+}
+
+/** Runs what `args` say. The result is the process's exit code. */
+export async function execute(root: Command, args: readonly string[], environment: Environment): Promise<number> {
+  const { command: found, rest } = root.find(args);
+  const set = found.allFlags();
+  const unknown = unknownCommandText(found, rest[nextWord(rest, set)]);
+  if (unknown !== null) {
+    printError(`Error: ${unknown}\nRun '${found.path} --help' for usage.\n`);
+    if (root.style.repeatsErrors === true) printError(`Error: ${unknown}\n`);
+    return ExitCode.Error;
+  }
+  const cleanups: (() => void)[] = [];
+  try {
+    const positional = found.spec.passesFlagsOn === true ? rest : set.parse(rest);
+    const { help } = set.values({ help: truth("") });
+    if (help || found.spec.run === undefined) print(helpText(found));
+    else {
+      checkChoice(found, positional);
+      checkRequired(found, set);
+      const flags = set.values({ ...found.spec.flags, ...found.spec.persistentFlags });
+      await found.spec.run({ args: positional, line: rest, flags, set, command: found, environment, cleanups });
+    }
+    return 0;
+  } catch (error) {
+    if (error instanceof FlagError) {
+      const hint = error instanceof UnknownFlagError ? suggestionText(found.similarFlags(error.flagName)) : "";
+      printError(`Error: ${error.message}${hint}\n${usageText(found)}\n`);
+      const { repeatsErrors } = root.style;
+      if (repeatsErrors === true) printError(`Error: ${error.message}\n`);
+      if (repeatsErrors === "bare") printError(error.message);
+      return ExitCode.Error;
+    }
+    return reportFailure(error);
+  } finally {
+    for (const cleanUp of cleanups) cleanUp();
+  }
+}
+
+/**
+ * Returns null unless `word` is to be rejected as a subcommand of `parent`. Below the root, etcd prints the help and
+ * succeeds; that is kept, except where an extension was probably meant.
+ */
+function unknownCommandText(parent: Command, word: string | undefined): string | null {
+  if (word === undefined || parent.spec.run !== undefined) return null;
+  const similar = parent.similarCommands(word);
+  if (parent.parent !== undefined && ![parent, ...similar].some(({ isExtension }) => isExtension)) return null;
+  return `unknown command ${quoted(word)} for ${quoted(parent.path)}${suggestionText(similar.map(({ name }) => name))}`;
+}
+
+function checkRequired({ spec }: Command, set: FlagSet): void {
+  const missing = (spec.required ?? []).filter((name) => !set.isChanged(name));
+  if (missing.length === 0) return;
+  throw new FlagError(`required flag(s) ${missing.map((name) => `"${name}"`).join(", ")} not set`);
+}
+
+function checkChoice({ spec, path }: Command, args: readonly string[]): void {
+  if (spec.choices === undefined) return;
+  if (args.length !== 1) throw new FlagError(`accepts 1 arg(s), received ${args.length}`);
+  if (!spec.choices.includes(args[0]!)) throw new FlagError(`invalid argument ${quoted(args[0]!)} for ${quoted(path)}`);
+}

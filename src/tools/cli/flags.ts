@@ -1,0 +1,254 @@
+/** Flags as Go's pflag package reads and shows them. */
+import { parseGoDuration, parseGoInteger } from "../../platform/base/index.js";
+import { quoted } from "./text.js";
+
+/** A flag that cannot be read: printed with the command's usage. */
+export class FlagError extends Error {
+  override readonly name = "FlagError";
+}
+
+export class UnknownFlagError extends FlagError {
+  readonly flagName: string;
+
+  constructor(flagName: string) {
+    super(`unknown flag: --${flagName}`);
+    this.flagName = flagName;
+  }
+}
+
+export interface Flag<T> {
+  /** Behind the name in the help: "string", "int", …; empty for a truth value. */
+  readonly type: string;
+  readonly usage: string;
+  readonly default: T;
+  /** One letter, or "". */
+  readonly short: string;
+  /** Throws FlagError with the cause alone. */
+  parse(text: string, before: T, isFirst: boolean): T;
+  /** The default as the help shows it; "" when it is nothing. */
+  readonly shown: string;
+  /** What completion offers. */
+  readonly choices: readonly string[];
+}
+
+export type Flags = Readonly<Record<string, Flag<unknown>>>;
+export type Values<F extends Flags> = { readonly [K in keyof F]: F[K] extends Flag<infer T> ? T : never };
+
+interface More {
+  readonly short?: string;
+  readonly choices?: readonly string[];
+}
+
+function flag<T>(type: string, value: T, shown: string, usage: string, parse: Flag<T>["parse"], more: More): Flag<T> {
+  return { type, usage, default: value, shown, parse, short: more.short ?? "", choices: more.choices ?? [] };
+}
+
+export function truth(usage: string, value = false, more: More = {}): Flag<boolean> {
+  const parse = (text: string): boolean => {
+    if (/^(1|t|T|true|TRUE|True)$/.test(text)) return true;
+    if (/^(0|f|F|false|FALSE|False)$/.test(text)) return false;
+    throw new FlagError(`strconv.ParseBool: parsing ${quoted(text)}: invalid syntax`);
+  };
+  return flag("", value, value ? "true" : "", usage, parse, more);
+}
+
+export function text(usage: string, value = "", more: More = {}): Flag<string> {
+  return flag("string", value, value === "" ? "" : quoted(value), usage, (given) => given, more);
+}
+
+const int64Min = -(2n ** 63n);
+const int64Max = 2n ** 63n - 1n;
+
+/** Reads an integer as Go's strconv does, or throws its error. */
+export function parseInteger(input: string, radix: 0 | 10 | 16, isUnsigned = false): bigint {
+  const name = isUnsigned ? "ParseUint" : "ParseInt";
+  const syntax = radix === 0 ? parseGoInteger(input) : plainInteger(input, radix);
+  if (syntax === undefined || (isUnsigned && /^[+-]/.test(input)))
+    throw new FlagError(`strconv.${name}: parsing ${quoted(input)}: invalid syntax`);
+  const [min, max] = isUnsigned ? [0n, 2n ** 64n - 1n] : [int64Min, int64Max];
+  if (syntax < min || syntax > max)
+    throw new FlagError(`strconv.${name}: parsing ${quoted(input)}: value out of range`);
+  return syntax;
+}
+
+function plainInteger(input: string, radix: 10 | 16): bigint | undefined {
+  const match = (radix === 10 ? /^([+-]?)([0-9]+)$/ : /^([+-]?)([0-9a-fA-F]+)$/).exec(input);
+  if (match === null) return undefined;
+  const magnitude = BigInt(radix === 10 ? match[2]! : `0x${match[2]!}`);
+  return match[1] === "-" ? -magnitude : magnitude;
+}
+
+/** Servers compare such numbers and no more: beyond 2^53 they are saturated. */
+export function saturated(value: bigint): number {
+  const bound = BigInt(Number.MAX_SAFE_INTEGER);
+  return Number(value > bound ? bound : value < -bound ? -bound : value);
+}
+
+export function integer(usage: string, value = 0, more: More = {}): Flag<number> {
+  const parse = (given: string): number => saturated(parseInteger(given, 0));
+  return flag("int", value, value === 0 ? "" : String(value), usage, parse, more);
+}
+
+export function unsigned(usage: string, value = 0, more: More & { readonly bits?: 32 } = {}): Flag<number> {
+  const parse = (given: string): number => {
+    const number = saturated(parseInteger(given, 0, true));
+    if (more.bits === undefined || number < 2 ** more.bits) return number;
+    throw new FlagError(`strconv.ParseUint: parsing ${quoted(given)}: value out of range`);
+  };
+  return flag(`uint${more.bits ?? ""}`, value, value === 0 ? "" : String(value), usage, parse, more);
+}
+
+/** A number of bytes, with an optional decimal (50MB, 1.5G) or binary (64MiB, 2Gi) unit. */
+export function size(usage: string): Flag<number> {
+  const parse = (given: string): number => {
+    const match = /^(\d+(?:\.\d+)?) ?(?:([kmgt])(i?)b?|b)$/i.exec(given);
+    if (match === null) {
+      if (parseGoInteger(given) !== undefined) return saturated(parseInteger(given, 0, true));
+      throw new FlagError("expected a size such as 5000, 50MB or 2GiB");
+    }
+    const [, amount, prefix = "b", binary] = match;
+    const bytes = Number(amount) * (binary ? 1024 : 1000) ** "bkmgt".indexOf(prefix.toLowerCase());
+    // Rounding down to 0 would mean "no limit".
+    if (bytes > 0 && bytes < 1) throw new FlagError("the size is less than one byte");
+    return Math.min(Math.round(bytes), Number.MAX_SAFE_INTEGER);
+  };
+  return flag("size", 0, "", usage, parse, {});
+}
+
+/** In milliseconds; `shown` as Go prints it. */
+export function duration(usage: string, value: number, shown: string, more: More = {}): Flag<number> {
+  const parse = (given: string): number => {
+    const ms = parseGoDuration(given);
+    if (ms !== undefined) return ms;
+    const missing = /^[+-]?(\d+\.?\d*|\.\d+)$/.test(given);
+    throw new FlagError(`time: ${missing ? "missing unit in" : "invalid"} duration ${quoted(given)}`);
+  };
+  return flag("duration", value, shown, usage, parse, more);
+}
+
+/** Between commas; given again, the flag adds to what it had. */
+export function texts(usage: string, value: readonly string[], more: More = {}): Flag<readonly string[]> {
+  const parse = (given: string, before: readonly string[], isFirst: boolean): readonly string[] => {
+    const items = given === "" ? [] : given.split(",").map((item) => item.replace(/^"(.*)"$/s, "$1"));
+    return isFirst ? items : [...before, ...items];
+  };
+  return flag("strings", value, value.length === 0 ? "" : `[${value.join(",")}]`, usage, parse, more);
+}
+
+interface Entry {
+  readonly name: string;
+  readonly flag: Flag<unknown>;
+  readonly isHidden: boolean;
+  value: unknown;
+  isChanged: boolean;
+}
+
+/** The flags that a command knows, and what they have been set to. */
+export class FlagSet {
+  readonly #entries = new Map<string, Entry>();
+  readonly #byShort = new Map<string, Entry>();
+
+  add(flags: Flags, isHidden = false): void {
+    for (const [name, one] of Object.entries(flags)) {
+      if (this.#entries.has(name)) continue;
+      const entry = { name, flag: one, isHidden, value: one.default, isChanged: false };
+      this.#entries.set(name, entry);
+      if (one.short !== "") this.#byShort.set(one.short, entry);
+    }
+  }
+
+  /** By name, as Go visits them. */
+  entries(): Entry[] {
+    return [...this.#entries.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
+  }
+
+  values<F extends Flags>(flags: F): Values<F> {
+    return Object.fromEntries(Object.keys(flags).map((name) => [name, this.#entries.get(name)!.value])) as Values<F>;
+  }
+
+  isChanged(name: string): boolean {
+    return this.#entries.get(name)?.isChanged ?? false;
+  }
+
+  /** Throws FlagError. */
+  set(name: string, given: string): void {
+    this.#set(this.#entries.get(name)!, given);
+  }
+
+  /** Whether `arg` is a flag whose value is the next argument. */
+  takesNext(arg: string): boolean {
+    if (arg.includes("=")) return false;
+    if (arg.startsWith("--")) return !isTruth(this.#entries.get(arg.slice(2)));
+    return arg.startsWith("-") && arg.length === 2 && !isTruth(this.#byShort.get(arg[1]!));
+  }
+
+  /** Sets what `args` hold; gives what are no flags. Throws FlagError. */
+  parse(args: readonly string[]): string[] {
+    const rest: string[] = [];
+    for (let at = 0; at < args.length;) {
+      const arg = args[at++]!;
+      if (arg === "--") return [...rest, ...args.slice(at)];
+      if (!arg.startsWith("-") || arg === "-") rest.push(arg);
+      else at += arg.startsWith("--") ? this.#long(arg, args[at]) : this.#shorts(arg.slice(1), args[at]);
+    }
+    return rest;
+  }
+
+  /** How many of the following arguments were taken. */
+  #long(arg: string, next: string | undefined): 0 | 1 {
+    if (/^--[-=]/.test(arg)) throw new FlagError(`bad flag syntax: ${arg}`);
+    const [, name, , value] = /^--([^=]*)(=(.*))?$/s.exec(arg)!;
+    const entry = this.#entries.get(name!);
+    if (entry === undefined) throw new UnknownFlagError(name!);
+    if (value === undefined && !isTruth(entry) && next === undefined)
+      throw new FlagError(`flag needs an argument: --${name}`);
+    this.#set(entry, value ?? (isTruth(entry) ? "true" : next!));
+    return value === undefined && !isTruth(entry) ? 1 : 0;
+  }
+
+  #shorts(letters: string, next: string | undefined): 0 | 1 {
+    for (let at = 0; at < letters.length; at++) {
+      const rest = letters.slice(at);
+      const entry = this.#byShort.get(rest[0]!);
+      if (entry === undefined) throw new FlagError(`unknown shorthand flag: '${rest[0]}' in -${rest}`);
+      if (rest.length > 2 && rest[1] === "=") {
+        this.#set(entry, rest.slice(2));
+        return 0;
+      }
+      if (isTruth(entry)) {
+        this.#set(entry, "true");
+        continue;
+      }
+      if (rest.length === 1 && next === undefined)
+        throw new FlagError(`flag needs an argument: '${rest[0]}' in -${rest}`);
+      this.#set(entry, rest.length > 1 ? rest.slice(1) : next!);
+      return rest.length > 1 ? 0 : 1;
+    }
+    return 0;
+  }
+
+  #set(entry: Entry, given: string): void {
+    try {
+      entry.value = entry.flag.parse(given, entry.value, !entry.isChanged);
+    } catch (error) {
+      if (!(error instanceof FlagError)) throw error;
+      const short = entry.flag.short === "" ? "" : `-${entry.flag.short}, `;
+      throw new FlagError(`invalid argument ${quoted(given)} for "${short}--${entry.name}" flag: ${error.message}`);
+    }
+    entry.isChanged = true;
+  }
+}
+
+function isTruth(entry: Entry | undefined): boolean {
+  return typeof entry?.flag.default === "boolean";
+}
+
+/** The lines of a help, one a flag. */
+export function flagUsages(entries: readonly Entry[]): string {
+  const rows = entries.map(({ name, flag: { type, usage, short, shown } }) => {
+    const head = `${short === "" ? "      " : `  -${short}, `}--${name}${type === "" ? "" : ` ${type}`}`;
+    return { head, usage: usage + (shown === "" ? "" : ` (default ${shown})`) };
+  });
+  const width = Math.max(...rows.map(({ head }) => head.length));
+  return rows.map(({ head, usage }) => `${head.padEnd(width)}   ${usage}\n`).join("");
+}

@@ -1,0 +1,11 @@
+/** Lines as etcd's tools log them on stderr, one JSON object each. */
+import { clockText, nowMs } from "../../platform/base/index.js";
+import { printError } from "./output.js";
+
+export type Level = "info" | "warn" | "error" | "fatal";
+
+export function log(level: Level, message: string, fields: Readonly<Record<string, unknown>>): void {
+  const { logger, ...rest } = fields;
+  const named = logger === undefined ? {} : { logger };
+  printError(`${JSON.stringify({ level, ts: clockText(nowMs()), ...named, msg: message, ...rest })}\n`);
+}

@@ -1,0 +1,72 @@
+/**
+ * What a command prints, and how it ends. Written at once and in order: a command may end right after it, and what
+ * follows it in a pipe may have closed it.
+ */
+import { writeSync } from "node:fs";
+import { systemErrorText } from "../../platform/base/index.js";
+import { standard } from "./standard.js";
+import { bytesOf } from "./text.js";
+
+/** etcd's codes, for both tools. */
+export const ExitCode = {
+  Error: 1,
+  BadConnection: 2,
+  InvalidInput: 3,
+  BadFeature: 4,
+  Interrupted: 5,
+  Io: 6,
+  BadArgs: 128,
+} as const;
+
+/** Ends the command: with "Error: " and the text on stderr, or silently where there is none. */
+export class CommandError extends Error {
+  override readonly name = "CommandError";
+  readonly code: number;
+
+  constructor(code: number, text = "") {
+    super(text);
+    this.code = code;
+  }
+}
+
+const full = new Int32Array(new SharedArrayBuffer(4));
+
+function write(descriptor: number, content: string | Uint8Array): void {
+  const bytes = typeof content === "string" ? bytesOf(content) : content;
+  for (let at = 0; at < bytes.length;) {
+    try {
+      at += writeSync(descriptor, bytes, at);
+    } catch (error) {
+      const { code } = error as NodeJS.ErrnoException;
+      if (code === "EPIPE") endByPipe();
+      if (code !== "EAGAIN") throw error;
+      // Another process has made the pipe non-blocking, and its reader is slow.
+      Atomics.wait(full, 0, 0, 1);
+    }
+  }
+}
+
+/** As a C program ends whose reader has gone: Node ignores the signal until somebody has listened to it. */
+function endByPipe(): never {
+  const ignore = (): void => {};
+  process.on("SIGPIPE", ignore).off("SIGPIPE", ignore);
+  process.kill(process.pid, "SIGPIPE");
+  process.exit(141);
+}
+
+/** Throws CommandError if the output cannot be written, such as on a full disk. */
+export function print(content: string | Uint8Array): void {
+  try {
+    write(standard.output, content);
+  } catch (error) {
+    throw new CommandError(ExitCode.Io, systemErrorText(error, "/dev/stdout"));
+  }
+}
+
+export function printError(text: string): void {
+  try {
+    write(standard.error, text);
+  } catch {
+    // There is nowhere left to report this, and a lost log line must not fail the command.
+  }
+}

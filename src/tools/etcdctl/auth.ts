@@ -1,0 +1,484 @@
+/** auth, user and role: who may do what. */
+import { prefixEnd, quoteBytes, quoteText } from "../../platform/base/index.js";
+import type { EtcdClient } from "../../client/index.js";
+import {
+  askPassword,
+  bytesOf,
+  command,
+  CommandError,
+  ExitCode,
+  print,
+  readLastLine,
+  text,
+  textOf,
+  truth,
+} from "../cli/index.js";
+import type { Call, Command, Flags, Values } from "../cli/index.js";
+import { ErrRootRoleNotExist } from "../../proto/errors/index.js";
+import * as proto from "../../proto/index.js";
+import type { MessageDescriptor, Permission, ResponseHeader } from "../../proto/index.js";
+import { wholeMessage, type Display, type Shown } from "./display.js";
+import { failing, Session } from "./session.js";
+import { roleExtensionCommands } from "./tenants.js";
+
+const badArguments = (text: string): CommandError => new CommandError(ExitCode.BadArgs, text);
+
+function needs(args: readonly string[], count: number, text: string): void {
+  if (args.length !== count) throw badArguments(text);
+}
+
+interface Method<T> {
+  readonly name: string;
+  readonly decode: (bytes: Uint8Array) => T;
+  readonly descriptor: MessageDescriptor;
+}
+
+type Headed = { readonly header: ResponseHeader | undefined };
+
+async function ask<T extends Headed>(
+  client: EtcdClient,
+  { name, decode }: Method<T>,
+  request: Uint8Array,
+): Promise<{ response: T; answer: Uint8Array }> {
+  const isRepeatable = /(Get|List)$/.test(name);
+  const answer = await failing(client.call(`/etcdserverpb.Auth/${name}`, request, { isRepeatable }));
+  return { response: decode(answer), answer };
+}
+
+/** Calls, and prints what came; without `fields` there is only the header to print. */
+async function askAndShow<T extends Headed>(
+  call: Call<Flags>,
+  method: Method<T>,
+  request: Uint8Array,
+  simple: (response: T, display: Display) => string,
+  fields: (response: T) => string = () => "",
+): Promise<void> {
+  const session = await Session.of(call);
+  const client = await session.connect();
+  const { response, answer } = await ask(client, method, request);
+  const { display } = session;
+  display.show({
+    simple: () => simple(response, display),
+    fields: () => display.header(response.header) + fields(response),
+    ...wholeMessage(method.descriptor, response, answer),
+  });
+}
+
+const method = <T>(name: string, decode: (bytes: Uint8Array) => T, descriptor: MessageDescriptor): Method<T> => ({
+  name,
+  decode,
+  descriptor,
+});
+
+const roleGet = method("RoleGet", proto.decodeAuthRoleGetResponse, proto.AuthRoleGetResponseDescriptor);
+const roleAdd = method("RoleAdd", proto.decodeAuthRoleAddResponse, proto.AuthRoleAddResponseDescriptor);
+const userGrantRole = method(
+  "UserGrantRole",
+  proto.decodeAuthUserGrantRoleResponse,
+  proto.AuthUserGrantRoleResponseDescriptor,
+);
+
+// auth
+
+const statusCommand = command({
+  use: "status",
+  short: "Returns authentication status",
+  run: async (call) => {
+    needs(call.args, 0, "auth status command does not accept any arguments");
+    const session = await Session.of(call);
+    const client = await session.connect();
+    const asked = client.call("/etcdserverpb.Auth/AuthStatus", new Uint8Array(), { deadline: session.deadline });
+    const answer = await failing(asked);
+    const response = proto.decodeAuthStatusResponse(answer);
+    session.display.show({
+      simple: () => `Authentication Status: ${response.enabled}\nAuthRevision: ${response.authRevision}\n`,
+      ...wholeMessage(proto.AuthStatusResponseDescriptor, response, answer),
+    });
+  },
+});
+
+const enableCommand = command({
+  use: "enable",
+  short: "Enables authentication",
+  run: async (call) => {
+    needs(call.args, 0, "auth enable command does not accept any arguments");
+    const session = await Session.of(call);
+    const client = await session.connect();
+    const { deadline } = session;
+    const enable = (): Promise<Uint8Array> =>
+      client.call("/etcdserverpb.Auth/AuthEnable", new Uint8Array(), { deadline });
+    try {
+      await enable();
+    } catch (error) {
+      if (!(error instanceof ErrRootRoleNotExist)) await failing(Promise.reject(error));
+      await ask(client, roleAdd, proto.encodeAuthRoleAddRequest({ name: "root" }));
+      await ask(client, userGrantRole, proto.encodeAuthUserGrantRoleRequest({ user: "root", role: "root" }));
+      await failing(enable());
+    }
+    print("Authentication Enabled\n");
+  },
+});
+
+const disableCommand = command({
+  use: "disable",
+  short: "Disables authentication",
+  run: async (call) => {
+    needs(call.args, 0, "auth disable command does not accept any arguments");
+    const session = await Session.of(call);
+    const client = await session.connect();
+    await failing(client.call("/etcdserverpb.Auth/AuthDisable", new Uint8Array(), { deadline: session.deadline }));
+    print("Authentication Disabled\n");
+  },
+});
+
+export const authCommand = command({
+  use: "auth <enable or disable>",
+  short: "Enable or disable authentication. Use `etcdctl auth --help` to see subcommands",
+  long: "Enable or disable authentication",
+  group: "auth",
+  commands: [enableCommand, disableCommand, statusCommand],
+});
+
+// user
+
+const userAddFlags = {
+  interactive: truth("Read password from stdin instead of interactive terminal", true),
+  "new-user-password": text("Supply password from the command line flag"),
+  "no-password": truth("Create a user without password (CN based auth only)"),
+};
+
+/** The new password, typed twice at a terminal, or the first word of the input. */
+function newPassword(name: string, isInteractive: boolean): string {
+  if (!isInteractive) return readLastLine().trim().split(/\s/)[0]!;
+  const password = askPassword(`Password of ${name}: `);
+  if (password === "") throw badArguments("empty password");
+  if (askPassword(`Type password of ${name} again for confirmation: `) !== password)
+    throw badArguments("given passwords are different");
+  return password;
+}
+
+function newUser(given: string, flags: Values<typeof userAddFlags>): { name: string; password: string } {
+  if (flags["no-password"]) return { name: given, password: "" };
+  if (flags["new-user-password"] !== "") return { name: given, password: flags["new-user-password"] };
+  const colon = given.indexOf(":");
+  if (colon === -1) return { name: given, password: newPassword(given, flags.interactive) };
+  if (colon === 0) throw badArguments("empty user name is not allowed");
+  return { name: given.slice(0, colon), password: given.slice(colon + 1) };
+}
+
+const userAddCommand = command({
+  use: "add <user name or user:password> [options]",
+  short: "Adds a new user",
+  flags: userAddFlags,
+  run: async (call) => {
+    needs(call.args, 1, "user add command requires user name as its argument");
+    const { name, password } = newUser(call.args[0]!, call.flags);
+    const options = { noPassword: call.flags["no-password"] };
+    await askAndShow(
+      call,
+      method("UserAdd", proto.decodeAuthUserAddResponse, proto.AuthUserAddResponseDescriptor),
+      proto.encodeAuthUserAddRequest({ name, password, options }),
+      () => `User ${name} created\n`,
+    );
+  },
+});
+
+const userDeleteCommand = command({
+  use: "delete <user name>",
+  short: "Deletes a user",
+  run: async (call) => {
+    needs(call.args, 1, "user delete command requires user name as its argument");
+    const name = call.args[0]!;
+    await askAndShow(
+      call,
+      method("UserDelete", proto.decodeAuthUserDeleteResponse, proto.AuthUserDeleteResponseDescriptor),
+      proto.encodeAuthUserDeleteRequest({ name }),
+      () => `User ${name} deleted\n`,
+    );
+  },
+});
+
+const userGetCommand = command({
+  use: "get <user name> [options]",
+  short: "Gets detailed information of a user",
+  flags: { detail: truth("Show permissions of roles granted to the user") },
+  run: async (call) => {
+    needs(call.args, 1, "user get command requires user name as its argument");
+    const name = call.args[0]!;
+    const session = await Session.of(call);
+    const client = await session.connect();
+    const userGet = method("UserGet", proto.decodeAuthUserGetResponse, proto.AuthUserGetResponseDescriptor);
+    const { response, answer } = await ask(client, userGet, proto.encodeAuthUserGetRequest({ name }));
+    const { display } = session;
+    if (call.flags.detail) {
+      print(`User: ${name}\n`);
+      for (const role of response.roles) {
+        print("\n");
+        const found = await ask(client, roleGet, proto.encodeAuthRoleGetRequest({ role }));
+        display.show(roleForms(display, role, found.response, found.answer));
+      }
+      return;
+    }
+    display.show({
+      simple: () => `User: ${name}\nRoles:${response.roles.map((role) => ` ${role}`).join("")}\n`,
+      ...wholeMessage(proto.AuthUserGetResponseDescriptor, response, answer),
+    });
+  },
+});
+
+const userListCommand = command({
+  use: "list",
+  short: "Lists all users",
+  run: async (call) => {
+    needs(call.args, 0, "user list command requires no arguments");
+    const session = await Session.of(call);
+    const client = await session.connect();
+    const userList = method("UserList", proto.decodeAuthUserListResponse, proto.AuthUserListResponseDescriptor);
+    const { response, answer } = await ask(client, userList, new Uint8Array());
+    session.display.show({
+      simple: () => response.users.map((user) => `${user}\n`).join(""),
+      ...wholeMessage(proto.AuthUserListResponseDescriptor, response, answer),
+    });
+  },
+});
+
+const userPasswordCommand = command({
+  use: "passwd <user name> [options]",
+  short: "Changes password of user",
+  flags: { interactive: truth("If true, read password from stdin instead of interactive terminal", true) },
+  run: async (call) => {
+    needs(call.args, 1, "user passwd command requires user name as its argument");
+    const name = call.args[0]!;
+    const password = newPassword(name, call.flags.interactive);
+    await askAndShow(
+      call,
+      method(
+        "UserChangePassword",
+        proto.decodeAuthUserChangePasswordResponse,
+        proto.AuthUserChangePasswordResponseDescriptor,
+      ),
+      proto.encodeAuthUserChangePasswordRequest({ name, password }),
+      () => "Password updated\n",
+    );
+  },
+});
+
+const userGrantRoleCommand = command({
+  use: "grant-role <user name> <role name>",
+  short: "Grants a role to a user",
+  run: async (call) => {
+    needs(call.args, 2, "user grant command requires user name and role name as its argument");
+    const [user = "", role = ""] = call.args;
+    const request = proto.encodeAuthUserGrantRoleRequest({ user, role });
+    await askAndShow(call, userGrantRole, request, () => `Role ${role} is granted to user ${user}\n`);
+  },
+});
+
+const userRevokeRoleCommand = command({
+  use: "revoke-role <user name> <role name>",
+  short: "Revokes a role from a user",
+  run: async (call) => {
+    needs(call.args, 2, "user revoke-role requires user name and role name as its argument");
+    const [name = "", role = ""] = call.args;
+    await askAndShow(
+      call,
+      method("UserRevokeRole", proto.decodeAuthUserRevokeRoleResponse, proto.AuthUserRevokeRoleResponseDescriptor),
+      proto.encodeAuthUserRevokeRoleRequest({ name, role }),
+      () => `Role ${role} is revoked from user ${name}\n`,
+    );
+  },
+});
+
+export const userCommand = command({
+  use: "user <subcommand>",
+  short: "User related commands. Use `etcdctl user --help` to see subcommands",
+  long: "User related commands",
+  group: "auth",
+  commands: [
+    userAddCommand,
+    userDeleteCommand,
+    userGetCommand,
+    userListCommand,
+    userPasswordCommand,
+    userGrantRoleCommand,
+    userRevokeRoleCommand,
+  ],
+});
+
+// role
+
+function permissionLine({ key, rangeEnd }: Permission): string {
+  const [from, to] = [textOf(key), textOf(rangeEnd)];
+  if (rangeEnd.length === 0) return `\t${from}\n`;
+  const range = to === "\0" ? `[${from}, <open ended>` : `[${from}, ${to})`;
+  const isPrefix = key.length > 0 && prefixEnd(key).equals(rangeEnd);
+  return `\t${range}${isPrefix ? ` (prefix ${from})` : ""}\n`;
+}
+
+function roleLines(role: string, perm: readonly Permission[]): string {
+  const all = "\t[, <open ended>\n";
+  const lines = (without: number): string => {
+    if (role === "root" && perm.length === 0) return all;
+    return perm
+      .filter(({ permType }) => permType !== without)
+      .map(permissionLine)
+      .join("");
+  };
+  const { READ, WRITE } = proto.PermissionType;
+  return `Role ${role}\nKV Read:\n${lines(WRITE)}KV Write:\n${lines(READ)}`;
+}
+
+function roleForms(display: Display, role: string, response: proto.AuthRoleGetResponse, answer: Uint8Array): Shown {
+  const typeName = (type: number): string => proto.PermissionTypeDescriptor.byNumber.get(type) ?? String(type);
+  const fields = response.perm.map(
+    ({ permType, key, rangeEnd }) =>
+      `"PermType" :  ${typeName(permType)}\n"Key" : ${quoteBytes(key)}\n"RangeEnd" : ${quoteBytes(rangeEnd)}\n`,
+  );
+  return {
+    simple: () => roleLines(role, response.perm),
+    fields: () => display.header(response.header) + fields.join(""),
+    ...wholeMessage(proto.AuthRoleGetResponseDescriptor, response, answer),
+  };
+}
+
+const roleAddCommand = command({
+  use: "add <role name>",
+  short: "Adds a new role",
+  run: async (call) => {
+    needs(call.args, 1, "role add command requires role name as its argument");
+    const name = call.args[0]!;
+    await askAndShow(call, roleAdd, proto.encodeAuthRoleAddRequest({ name }), () => `Role ${name} created\n`);
+  },
+});
+
+const roleDeleteCommand = command({
+  use: "delete <role name>",
+  short: "Deletes a role",
+  run: async (call) => {
+    needs(call.args, 1, "role delete command requires role name as its argument");
+    const role = call.args[0]!;
+    await askAndShow(
+      call,
+      method("RoleDelete", proto.decodeAuthRoleDeleteResponse, proto.AuthRoleDeleteResponseDescriptor),
+      proto.encodeAuthRoleDeleteRequest({ role }),
+      () => `Role ${role} deleted\n`,
+    );
+  },
+});
+
+const roleGetCommand = command({
+  use: "get <role name>",
+  short: "Gets detailed information of a role",
+  run: async (call) => {
+    needs(call.args, 1, "role get command requires role name as its argument");
+    const role = call.args[0]!;
+    const session = await Session.of(call);
+    const client = await session.connect();
+    const { response, answer } = await ask(client, roleGet, proto.encodeAuthRoleGetRequest({ role }));
+    session.display.show(roleForms(session.display, role, response, answer));
+  },
+});
+
+const roleListCommand = command({
+  use: "list",
+  short: "Lists all roles",
+  run: async (call) => {
+    needs(call.args, 0, "role list command requires no arguments");
+    await askAndShow(
+      call,
+      method("RoleList", proto.decodeAuthRoleListResponse, proto.AuthRoleListResponseDescriptor),
+      new Uint8Array(),
+      ({ roles }) => roles.map((role) => `${role}\n`).join(""),
+      ({ roles }) => `"Roles" :${roles.map((role) => ` ${quoteText(role)}`).join("")}\n`,
+    );
+  },
+});
+
+const rangeFlags = (done: string): { prefix: ReturnType<typeof truth>; "from-key": ReturnType<typeof truth> } => ({
+  prefix: truth(`${done} a prefix permission`),
+  "from-key": truth(`${done} a permission of keys that are greater than or equal to the given key using byte compare`),
+});
+
+/** The keys of a permission. Zero as its end stands for the end of all keys. */
+function permissionRange(
+  args: readonly string[],
+  flags: Values<ReturnType<typeof rangeFlags>>,
+): { key: Buffer; rangeEnd: Buffer } {
+  const [first = "", end] = args;
+  const { prefix, "from-key": fromKey } = flags;
+  const zero = Buffer.of(0);
+  if (prefix && fromKey && (first === "" || end === undefined))
+    throw badArguments("--from-key and --prefix flags are mutually exclusive");
+  if (first === "") return { key: zero, rangeEnd: prefix || fromKey ? zero : Buffer.alloc(0) };
+  const key = bytesOf(first);
+  if (end === undefined) return { key, rangeEnd: prefix ? prefixEnd(key) : fromKey ? zero : Buffer.alloc(0) };
+  if (prefix || fromKey) throw badArguments(`unexpected endkey argument with --${prefix ? "prefix" : "from-key"} flag`);
+  return { key, rangeEnd: bytesOf(end) };
+}
+
+const permissionTypes: Readonly<Record<string, number>> = proto.PermissionType;
+
+const roleGrantCommand = command({
+  use: "grant-permission [options] <role name> <permission type> <key> [endkey]",
+  short: "Grants a key to a role",
+  flags: rangeFlags("grant"),
+  run: async (call) => {
+    const [name = "", type = "", ...range] = call.args;
+    if (range.length === 0)
+      throw badArguments("role grant command requires role name, permission type, and key [endkey] as its argument");
+    const permType = permissionTypes[type.toUpperCase()];
+    if (permType === undefined) throw badArguments(`invalid permission type: ${type}`);
+    const perm = { permType, ...permissionRange(range, call.flags) };
+    await askAndShow(
+      call,
+      method(
+        "RoleGrantPermission",
+        proto.decodeAuthRoleGrantPermissionResponse,
+        proto.AuthRoleGrantPermissionResponseDescriptor,
+      ),
+      proto.encodeAuthRoleGrantPermissionRequest({ name, perm }),
+      () => `Role ${name} updated\n`,
+    );
+  },
+});
+
+const roleRevokeCommand = command({
+  use: "revoke-permission <role name> <key> [endkey]",
+  short: "Revokes a key from a role",
+  flags: rangeFlags("revoke"),
+  run: async (call) => {
+    const [role = "", ...range] = call.args;
+    if (range.length === 0)
+      throw badArguments("role revoke-permission command requires role name and key [endkey] as its argument");
+    const { key, rangeEnd } = permissionRange(range, call.flags);
+    const end = textOf(rangeEnd);
+    const closed = end === "\0" ? `${range[0]!}, <open ended>` : `${range[0]!}, ${end})`;
+    const what = end === "" ? `key ${range[0]!}` : `range [${closed}`;
+    await askAndShow(
+      call,
+      method(
+        "RoleRevokePermission",
+        proto.decodeAuthRoleRevokePermissionResponse,
+        proto.AuthRoleRevokePermissionResponseDescriptor,
+      ),
+      proto.encodeAuthRoleRevokePermissionRequest({ role, key, rangeEnd }),
+      () => `Permission of ${what} is revoked from role ${role}\n`,
+    );
+  },
+});
+
+export const roleCommand: Command = command({
+  use: "role <subcommand>",
+  short: "Role related commands. Use `etcdctl role --help` to see subcommands",
+  long: "Role related commands",
+  group: "auth",
+  commands: [
+    roleAddCommand,
+    roleDeleteCommand,
+    roleGetCommand,
+    roleListCommand,
+    roleGrantCommand,
+    roleRevokeCommand,
+    ...roleExtensionCommands,
+  ],
+});

@@ -1,0 +1,257 @@
+/** check perf and check datascale: whether a cluster bears a load. They write to it. */
+import { quoteText } from "../../platform/base/index.js";
+import { clientText, type EtcdClient } from "../../client/index.js";
+import { command, CommandError, ExitCode, print, printError, text, truth } from "../cli/index.js";
+import type { Call, Flags } from "../cli/index.js";
+import { decodeDeleteRangeResponse, decodeRangeResponse, encodeCompactionRequest } from "../../proto/index.js";
+import { encodeDefragmentRequest, encodeDeleteRangeRequest, encodeRangeRequest } from "../../proto/index.js";
+import { ProgressBar, runLoad, type LoadResult } from "./load.js";
+import { keyRange } from "./range.js";
+import { readMetrics, type Metrics } from "./server-metrics.js";
+import { failing, Session } from "./session.js";
+
+const loadNames: Readonly<Record<string, "s" | "m" | "l" | "xl">> = {
+  s: "s",
+  small: "s",
+  m: "m",
+  medium: "m",
+  l: "l",
+  large: "l",
+  xl: "xl",
+  xLarge: "xl",
+};
+
+const perfLoads = {
+  s: { rate: 150, clients: 50 },
+  m: { rate: 1000, clients: 200 },
+  l: { rate: 8000, clients: 500 },
+  xl: { rate: 15_000, clients: 1000 },
+};
+const perfSeconds = 60;
+
+const scaleLoads = {
+  s: { puts: 10_000, clients: 50 },
+  m: { puts: 100_000, clients: 200 },
+  l: { puts: 1_000_000, clients: 500 },
+  xl: { puts: 3_000_000, clients: 1000 },
+};
+
+const upkeepMs = 30_000;
+
+const commonFlags = {
+  "auto-compact": truth("Compact storage with last revision after test is finished."),
+  "auto-defrag": truth("Defragment storage after test is finished."),
+};
+
+function loadNamed(name: string): "s" | "m" | "l" | "xl" {
+  const load = loadNames[name];
+  if (load === undefined) throw new CommandError(ExitCode.BadFeature, `unknown load option ${name}`);
+  return load;
+}
+
+const allOf = (prefix: string): ReturnType<typeof keyRange> =>
+  keyRange(prefix, undefined, { prefix: true, "from-key": false });
+
+async function refuseUsedPrefix(client: EtcdClient, prefix: string, quote: string): Promise<void> {
+  const request = encodeRangeRequest({ ...allOf(prefix), limit: 1 });
+  const answer = await failing(client.call("/etcdserverpb.KV/Range", request, { isRepeatable: true }));
+  if (decodeRangeResponse(answer).kvs.length === 0) return;
+  const advice = `Delete with ${quote}etcdctl del --prefix ${prefix}${quote} first`;
+  throw new CommandError(ExitCode.InvalidInput, `prefix ${quoteText(prefix)} has keys. ${advice}`);
+}
+
+async function deleteAll(client: EtcdClient, prefix: string): Promise<number> {
+  const request = encodeDeleteRangeRequest(allOf(prefix));
+  const answer = await client.call("/etcdserverpb.KV/DeleteRange", request);
+  return decodeDeleteRangeResponse(answer).header?.revision ?? 0;
+}
+
+async function tidyUp(session: Session, client: EtcdClient, revision: number, flags: Tidying): Promise<void> {
+  const deadline = (): { deadline: number } => ({ deadline: performance.now() + upkeepMs });
+  if (flags["auto-compact"]) {
+    print(`Compacting with revision ${revision}\n`);
+    const request = encodeCompactionRequest({ revision, physical: true });
+    await failing(client.call("/etcdserverpb.KV/Compact", request, deadline()));
+    print(`Compacted with revision ${revision}\n`);
+  }
+  if (!flags["auto-defrag"]) return;
+  for (const endpoint of session.endpoints) {
+    print(`Defragmenting ${quoteText(endpoint)}\n`);
+    const member = await session.connect([endpoint]);
+    await failing(member.call("/etcdserverpb.Maintenance/Defragment", encodeDefragmentRequest({}), deadline()));
+    print(`Defragmented ${quoteText(endpoint)}\n`);
+  }
+}
+
+interface Tidying {
+  readonly "auto-compact": boolean;
+  readonly "auto-defrag": boolean;
+}
+
+/** Many connections, as many clients would have; the first Ctrl-C ends the load and cleans up, the second all. */
+async function prepare(call: Call<Flags>, count: number): Promise<[Session, EtcdClient[], AbortSignal]> {
+  const session = await Session.of(call);
+  const clients = await Promise.all(Array.from({ length: count }, () => session.connect()));
+  const stop = new AbortController();
+  const abort = (): void => stop.abort();
+  process.once("SIGINT", abort);
+  call.cleanups.push(() => void process.off("SIGINT", abort));
+  return [session, clients, stop.signal];
+}
+
+function printErrors({ errors }: LoadResult): void {
+  if (errors.size === 0) return;
+  print("FAIL: too many errors\n");
+  for (const [error, count] of errors) print(`FAIL: ERROR(${error}) -> ${count}\n`);
+}
+
+/** Metrics help to say why; a member that has none is checked all the same. */
+async function metricsOf(session: Session): Promise<Metrics | undefined> {
+  try {
+    return await readMetrics(session.endpoints[0]!, session.target.tls);
+  } catch {
+    return undefined;
+  }
+}
+
+/** Which part took most of the time, as far as the member tells. */
+export function limitText(
+  result: LoadResult,
+  before: Metrics | undefined,
+  after: Metrics | undefined,
+  tripS: number,
+): string {
+  const { meanS, ownCpu } = result;
+  const ms = (seconds: number): string => `${(seconds * 1000).toFixed(1)}ms`;
+  if (ownCpu > 0.9) return "etcdctl itself: it had no processor time left, so the cluster may bear more";
+  if (tripS > meanS / 2) return `the network: ${ms(tripS)} of ${ms(meanS)} a write go by on the way there and back`;
+  const grown = (name: string): number => (after?.get(name) ?? 0) - (before?.get(name) ?? 0);
+  const flushes = grown("etcd_disk_wal_fsync_duration_seconds_count");
+  const flushS = flushes > 0 ? grown("etcd_disk_wal_fsync_duration_seconds_sum") / flushes : 0;
+  if (flushS > meanS / 3) return `the disk: a flush of the log takes ${ms(flushS)}, a write ${ms(meanS)}`;
+  if (after === undefined) return "unknown: the member's metrics could not be read";
+  return `the CPU: neither the disk (${ms(flushS)} a flush) nor the network (${ms(tripS)}) takes most of ${ms(meanS)}`;
+}
+
+/** The time to a member and back, without a disk or a quorum in it. */
+async function tripSeconds(client: EtcdClient): Promise<number> {
+  let best = Infinity;
+  for (let i = 0; i < 5; i++) {
+    const startMs = performance.now();
+    const request = encodeRangeRequest({ key: Buffer.from("health"), serializable: true });
+    await failing(client.call("/etcdserverpb.KV/Range", request, { isRepeatable: true }));
+    best = Math.min(best, (performance.now() - startMs) / 1000);
+  }
+  return best;
+}
+
+const perfCommand = command({
+  use: "perf [options]",
+  short: "Check the performance of the etcd cluster",
+  flags: {
+    load: text(
+      "The performance check's workload model. Accepted workloads: s(small), m(medium), l(large), xl(xLarge). Different workload models use different configurations in terms of number of clients and expected throughput.",
+      "s",
+      { choices: ["small", "medium", "large", "xLarge"] },
+    ),
+    prefix: text("The prefix for writing the performance check's keys.", "/etcdctl-check-perf/"),
+    ...commonFlags,
+  },
+  run: async (call) => {
+    const { rate, clients: count } = perfLoads[loadNamed(call.flags.load)];
+    const { prefix } = call.flags;
+    const [session, clients, signal] = await prepare(call, count);
+    const client = clients[0]!;
+    await refuseUsedPrefix(client, prefix, "'");
+    const tripS = await tripSeconds(client);
+    const before = await metricsOf(session);
+    const bar = new ProgressBar(perfSeconds);
+    const timer = setInterval(() => bar.add(), 1000);
+    call.cleanups.push(() => clearInterval(timer));
+    const sizes = { keyBytes: 256, valueBytes: 1024 };
+    const result = await runLoad({ clients, prefix, rate, seconds: perfSeconds, signal, ...sizes });
+    clearInterval(timer);
+    if (!signal.aborted) bar.add(perfSeconds);
+    bar.finish();
+    const after = await metricsOf(session);
+    try {
+      await tidyUp(session, client, await deleteAll(client, prefix), call.flags);
+    } catch (error) {
+      if (error instanceof CommandError) throw error;
+      print(`FAIL: Cleanup failed during key deletion: ERROR(${clientText(error)})\n`);
+    }
+    const isGood = showVerdict(result, rate);
+    printError(`Most of a write's time goes to ${limitText(result, before, after, tripS)}.\n`);
+    print(isGood ? "PASS\n" : "FAIL\n");
+    if (!isGood) throw new CommandError(ExitCode.Error);
+  },
+});
+
+function showVerdict(result: LoadResult, rate: number): boolean {
+  const { putsPerSecond, slowestS, deviationS, errors } = result;
+  printErrors(result);
+  const puts = Math.floor(putsPerSecond) + 1;
+  const isFast = putsPerSecond / rate > 0.9;
+  print(isFast ? `PASS: Throughput is ${puts} writes/s\n` : `FAIL: Throughput too low: ${puts} writes/s\n`);
+  const slowest = `${slowestS.toFixed(6)}s\n`;
+  print(slowestS > 0.5 ? `Slowest request took too long: ${slowest}` : `PASS: Slowest request took ${slowest}`);
+  const deviation = `${deviationS.toFixed(6)}s\n`;
+  print(deviationS > 0.1 ? `Stddev too high: ${deviation}` : `PASS: Stddev is ${deviation}`);
+  return errors.size === 0 && isFast && slowestS <= 0.5 && deviationS <= 0.1;
+}
+
+/** What the member tells, which must have the memory that it takes. */
+async function measured(session: Session, when: string): Promise<Metrics> {
+  const metrics = await metricsOf(session);
+  if (metrics !== undefined && memoryOf(metrics) > 0) return metrics;
+  print(`FAIL: Could not read process_resident_memory_bytes ${when} the put operations.\n`);
+  throw new CommandError(ExitCode.Error);
+}
+
+const memoryOf = (metrics: Metrics): number => metrics.get("process_resident_memory_bytes") ?? 0;
+
+const datascaleCommand = command({
+  use: "datascale [options]",
+  short: "Check the memory usage of holding data for different workloads on a given server endpoint.",
+  long: "If no endpoint is provided, localhost will be used. If multiple endpoints are provided, first endpoint will be used.",
+  flags: {
+    load: text(
+      "The datascale check's workload model. Accepted workloads: s(small), m(medium), l(large), xl(xLarge)",
+      "s",
+      { choices: ["small", "medium", "large", "xLarge"] },
+    ),
+    prefix: text("The prefix for writing the datascale check's keys.", "/etcdctl-check-datascale/"),
+    ...commonFlags,
+  },
+  run: async (call) => {
+    const { puts, clients: count } = scaleLoads[loadNamed(call.flags.load)];
+    const { prefix } = call.flags;
+    const [session, clients, signal] = await prepare(call, count);
+    const client = clients[0]!;
+    await refuseUsedPrefix(client, prefix, "");
+    const tripS = await tripSeconds(client);
+    const before = await measured(session, "before");
+    const about = `${puts} key-value pairs, 1024 bytes per key-value, ${count} concurrent clients`;
+    print(`Start data scale check for work load [${about}].\n`);
+    const bar = new ProgressBar(puts);
+    const sizes = { keyBytes: 512, valueBytes: 512 };
+    const result = await runLoad({ clients, prefix, puts, signal, onPut: () => bar.add(), ...sizes });
+    bar.finish();
+    const after = await measured(session, "after");
+    await tidyUp(session, client, await failing(deleteAll(client, prefix)), call.flags);
+    if (signal.aborted) throw new CommandError(ExitCode.Interrupted, "interrupted");
+    printErrors(result);
+    if (result.errors.size > 0) throw new CommandError(ExitCode.Error);
+    printError(`Most of a write's time goes to ${limitText(result, before, after, tripS)}.\n`);
+    const grown = (memoryOf(after) - memoryOf(before)) / (1 << 20);
+    print(`PASS: Approximate system memory used : ${grown.toFixed(2)} MB.\n`);
+  },
+});
+
+export const checkCommand = command({
+  use: "check <subcommand>",
+  short: "commands for checking properties of the etcd cluster. Use `etcdctl check --help` to see subcommands",
+  long: "commands for checking properties of the etcd cluster",
+  group: "utility",
+  commands: [perfCommand, datascaleCommand],
+});

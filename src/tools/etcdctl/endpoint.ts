@@ -1,0 +1,256 @@
+/** etcdctl endpoint: each endpoint is asked by itself. */
+import { bytesText, durationText, goJsonString, quoteText } from "../../platform/base/index.js";
+import { clientText } from "../../client/index.js";
+import { command, CommandError, ExitCode, integer, print, printError } from "../cli/index.js";
+import type { Call, Flags } from "../cli/index.js";
+import { ErrPermissionDenied, EtcdError } from "../../proto/errors/index.js";
+import { AlarmType, decodeAlarmResponse, decodeHashKVResponse, decodeStatusResponse } from "../../proto/index.js";
+import { encodeAlarmRequest, encodeHashKVRequest, encodeRangeRequest, encodeStatusRequest } from "../../proto/index.js";
+import { HashKVResponseDescriptor, StatusResponseDescriptor } from "../../proto/index.js";
+import type { HashKVResponse, StatusResponse } from "../../proto/index.js";
+import { messageJson, type Display, type Table } from "./display.js";
+import { clusterFlag } from "./global-flags.js";
+import { eachEndpoint, Session } from "./session.js";
+
+interface Health {
+  readonly endpoint: string;
+  readonly took: string;
+  /** Empty: it is healthy. */
+  readonly error: string;
+}
+
+async function healthOf(session: Session, endpoint: string): Promise<Health> {
+  let startMs = performance.now();
+  let took = "";
+  try {
+    const client = await session.connect([endpoint]);
+    startMs = performance.now();
+    const deadline = startMs + session.flags["command-timeout"];
+    const options = { deadline, isRepeatable: true };
+    try {
+      await client.call("/etcdserverpb.KV/Range", encodeRangeRequest({ key: Buffer.from("health") }), options);
+    } catch (error) {
+      // Being refused the key is an answer of the cluster, too.
+      if (!(error instanceof ErrPermissionDenied)) throw error;
+    } finally {
+      took = durationText(performance.now() - startMs);
+    }
+    const error = await client.call("/etcdserverpb.Maintenance/Alarm", encodeAlarmRequest({}), options).then(
+      (answer) => alarmText(decodeAlarmResponse(answer).alarms.map(({ alarm }) => alarm)),
+      () => "Unable to fetch the alarm list",
+    );
+    client.close();
+    return { endpoint, took, error };
+  } catch (error) {
+    if (!(error instanceof EtcdError) && !(error instanceof CommandError)) throw error;
+    return { endpoint, took, error: clientText(error) };
+  }
+}
+
+function alarmText(alarms: readonly number[]): string {
+  const name = (alarm: number): string =>
+    alarm === AlarmType.NOSPACE ? "NOSPACE" : alarm === AlarmType.CORRUPT ? "CORRUPT" : "UNKNOWN";
+  return alarms.length === 0 ? "" : `Active Alarm(s): ${alarms.map((alarm) => `${name(alarm)} `).join("")}`;
+}
+
+function showHealth(display: Display, list: readonly Health[]): void {
+  const json = list.map(
+    ({ endpoint, took, error }) =>
+      `{"endpoint":${goJsonString(endpoint)},"health":${error === ""},"took":${goJsonString(took)}` +
+      `${error === "" ? "" : `,"error":${goJsonString(error)}`}}`,
+  );
+  const fields = list.map(
+    ({ endpoint, took, error }) =>
+      `"Endpoint" : ${quoteText(endpoint)}\n"Health" : ${error === ""}\n"Took" : ${took}\n"Error" : ${error}\n\n`,
+  );
+  if (display.form === "simple") {
+    for (const { endpoint, took, error } of list) {
+      if (error === "") print(`${endpoint} is healthy: successfully committed proposal: took = ${took}\n`);
+      else printError(`${endpoint} is unhealthy: failed to commit proposal: ${error}\n`);
+    }
+    return;
+  }
+  display.show({
+    fields: () => fields.join(""),
+    json: () => (list.length === 0 ? "null\n" : `[${json.join(",")}]\n`),
+    table: () => ({
+      titles: ["endpoint", "health", "took", "error"],
+      rows: list.map(({ endpoint, took, error }) => [endpoint, String(error === ""), took, error]),
+    }),
+  });
+}
+
+const healthCommand = command({
+  use: "health",
+  short: "Checks the healthiness of endpoints specified in `--endpoints` flag",
+  run: async (call) => {
+    const session = await Session.of(call);
+    const endpoints = await eachEndpoint(session, call);
+    const list: Health[] = [];
+    await Promise.all(endpoints.map(async (endpoint) => void list.push(await healthOf(session, endpoint))));
+    showHealth(session.display, list);
+    if (list.some(({ error }) => error !== "")) throw new CommandError(ExitCode.Error, "unhealthy cluster");
+  },
+});
+
+interface Asked<T> {
+  readonly endpoint: string;
+  readonly response: T;
+}
+
+/** Asks each endpoint by itself; those that fail are told of on stderr. */
+async function askEach<T>(
+  session: Session,
+  call: Call<Flags>,
+  { method, request, what }: { method: string; request: Uint8Array; what: string },
+  decode: (answer: Uint8Array) => T,
+): Promise<{ answers: Asked<T>[]; lastError: string }> {
+  const answers: Asked<T>[] = [];
+  let lastError = "";
+  for (const endpoint of await eachEndpoint(session, call)) {
+    const client = await session.connect([endpoint]);
+    const deadline = performance.now() + session.flags["command-timeout"];
+    try {
+      const answer = await client.call(`/etcdserverpb.Maintenance/${method}`, request, {
+        deadline,
+        isRepeatable: true,
+      });
+      answers.push({ endpoint, response: decode(answer) });
+    } catch (error) {
+      if (!(error instanceof EtcdError)) throw error;
+      lastError = clientText(error);
+      printError(`Failed to get the ${what} of endpoint ${endpoint} (${lastError})\n`);
+    }
+    client.close();
+  }
+  return { answers, lastError };
+}
+
+const statusTitles = [
+  "endpoint",
+  "ID",
+  "version",
+  "storage version",
+  "db size",
+  "in use",
+  "percentage not in use",
+  "quota",
+  "is leader",
+  "is learner",
+  "raft term",
+  "raft index",
+  "raft applied index",
+  "errors",
+  "downgrade target version",
+  "downgrade enabled",
+];
+
+function statusTable(answers: readonly Asked<StatusResponse>[]): Table {
+  const rows = answers.map(({ endpoint, response: status }) => [
+    endpoint,
+    (status.header?.memberId ?? 0n).toString(16),
+    status.version,
+    status.storageVersion,
+    bytesText(status.dbSize),
+    bytesText(status.dbSizeInUse),
+    `${100 - Math.floor((status.dbSizeInUse * 100) / status.dbSize)}%`,
+    bytesText(status.dbSizeQuota),
+    String(status.leader === status.header?.memberId),
+    String(status.isLearner),
+    String(status.raftTerm),
+    String(status.raftIndex),
+    String(status.raftAppliedIndex),
+    status.errors.join(", "),
+    status.downgradeInfo?.targetVersion ?? "",
+    String(status.downgradeInfo?.enabled ?? false),
+  ]);
+  return { titles: statusTitles, rows };
+}
+
+function statusFieldLines(display: Display, { endpoint, response: status }: Asked<StatusResponse>): string {
+  const lines = [
+    `"Version" : ${quoteText(status.version)}`,
+    `"StorageVersion" : ${quoteText(status.storageVersion)}`,
+    `"DBSize" : ${status.dbSize}`,
+    `"DBSizeInUse" : ${status.dbSizeInUse}`,
+    `"DBSizeQuota" : ${status.dbSizeQuota}`,
+    `"Leader" : ${status.leader}`,
+    `"IsLearner" : ${status.isLearner}`,
+    `"RaftIndex" : ${status.raftIndex}`,
+    `"RaftAppliedIndex" : ${status.raftAppliedIndex}`,
+    `"Errors" : [${status.errors.join(" ")}]`,
+    `"Endpoint" : ${quoteText(endpoint)}`,
+    `"DowngradeTargetVersion" : ${quoteText(status.downgradeInfo?.targetVersion ?? "")}`,
+    `"DowngradeEnabled" : ${status.downgradeInfo?.enabled ?? false}`,
+  ];
+  return `${display.header(status.header)}${lines.join("\n")}\n\n`;
+}
+
+const rowsText = ({ rows }: Table): string => rows.map((row) => `${row.join(", ")}\n`).join("");
+
+function listJson<T extends object>(answers: readonly Asked<T>[], name: string, one: (response: T) => string): string {
+  if (answers.length === 0) return "null\n";
+  const items = answers.map(
+    ({ endpoint, response }) => `{"Endpoint":${goJsonString(endpoint)},"${name}":${one(response)}}`,
+  );
+  return `[${items.join(",")}]\n`;
+}
+
+const statusCommand = command({
+  use: "status",
+  short: "Prints out the status of endpoints specified in `--endpoints` flag",
+  long: `When --write-out is set to simple, this command prints out comma-separated status lists for each endpoint.
+The items in the lists are endpoint, ID, version, db size, is leader, is learner, raft term, raft index, raft applied index, errors.
+`,
+  run: async (call) => {
+    const session = await Session.of(call);
+    const question = { method: "Status", request: encodeStatusRequest({}), what: "status" };
+    const { answers, lastError } = await askEach(session, call, question, decodeStatusResponse);
+    session.display.show({
+      simple: () => rowsText(statusTable(answers)),
+      fields: () => answers.map((answer) => statusFieldLines(session.display, answer)).join(""),
+      json: () => listJson(answers, "Status", (response) => messageJson(StatusResponseDescriptor, response)),
+      table: () => statusTable(answers),
+    });
+    if (lastError !== "") throw new CommandError(ExitCode.Error);
+  },
+});
+
+function hashTable(answers: readonly Asked<HashKVResponse>[]): Table {
+  const rows = answers.map(({ endpoint, response }) => [
+    endpoint,
+    String(response.hash),
+    String(response.hashRevision),
+  ]);
+  return { titles: ["endpoint", "hash", "hash_revision"], rows };
+}
+
+const hashKvCommand = command({
+  use: "hashkv",
+  short: "Prints the KV history hash for each endpoint in --endpoints",
+  persistentFlags: { rev: integer("maximum revision to hash (default: latest revision)") },
+  run: async (call) => {
+    const session = await Session.of(call);
+    const { display } = session;
+    const question = { method: "HashKV", request: encodeHashKVRequest({ revision: call.flags.rev }), what: "hash" };
+    const { answers, lastError } = await askEach(session, call, question, decodeHashKVResponse);
+    const fields = ({ endpoint, response: { header, hash, hashRevision } }: Asked<HashKVResponse>): string =>
+      `${display.header(header)}"Endpoint" : ${quoteText(endpoint)}\n"Hash" : ${hash}\n"HashRevision" : ${hashRevision}\n\n`;
+    display.show({
+      simple: () => rowsText(hashTable(answers)),
+      fields: () => answers.map(fields).join(""),
+      json: () => listJson(answers, "HashKV", (response) => messageJson(HashKVResponseDescriptor, response)),
+      table: () => hashTable(answers),
+    });
+    if (lastError !== "") throw new CommandError(ExitCode.Error, lastError);
+  },
+});
+
+export const endpointCommand = command({
+  use: "endpoint <subcommand>",
+  short: "Endpoint related commands. Use `etcdctl endpoint --help` to see subcommands",
+  long: "Endpoint related commands",
+  group: "cluster",
+  persistentFlags: clusterFlag,
+  commands: [healthCommand, statusCommand, hashKvCommand],
+});

@@ -1,0 +1,202 @@
+/** Single commands on the members: alarm, defrag, move-leader, downgrade. */
+import { durationText } from "../../platform/base/index.js";
+import { clientText, type EtcdClient } from "../../client/index.js";
+import { command, CommandError, ExitCode, FlagError, parseInteger, print, printError } from "../cli/index.js";
+import type { Command } from "../cli/index.js";
+import { EtcdError } from "../../proto/errors/index.js";
+import { AlarmAction, AlarmResponseDescriptor, AlarmTypeDescriptor, decodeAlarmResponse } from "../../proto/index.js";
+import { decodeDowngradeResponse, decodeMoveLeaderResponse, decodeStatusResponse } from "../../proto/index.js";
+import {
+  DowngradeAction,
+  DowngradeResponseDescriptor,
+  encodeAlarmRequest,
+  encodeAlarmResponse,
+} from "../../proto/index.js";
+import { encodeDefragmentRequest, encodeDowngradeRequest, encodeMoveLeaderRequest } from "../../proto/index.js";
+import { encodeStatusRequest, MoveLeaderResponseDescriptor } from "../../proto/index.js";
+import type { AlarmMember, AlarmRequestInit, AlarmResponse } from "../../proto/index.js";
+import { wholeMessage, type Display } from "./display.js";
+import { clusterFlag } from "./global-flags.js";
+import { eachEndpoint, failing, Session } from "./session.js";
+
+async function askAlarm(client: EtcdClient, deadline: number, request: AlarmRequestInit): Promise<AlarmResponse> {
+  const options = { deadline, isRepeatable: true };
+  return decodeAlarmResponse(
+    await failing(client.call("/etcdserverpb.Maintenance/Alarm", encodeAlarmRequest(request), options)),
+  );
+}
+
+function showAlarms(display: Display, response: AlarmResponse): void {
+  const named = (alarm: number): string => AlarmTypeDescriptor.byNumber.get(alarm) ?? String(alarm);
+  const line = ({ memberID, alarm }: AlarmMember): string => {
+    const parts = [memberID === 0n ? "" : `memberID:${memberID}`, alarm === 0 ? "" : `alarm:${named(alarm)}`];
+    return `${parts.filter((part) => part !== "").join(" ")}\n`;
+  };
+  const fields = ({ memberID, alarm }: AlarmMember): string =>
+    `"MemberID" : ${display.memberId(memberID)}\n"AlarmType" : ${named(alarm)}\n\n`;
+  display.show({
+    simple: () => response.alarms.map(line).join(""),
+    fields: () => display.header(response.header) + response.alarms.map(fields).join(""),
+    ...wholeMessage(AlarmResponseDescriptor, response, encodeAlarmResponse(response)),
+  });
+}
+
+function alarmSubcommand(
+  name: string,
+  short: string,
+  ask: (client: EtcdClient, deadline: number) => Promise<AlarmResponse>,
+): Command {
+  return command({
+    use: name,
+    short,
+    run: async (call) => {
+      if (call.args.length !== 0)
+        throw new CommandError(ExitCode.BadArgs, `alarm ${name} command accepts no arguments`);
+      const session = await Session.of(call);
+      const client = await session.connect();
+      showAlarms(session.display, await ask(client, session.deadline));
+    },
+  });
+}
+
+const listAlarms = (client: EtcdClient, deadline: number): Promise<AlarmResponse> =>
+  askAlarm(client, deadline, { action: AlarmAction.GET });
+
+async function disarmAll(client: EtcdClient, deadline: number): Promise<AlarmResponse> {
+  const disarmed: AlarmMember[] = [];
+  for (const alarm of (await listAlarms(client, deadline)).alarms) {
+    const { alarms } = await askAlarm(client, deadline, { action: AlarmAction.DEACTIVATE, ...alarm });
+    disarmed.push(...alarms);
+  }
+  return { header: undefined, alarms: disarmed };
+}
+
+export const alarmCommand = command({
+  use: "alarm <subcommand>",
+  short: "Alarm related commands. Use `etcdctl alarm --help` to see subcommands",
+  long: "Alarm related commands",
+  group: "cluster",
+  commands: [
+    alarmSubcommand("disarm", "Disarms all alarms", disarmAll),
+    alarmSubcommand("list", "Lists all alarms", listAlarms),
+  ],
+});
+
+export const defragCommand = command({
+  use: "defrag",
+  short: "Defragments the storage of the etcd members with given endpoints",
+  group: "cluster",
+  persistentFlags: clusterFlag,
+  run: async (call) => {
+    const session = await Session.of(call);
+    let failures = 0;
+    for (const endpoint of await eachEndpoint(session, call)) {
+      const client = await session.connect([endpoint]);
+      const startMs = performance.now();
+      const deadline = startMs + session.flags["command-timeout"];
+      const took = (): string => `took ${durationText(performance.now() - startMs)}`;
+      try {
+        await client.call("/etcdserverpb.Maintenance/Defragment", encodeDefragmentRequest({}), { deadline });
+        print(`Finished defragmenting etcd member[${endpoint}]. ${took()}\n`);
+      } catch (error) {
+        if (!(error instanceof EtcdError)) throw error;
+        printError(`Failed to defragment etcd member[${endpoint}]. ${took()}. (${clientText(error)})\n`);
+        failures++;
+      }
+      client.close();
+    }
+    if (failures > 0) throw new CommandError(ExitCode.Error);
+  },
+});
+
+function transfereeArgument(args: readonly string[]): bigint {
+  if (args.length !== 1) throw new CommandError(ExitCode.BadArgs, "move-leader command needs 1 argument");
+  try {
+    return parseInteger(args[0]!, 16, true);
+  } catch (error) {
+    if (!(error instanceof FlagError)) throw error;
+    throw new CommandError(ExitCode.BadArgs, error.message);
+  }
+}
+
+export const moveLeaderCommand = command({
+  use: "move-leader <transferee-member-id>",
+  short: "Transfers leadership to another etcd cluster member.",
+  group: "cluster",
+  run: async (call) => {
+    const targetID = transfereeArgument(call.args);
+    const session = await Session.of(call);
+    const { deadline, display } = session;
+    for (const endpoint of session.endpoints) {
+      const client = await session.connect([endpoint]);
+      const options = { deadline, isRepeatable: true };
+      const asked = client.call("/etcdserverpb.Maintenance/Status", encodeStatusRequest({}), options);
+      const { header, leader } = decodeStatusResponse(await failing(asked));
+      if (header?.memberId !== leader) {
+        client.close();
+        continue;
+      }
+      const request = encodeMoveLeaderRequest({ targetID });
+      const answer = await failing(client.call("/etcdserverpb.Maintenance/MoveLeader", request, options));
+      const { json, protobuf } = wholeMessage(MoveLeaderResponseDescriptor, decodeMoveLeaderResponse(answer), answer);
+      const simple = (): string => `Leadership transferred from ${leader.toString(16)} to ${targetID.toString(16)}\n`;
+      return display.show({ simple, json, protobuf });
+    }
+    throw new CommandError(ExitCode.BadArgs, `no leader endpoint given at [${session.endpoints.join(" ")}]`);
+  },
+});
+
+function versionArgument(args: readonly string[]): string {
+  const refusal =
+    args.length < 1
+      ? "TARGET_VERSION not provided"
+      : args.length > 1
+        ? "too many arguments"
+        : args[0] === ""
+          ? "target version not provided"
+          : "";
+  if (refusal !== "") throw new CommandError(ExitCode.BadArgs, refusal);
+  return args[0]!;
+}
+
+function downgradeSubcommand(name: string, use: string, short: string, action: number): Command {
+  return command({
+    use,
+    short,
+    run: async (call) => {
+      const version = action === DowngradeAction.CANCEL ? "" : versionArgument(call.args);
+      const session = await Session.of(call);
+      const client = await session.connect();
+      const { deadline, display } = session;
+      const request = encodeDowngradeRequest({ action, version });
+      const answer = await failing(client.call("/etcdserverpb.Maintenance/Downgrade", request, { deadline }));
+      const response = decodeDowngradeResponse(answer);
+      display.show({
+        simple: () => `Downgrade ${name} success, cluster version ${response.version}\n`,
+        ...wholeMessage(DowngradeResponseDescriptor, response, answer),
+      });
+    },
+  });
+}
+
+export const downgradeCommand = command({
+  use: "downgrade <TARGET_VERSION>",
+  short: "Downgrade related commands. Use `etcdctl downgrade --help` to see subcommands",
+  long: "Downgrade related commands",
+  group: "cluster",
+  commands: [
+    downgradeSubcommand(
+      "validate",
+      "validate <TARGET_VERSION>",
+      "Validate downgrade capability before starting downgrade",
+      DowngradeAction.VALIDATE,
+    ),
+    downgradeSubcommand(
+      "enable",
+      "enable <TARGET_VERSION>",
+      "Start a downgrade action to cluster",
+      DowngradeAction.ENABLE,
+    ),
+    downgradeSubcommand("cancel", "cancel", "Cancel the ongoing downgrade action to cluster", DowngradeAction.CANCEL),
+  ],
+});

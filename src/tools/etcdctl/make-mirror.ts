@@ -1,0 +1,151 @@
+/** etcdctl make-mirror. */
+import { clientText, type EtcdClient } from "../../client/index.js";
+import { bytesOf, command, CommandError, ExitCode, integer, isTerminal, print, standard } from "../cli/index.js";
+import { text, textOf, truth, unsigned } from "../cli/index.js";
+import { ErrCompacted } from "../../proto/errors/index.js";
+import { encodeTxnRequest, EventType } from "../../proto/index.js";
+import type { Event, RequestOpInit } from "../../proto/index.js";
+import { ProgressBar } from "./load.js";
+import { RangeReader } from "./range-reader.js";
+import { keyRange } from "./range.js";
+import { Session, tlsFrom, userOf } from "./session.js";
+import { keyWatch } from "./watch.js";
+
+const reportMs = 30_000;
+/** Keys are copied many at a time, or so many bytes; one that is larger goes alone. */
+const copyBytesMax = 1 << 18;
+
+const mirrorFlags = {
+  prefix: text("Key-value prefix to mirror"),
+  rev: integer("Specify the kv revision to start to mirror"),
+  "max-txn-ops": unsigned("Maximum number of operations permitted in a transaction during syncing updates.", 128),
+  "dest-prefix": text("destination prefix to mirror a prefix to a different prefix in the destination cluster"),
+  "no-dest-prefix": truth("mirror key-values to the root of the destination cluster"),
+  "dest-cert": text("Identify secure client using this TLS certificate file for the destination cluster"),
+  "dest-key": text("Identify secure client using this TLS key file"),
+  "dest-cacert": text("Verify certificates of TLS enabled secure servers using this CA bundle"),
+  "dest-insecure-transport": truth("Disable transport security for client connections", true),
+  "dest-user": text("Destination username[:password] for authentication (prompt if password is not supplied)"),
+  "dest-password": text(
+    "Destination password for authentication (if this option is used, --user option shouldn't include password)",
+  ),
+};
+
+/** Copies keys from one cluster to another, and then each change of them. */
+class Mirror {
+  total = 0;
+  readonly #from: EtcdClient;
+  readonly #to: EtcdClient;
+  readonly #prefix: Buffer;
+  readonly #newPrefix: Buffer;
+  readonly #opsMax: number;
+
+  constructor(from: EtcdClient, to: EtcdClient, prefixes: { old: Buffer; new: Buffer }, opsMax: number) {
+    this.#from = from;
+    this.#to = to;
+    this.#prefix = prefixes.old;
+    this.#newPrefix = prefixes.new;
+    this.#opsMax = opsMax;
+  }
+
+  /** All keys as they are at one revision, which is the result; with a bar for those who look on. */
+  async copyAll(): Promise<number> {
+    const all = keyRange(textOf(this.#prefix), undefined, { prefix: true, "from-key": false });
+    let bar: ProgressBar | undefined;
+    let revision = 0;
+    for await (const { header, kvs, count } of new RangeReader(this.#from, Infinity).pages(all)) {
+      revision ||= header?.revision ?? 0;
+      if (count > 0 && isTerminal(standard.error)) bar ??= new ProgressBar(count);
+      let ops: RequestOpInit[] = [];
+      let bytes = 0;
+      for (const { key, value } of kvs) {
+        const size = key.length + value.length;
+        if (ops.length > 0 && (ops.length >= this.#opsMax || bytes + size > copyBytesMax)) {
+          await this.#commit(ops);
+          bar?.add(ops.length);
+          [ops, bytes] = [[], 0];
+        }
+        ops.push({ request: { case: "requestPut", value: { key: this.#renamed(key), value } } });
+        bytes += size;
+      }
+      if (ops.length > 0) await this.#commit(ops);
+      bar?.add(ops.length);
+    }
+    bar?.finish();
+    return revision;
+  }
+
+  /** What changes after `revision`; what was one transaction is one again, as far as its size allows. */
+  async follow(revision: number): Promise<void> {
+    for await (const response of keyWatch(this.#from, textOf(this.#prefix), revision + 1, true).responses()) {
+      if (response.compactRevision !== 0) throw new CommandError(ExitCode.Error, clientText(new ErrCompacted()));
+      let ops: RequestOpInit[] = [];
+      let revisionOfOps = 0;
+      for (const event of response.events) {
+        const changed = event.kv?.modRevision ?? 0;
+        if (ops.length > 0 && (changed > revisionOfOps || ops.length === this.#opsMax)) {
+          await this.#commit(ops);
+          ops = [];
+        }
+        revisionOfOps = changed;
+        ops.push(this.#copyOf(event));
+      }
+      if (ops.length > 0) await this.#commit(ops);
+    }
+  }
+
+  #copyOf({ type, kv }: Event): RequestOpInit {
+    const key = this.#renamed(kv?.key ?? new Uint8Array());
+    if (type === EventType.DELETE) return { request: { case: "requestDeleteRange", value: { key } } };
+    return { request: { case: "requestPut", value: { key, value: kv?.value } } };
+  }
+
+  async #commit(success: readonly RequestOpInit[]): Promise<void> {
+    await this.#to.call("/etcdserverpb.KV/Txn", encodeTxnRequest({ success }));
+    this.total += success.length;
+  }
+
+  #renamed(key: Uint8Array): Buffer {
+    return Buffer.concat([this.#newPrefix, key.subarray(this.#prefix.length)]);
+  }
+}
+
+export const makeMirrorCommand = command({
+  use: "make-mirror [options] <destination>",
+  short: "Makes a mirror at the destination etcd cluster",
+  group: "utility",
+  flags: mirrorFlags,
+  run: async (call) => {
+    const { args, flags } = call;
+    if (args.length !== 1) throw new CommandError(ExitCode.BadArgs, "make-mirror takes one destination argument");
+    const session = await Session.of(call);
+    const tls = tlsFrom({
+      cert: flags["dest-cert"],
+      key: flags["dest-key"],
+      cacert: flags["dest-cacert"],
+      serverName: "",
+      isInsecure: flags["dest-insecure-transport"],
+      skipVerify: false,
+    });
+    const user = userOf(flags["dest-user"], flags["dest-password"], "Destination Password: ");
+    const to = await session.connect([args[0]!], { tls, user, token: undefined });
+    const from = await session.connect();
+    if (flags["no-dest-prefix"] && flags["dest-prefix"] !== "")
+      throw new CommandError(
+        ExitCode.BadArgs,
+        "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one",
+      );
+    const newPrefix = flags["no-dest-prefix"] ? "" : flags["dest-prefix"] || flags.prefix;
+    const prefixes = { old: bytesOf(flags.prefix), new: bytesOf(newPrefix) };
+    const mirror = new Mirror(from, to, prefixes, flags["max-txn-ops"]);
+    const timer = setInterval(() => print(`${mirror.total}\n`), reportMs);
+    call.cleanups.push(() => clearInterval(timer));
+    try {
+      await mirror.follow(flags.rev > 1 ? flags.rev - 1 : await mirror.copyAll());
+    } catch (error) {
+      if (error instanceof CommandError) throw error;
+      throw new CommandError(ExitCode.Error, clientText(error));
+    }
+    throw new CommandError(ExitCode.Error, "watch is canceled by the server");
+  },
+});

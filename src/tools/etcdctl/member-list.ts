@@ -1,0 +1,18 @@
+/** Who is in the cluster: for `member list`, and for commands about all members. */
+import type { EtcdClient } from "../../client/index.js";
+import { decodeMemberListResponse, encodeMemberListRequest, type MemberListResponse } from "../../proto/index.js";
+
+export interface Answer<T> {
+  readonly message: T;
+  readonly bytes: Uint8Array;
+}
+
+export async function memberList(
+  client: EtcdClient,
+  deadline: number,
+  linearizable: boolean,
+): Promise<Answer<MemberListResponse>> {
+  const request = encodeMemberListRequest({ linearizable });
+  const bytes = await client.call("/etcdserverpb.Cluster/MemberList", request, { deadline, isRepeatable: true });
+  return { message: decodeMemberListResponse(bytes), bytes };
+}

@@ -1,0 +1,249 @@
+/** etcdctl member. */
+import { goJsonString, quoteText } from "../../platform/base/index.js";
+import { command, CommandError, ExitCode, FlagError, parseInteger, print, text, truth } from "../cli/index.js";
+import { parseUrls } from "../../platform/config/index.js";
+import type { MemberAddResponse, MessageDescriptor } from "../../proto/index.js";
+import { decodeMemberAddResponse, decodeMemberPromoteResponse } from "../../proto/index.js";
+import { decodeMemberRemoveResponse, decodeMemberUpdateResponse, encodeMemberAddRequest } from "../../proto/index.js";
+import { encodeMemberPromoteRequest, encodeMemberRemoveRequest } from "../../proto/index.js";
+import {
+  encodeMemberUpdateRequest,
+  MemberAddResponseDescriptor,
+  MemberListResponseDescriptor,
+} from "../../proto/index.js";
+import { MemberPromoteResponseDescriptor, MemberRemoveResponseDescriptor } from "../../proto/index.js";
+import { MemberUpdateResponseDescriptor, type Member, type ResponseHeader } from "../../proto/index.js";
+import { wholeMessage, type Display, type Shown, type Table } from "./display.js";
+import { consistencyFlag, isSerializable } from "./get.js";
+import { memberList, type Answer } from "./member-list.js";
+import { failing, Session } from "./session.js";
+
+const peerUrlsFlag = (whose: string): ReturnType<typeof text> =>
+  text(`comma separated peer URLs for the ${whose} member.`);
+
+/** The URLs of --peer-urls as they were typed; like etcd's client, it asks nobody about wrong ones. */
+function peerUrlsOf(given: string): string[] {
+  if (given === "") throw new CommandError(ExitCode.BadArgs, "member peer urls not provided");
+  try {
+    parseUrls(given);
+  } catch (error) {
+    throw new CommandError(ExitCode.Error, (error as Error).message);
+  }
+  return given.split(",");
+}
+
+interface AboutMembers {
+  readonly header: ResponseHeader | undefined;
+  readonly members: readonly Member[];
+  readonly member?: Member | undefined;
+}
+
+/** With --hex the IDs in JSON are texts, and what is empty is there. */
+function memberForms(
+  display: Display,
+  descriptor: MessageDescriptor,
+  { message, bytes }: Answer<AboutMembers>,
+): Pick<Shown, "json" | "protobuf"> {
+  const usual = wholeMessage(descriptor, message, bytes);
+  return display.isHex ? { ...usual, json: () => hexJson(message) } : usual;
+}
+
+function hexJson({ header, member, members }: AboutMembers): string {
+  const { clusterId = 0n, memberId = 0n, revision = 0, raftTerm = 0 } = header ?? {};
+  const numbers =
+    (revision === 0 ? "" : `,"revision":${revision}`) + (raftTerm === 0 ? "" : `,"raft_term":${raftTerm}`);
+  const head = `{"cluster_id":"${clusterId.toString(16)}","member_id":"${memberId.toString(16)}"${numbers}}`;
+  const added = member === undefined ? "" : `"member":${hexMember(member)},`;
+  return `{"header":${head},${added}"members":[${members.map(hexMember).join(",")}]}\n`;
+}
+
+function hexMember({ ID, name, peerURLs, clientURLs, isLearner }: Member): string {
+  const list = (urls: readonly string[]): string => `[${urls.map(goJsonString).join(",")}]`;
+  const fields = [
+    `"ID":"${ID.toString(16)}"`,
+    ...(name === "" ? [] : [`"name":${goJsonString(name)}`]),
+    ...(peerURLs.length === 0 ? [] : [`"peerURLs":${list(peerURLs)}`]),
+    ...(clientURLs.length === 0 ? [] : [`"clientURLs":${list(clientURLs)}`]),
+    ...(isLearner ? ['"isLearner":true'] : []),
+  ];
+  return `{${fields.join(",")}}`;
+}
+
+/** As %16x prints an ID: with spaces before a short one. */
+const padded = (id: bigint): string => id.toString(16).padStart(16);
+
+const memberAddCommand = command({
+  use: "add <memberName> [options]",
+  short: "Adds a member into the cluster",
+  flags: { "peer-urls": peerUrlsFlag("new"), learner: truth("indicates if the new member is raft learner") },
+  run: async (call) => {
+    const [name] = call.args;
+    if (name === undefined) throw new CommandError(ExitCode.BadArgs, "member name not provided");
+    if (call.args.length > 1) {
+      const meant = call.args.filter((arg) => arg.toLowerCase().startsWith("http"));
+      const hint = meant.map((url) => `, did you mean --peer-urls=${url}`).join("");
+      throw new CommandError(ExitCode.BadArgs, `too many arguments${hint}`);
+    }
+    const peerURLs = peerUrlsOf(call.flags["peer-urls"]);
+    const session = await Session.of(call);
+    const { display } = session;
+    const request = encodeMemberAddRequest({ peerURLs, isLearner: call.flags.learner });
+    const bytes = await failing(session.ask("/etcdserverpb.Cluster/MemberAdd", request));
+    const message = decodeMemberAddResponse(bytes);
+    const { header, member } = message;
+    const role = member?.isLearner === true ? " as learner " : " ";
+    display.show({
+      simple: () => `Member ${padded(member?.ID ?? 0n)} added${role}to cluster ${padded(header?.clusterId ?? 0n)}\n`,
+      ...memberForms(display, MemberAddResponseDescriptor, { message, bytes }),
+    });
+    if (display.form === "simple") print(newMemberSettings(message, name, call.flags["peer-urls"]));
+  },
+});
+
+/** What the new member is to be started with. */
+function newMemberSettings({ member, members }: MemberAddResponse, name: string, peerUrls: string): string {
+  const cluster = members.flatMap((one) =>
+    one.peerURLs.map((url) => `${one.ID === member?.ID ? name : one.name}=${url}`),
+  );
+  return (
+    `\nETCD_NAME=${quoteText(name)}\nETCD_INITIAL_CLUSTER=${quoteText(cluster.join(","))}\n` +
+    `ETCD_INITIAL_ADVERTISE_PEER_URLS=${quoteText(peerUrls)}\nETCD_INITIAL_CLUSTER_STATE="existing"\n`
+  );
+}
+
+export function memberIdArgument(args: readonly string[]): bigint {
+  if (args.length !== 1) throw new CommandError(ExitCode.BadArgs, "member ID is not provided");
+  try {
+    return parseInteger(args[0]!, 16, true);
+  } catch (error) {
+    if (!(error instanceof FlagError)) throw error;
+    throw new CommandError(ExitCode.BadArgs, `bad member ID arg (${error.message}), expecting ID in Hex`);
+  }
+}
+
+interface Change {
+  readonly method: string;
+  readonly request: Uint8Array;
+  readonly decode: (bytes: Uint8Array) => AboutMembers;
+  readonly descriptor: MessageDescriptor;
+  /** What has become of the member. */
+  readonly done: string;
+}
+
+async function change(
+  session: Session,
+  id: bigint,
+  { method, request, decode, descriptor, done }: Change,
+): Promise<void> {
+  const { display } = session;
+  const bytes = await failing(session.ask(`/etcdserverpb.Cluster/${method}`, request));
+  const message = decode(bytes);
+  display.show({
+    simple: () => `Member ${padded(id)} ${done} cluster ${padded(message.header?.clusterId ?? 0n)}\n`,
+    ...memberForms(display, descriptor, { message, bytes }),
+  });
+}
+
+const memberRemoveCommand = command({
+  use: "remove <memberID>",
+  short: "Removes a member from the cluster",
+  run: async (call) => {
+    const ID = memberIdArgument(call.args);
+    await change(await Session.of(call), ID, {
+      method: "MemberRemove",
+      request: encodeMemberRemoveRequest({ ID }),
+      decode: decodeMemberRemoveResponse,
+      descriptor: MemberRemoveResponseDescriptor,
+      done: "removed from",
+    });
+  },
+});
+
+const memberUpdateCommand = command({
+  use: "update <memberID> [options]",
+  short: "Updates a member in the cluster",
+  flags: { "peer-urls": peerUrlsFlag("updated") },
+  run: async (call) => {
+    const ID = memberIdArgument(call.args);
+    const peerURLs = peerUrlsOf(call.flags["peer-urls"]);
+    await change(await Session.of(call), ID, {
+      method: "MemberUpdate",
+      request: encodeMemberUpdateRequest({ ID, peerURLs }),
+      decode: decodeMemberUpdateResponse,
+      descriptor: MemberUpdateResponseDescriptor,
+      done: "updated in",
+    });
+  },
+});
+
+const memberPromoteCommand = command({
+  use: "promote <memberID>",
+  short: "Promotes a non-voting member in the cluster",
+  long: "Promotes a non-voting learner member to a voting one in the cluster.\n",
+  run: async (call) => {
+    const ID = memberIdArgument(call.args);
+    await change(await Session.of(call), ID, {
+      method: "MemberPromote",
+      request: encodeMemberPromoteRequest({ ID }),
+      decode: decodeMemberPromoteResponse,
+      descriptor: MemberPromoteResponseDescriptor,
+      done: "promoted in",
+    });
+  },
+});
+
+function memberTable(members: readonly Member[]): Table {
+  return {
+    titles: ["ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner"],
+    rows: members.map(({ ID, name, peerURLs, clientURLs, isLearner }) => [
+      ID.toString(16),
+      name === "" ? "unstarted" : "started",
+      name,
+      peerURLs.join(","),
+      clientURLs.join(","),
+      String(isLearner),
+    ]),
+  };
+}
+
+function memberFieldLines(display: Display, { header, members }: AboutMembers): string {
+  const blocks = members.map(({ ID, name, peerURLs, clientURLs, isLearner }) => {
+    const urls = [
+      ...peerURLs.map((url) => `"PeerURL" : ${quoteText(url)}\n`),
+      ...clientURLs.map((url) => `"ClientURL" : ${quoteText(url)}\n`),
+    ];
+    return `"ID" : ${display.memberId(ID)}\n"Name" : ${quoteText(name)}\n${urls.join("")}"IsLearner" : ${isLearner}\n\n`;
+  });
+  return display.header(header) + blocks.join("");
+}
+
+const memberListCommand = command({
+  use: "list",
+  short: "Lists all members in the cluster",
+  long: `When --write-out is set to simple, this command prints out comma-separated member lists for each endpoint.
+The items in the lists are ID, Status, Name, Peer Addrs, Client Addrs, Is Learner.
+`,
+  flags: { consistency: consistencyFlag },
+  run: async (call) => {
+    const linearizable = !isSerializable(call.flags.consistency);
+    const session = await Session.of(call);
+    const client = await session.connect();
+    const { deadline, display } = session;
+    const answer = await failing(memberList(client, deadline, linearizable));
+    const table = memberTable(answer.message.members);
+    display.show({
+      simple: () => table.rows.map((row) => `${row.join(", ")}\n`).join(""),
+      fields: () => memberFieldLines(display, answer.message),
+      table: () => table,
+      ...memberForms(display, MemberListResponseDescriptor, answer),
+    });
+  },
+});
+
+export const memberCommand = command({
+  use: "member <subcommand>",
+  short: "Membership related commands. Use `etcdctl member --help` to see subcommands",
+  long: "Membership related commands",
+  group: "cluster",
+  commands: [memberAddCommand, memberRemoveCommand, memberUpdateCommand, memberListCommand, memberPromoteCommand],
+});

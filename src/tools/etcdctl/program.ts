@@ -1,0 +1,52 @@
+/** Programs that watch and lock run. What they print goes where the command's own output goes. */
+import { systemReason, type Environment } from "../../platform/base/index.js";
+import { standard } from "../cli/index.js";
+
+/** Why a program did not end well, in the words of Go's os/exec. */
+export interface ProgramFailure {
+  readonly text: string;
+  /** What a shell would see; 255 when a signal ended it. */
+  readonly code: number;
+}
+
+/** As Go names the signals of Linux. */
+const signalWords: Readonly<Partial<Record<NodeJS.Signals, string>>> = {
+  SIGABRT: "aborted",
+  SIGALRM: "alarm clock",
+  SIGBUS: "bus error",
+  SIGFPE: "floating point exception",
+  SIGHUP: "hangup",
+  SIGILL: "illegal instruction",
+  SIGINT: "interrupt",
+  SIGKILL: "killed",
+  SIGPIPE: "broken pipe",
+  SIGQUIT: "quit",
+  SIGSEGV: "segmentation fault",
+  SIGTERM: "terminated",
+  SIGUSR1: "user defined signal 1",
+  SIGUSR2: "user defined signal 2",
+};
+
+function startText(program: string, { code = "", message }: NodeJS.ErrnoException): string {
+  if (code === "ENOENT" && !program.includes("/")) return `exec: "${program}": executable file not found in $PATH`;
+  return `fork/exec ${program}: ${systemReason(code, message)}`;
+}
+
+/** With the variables that our own Node was not to see (scripts/setup.mjs). */
+export function asCalled(env: Environment): Environment {
+  return Object.fromEntries(Object.entries(env).map(([name, value]) => [name.replace(/^CALLERS_/, ""), value]));
+}
+
+/** Runs a program to its end; null when that was a good one. */
+export async function runProgram(program: readonly string[], env: Environment): Promise<ProgramFailure | null> {
+  const { spawn } = await import("node:child_process");
+  const [name = "", ...args] = program;
+  return new Promise((resolve) => {
+    const child = spawn(name, args, { env: asCalled(env), stdio: ["ignore", standard.output, standard.error] });
+    child.once("error", (error) => resolve({ text: startText(name, error), code: 1 }));
+    child.once("close", (code, signal) => {
+      if (signal !== null) resolve({ text: `signal: ${signalWords[signal] ?? signal}`, code: 255 });
+      else resolve(code === 0 ? null : { text: `exit status ${code}`, code: code! });
+    });
+  });
+}

@@ -1,0 +1,100 @@
+/** etcdctl put, and its line in a transaction. */
+import {
+  bytesOf,
+  command,
+  CommandError,
+  ExitCode,
+  FlagError,
+  parseInteger,
+  readInput,
+  text,
+  truth,
+} from "../cli/index.js";
+import type { Values } from "../cli/index.js";
+import { decodePutResponse, encodePutRequest, PutResponseDescriptor } from "../../proto/index.js";
+import type { PutRequestInit, PutResponse } from "../../proto/index.js";
+import { wholeMessage, type Display } from "./display.js";
+import { failing, Session } from "./session.js";
+
+export const putFlags = {
+  lease: text("lease ID (in hexadecimal) to attach to the key", "0"),
+  "prev-kv": truth("return the previous key-value pair before modification"),
+  "ignore-value": truth("updates the key using its current value"),
+  "ignore-lease": truth("updates the key using its current lease"),
+};
+
+const needs = "put command needs 1 argument and input from stdin or 2 arguments";
+
+export function putRequest(args: readonly string[], flags: Values<typeof putFlags>): PutRequestInit {
+  const [key, given] = args;
+  if (key === undefined) throw new CommandError(ExitCode.BadArgs, needs);
+  const ignoreValue = flags["ignore-value"];
+  if (ignoreValue && given !== undefined)
+    throw new CommandError(ExitCode.BadArgs, "put command needs only 1 argument when 'ignore-value' is set");
+  const value = ignoreValue ? "" : (given ?? readInput());
+  if (!ignoreValue && given === undefined && value === "") throw new CommandError(ExitCode.BadArgs, needs);
+  return {
+    key: bytesOf(key),
+    value: bytesOf(value),
+    lease: leaseArgument(flags.lease, "bad lease ID"),
+    prevKv: flags["prev-kv"],
+    ignoreValue,
+    ignoreLease: flags["ignore-lease"],
+  };
+}
+
+/** A lease's ID as it is typed. */
+export function leaseArgument(given: string, what: string): bigint {
+  try {
+    return parseInteger(given, 16);
+  } catch (error) {
+    if (!(error instanceof FlagError)) throw error;
+    throw new CommandError(ExitCode.BadArgs, `${what} (${error.message}), expecting ID in Hex`);
+  }
+}
+
+export function putLines(display: Display, { prevKv }: PutResponse): string {
+  return `OK\n${prevKv === undefined ? "" : display.keyLines(prevKv)}`;
+}
+
+export function putFieldLines(display: Display, { header, prevKv }: PutResponse): string {
+  return display.header(header) + (prevKv === undefined ? "" : display.keyFields("Prev", prevKv));
+}
+
+export const putCommand = command({
+  use: "put [options] <key> <value> (<value> can also be given from stdin)",
+  short: "Puts the given key into the store",
+  long: `
+Puts the given key into the store.
+
+When <value> begins with '-', <value> is interpreted as a flag.
+Insert '--' for workaround:
+
+$ put <key> -- <value>
+$ put -- <key> <value>
+
+If <value> isn't given as a command line argument and '--ignore-value' is not specified,
+this command tries to read the value from standard input.
+
+If <lease> isn't given as a command line argument and '--ignore-lease' is not specified,
+this command tries to read the value from standard input.
+
+For example,
+$ cat file | put <key>
+will store the content of the file to <key>.
+`,
+  group: "kv",
+  flags: putFlags,
+  run: async (call) => {
+    const request = encodePutRequest(putRequest(call.args, call.flags));
+    const session = await Session.of(call);
+    const { display } = session;
+    const answer = await failing(session.ask("/etcdserverpb.KV/Put", request));
+    const response = decodePutResponse(answer);
+    display.show({
+      simple: () => putLines(display, response),
+      fields: () => putFieldLines(display, response),
+      ...wholeMessage(PutResponseDescriptor, response, answer),
+    });
+  },
+});

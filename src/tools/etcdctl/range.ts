@@ -1,0 +1,23 @@
+/** Ranges of keys as the flags --prefix and --from-key mean them. */
+import { prefixEnd } from "../../platform/base/index.js";
+import { bytesOf } from "../cli/index.js";
+
+const zero = Buffer.of(0);
+
+export interface KeyRange {
+  readonly key: Buffer;
+  readonly rangeEnd: Buffer;
+}
+
+export function keyRange(
+  key: string,
+  rangeEnd: string | undefined,
+  how: { prefix: boolean; "from-key": boolean },
+): KeyRange {
+  const first = bytesOf(key);
+  if (how.prefix || how["from-key"]) {
+    if (first.length === 0) return { key: zero, rangeEnd: zero };
+    return { key: first, rangeEnd: how.prefix ? prefixEnd(first) : zero };
+  }
+  return { key: first, rangeEnd: bytesOf(rangeEnd ?? "") };
+}

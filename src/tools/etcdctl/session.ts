@@ -1,0 +1,216 @@
+/** What a command works with: the flags of all commands, the form of its output, and clients of the cluster. */
+import { readFileSync } from "node:fs";
+import { openErrorText } from "../../platform/base/index.js";
+import {
+  clientText,
+  EtcdClient,
+  rpcText,
+  type EtcdClientOptions,
+  type Failure,
+  tlsOptionsFault,
+  type TlsOptions,
+} from "../../client/index.js";
+import { askPassword, CommandError, ExitCode, log, printError, readEnvironment } from "../cli/index.js";
+import type { Call, Flags, Values } from "../cli/index.js";
+import { EtcdError } from "../../proto/errors/index.js";
+import { Display } from "./display.js";
+import { clusterFlag, globalFlags } from "./global-flags.js";
+import { memberList } from "./member-list.js";
+
+const watchVariables = ["ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END"];
+
+/** Where to connect to, and as whom. */
+export interface Target {
+  readonly tls: TlsOptions | undefined;
+  readonly user: EtcdClientOptions["user"];
+  readonly token: string | undefined;
+}
+
+export class Session {
+  readonly flags: Values<typeof globalFlags>;
+  readonly display: Display;
+  readonly endpoints: readonly string[];
+  readonly target: Target;
+  /** --command-timeout was given: also commands that may take long end then. */
+  readonly isTimeoutGiven: boolean;
+  readonly #startMs = performance.now();
+  readonly #cleanups: (() => void)[];
+
+  private constructor(
+    flags: Values<typeof globalFlags>,
+    { endpoints, target, isTimeoutGiven }: Pick<Session, "endpoints" | "target" | "isTimeoutGiven">,
+    cleanups: (() => void)[],
+  ) {
+    this.#cleanups = cleanups;
+    this.flags = flags;
+    this.isTimeoutGiven = isTimeoutGiven;
+    this.endpoints = endpoints;
+    this.target = target;
+    this.display = new Display(flags["write-out"], flags.hex);
+  }
+
+  /** Reads variables and checks what the flags say. */
+  static async of({ set, command, environment, cleanups }: Call<Flags>): Promise<Session> {
+    const inherited = command.inheritedFlags().entries();
+    const names = inherited.map(({ name }) => name);
+    const known = command.name === "watch" ? watchVariables : [];
+    readEnvironment(set, environment, { names, prefix: "ETCDCTL", known });
+    const flags = set.values(globalFlags);
+    if (flags.debug) for (const { name } of inherited) printError(`${variableLine(name, set.values(globalFlags))}\n`);
+    const endpoints = await endpointsOf(flags);
+    const tls = tlsOf(flags, (name) => set.isChanged(name));
+    const isTimeoutGiven = set.isChanged("command-timeout");
+    return new Session(
+      flags,
+      { endpoints, target: { tls, ...whoOf(flags, command.isExtension) }, isTimeoutGiven },
+      cleanups,
+    );
+  }
+
+  /** When a short command has to be done; the time runs from its start. */
+  get deadline(): number {
+    return this.#startMs + this.flags["command-timeout"];
+  }
+
+  /** Makes the call of a command that makes no other. Throws EtcdError. */
+  async ask(method: string, request: Uint8Array, isRepeatable = false): Promise<Uint8Array> {
+    const client = await this.connect();
+    return client.call(method, request, { deadline: this.deadline, isRepeatable, isAlone: true });
+  }
+
+  /** A client of these endpoints, with the user's token. */
+  async connect(
+    endpoints = this.endpoints,
+    target: Target = this.target,
+    overrides: Partial<EtcdClientOptions> = {},
+  ): Promise<EtcdClient> {
+    if (endpoints.length === 0) throw new CommandError(ExitCode.BadConnection, "etcdclient: no available endpoints");
+    const fault = await tlsOptionsFault(target.tls);
+    if (fault !== undefined) throw new CommandError(ExitCode.BadArgs, fault);
+    const { flags } = this;
+    const client = new EtcdClient({
+      endpoints,
+      ...target,
+      keepAlive: { everyMs: flags["keepalive-time"], timeoutMs: flags["keepalive-timeout"] },
+      requestBytesMax: flags["max-request-bytes"] || undefined,
+      answerBytesMax: flags["max-recv-bytes"] || undefined,
+      onFailure: logFailure,
+      ...overrides,
+    });
+    this.#cleanups.push(() => client.close());
+    try {
+      await client.authenticate(performance.now() + flags["dial-timeout"]);
+    } catch (error) {
+      throw new CommandError(ExitCode.BadConnection, clientText(error));
+    }
+    return client;
+  }
+}
+
+function variableLine(name: string, flags: Readonly<Record<string, unknown>>): string {
+  const value = flags[name];
+  return `ETCDCTL_${name.toUpperCase().replaceAll("-", "_")}=${Array.isArray(value) ? `[${value.join(" ")}]` : String(value)}`;
+}
+
+/** Why an attempt has failed is in no other place when the next one, or the time's end, hides it. */
+function logFailure({ method, endpoint, attempt, error }: Failure): void {
+  const fields = { logger: "etcd-client", peer: endpoint, method, attempt, error: rpcText(error) };
+  log("warn", "retrying of unary invoker failed", fields);
+}
+
+async function endpointsOf(flags: Values<typeof globalFlags>): Promise<readonly string[]> {
+  if (flags["discovery-srv"] !== "") {
+    const { discover } = await import("./discovery.js");
+    const found = await discover(flags["discovery-srv"], flags["discovery-srv-name"], flags["insecure-discovery"]);
+    if (found.length > 0) return found;
+  }
+  return flags.endpoints.map((endpoint) => endpoint.trim());
+}
+
+function tlsOf(flags: Values<typeof globalFlags>, isGiven: (name: string) => boolean): TlsOptions | undefined {
+  for (const name of ["cert", "key", "cacert"] as const) {
+    if (flags[name] === "" && isGiven(name))
+      throw new CommandError(ExitCode.BadArgs, `empty string is passed to --${name} option`);
+  }
+  return tlsFrom({
+    ...flags,
+    serverName: flags["insecure-discovery"] ? "" : flags["discovery-srv"],
+    isInsecure: flags["insecure-transport"],
+    skipVerify: flags["insecure-skip-tls-verify"],
+  });
+}
+
+interface TlsFiles {
+  readonly cert: string;
+  readonly key: string;
+  readonly cacert: string;
+  readonly serverName: string;
+  readonly isInsecure: boolean;
+  readonly skipVerify: boolean;
+}
+
+/** Undefined: without TLS, but for endpoints that ask for it by https://. */
+export function tlsFrom({ cert, key, cacert, serverName, isInsecure, skipVerify }: TlsFiles): TlsOptions | undefined {
+  if (cert + key + cacert + serverName === "" && isInsecure && !skipVerify) return undefined;
+  if ((cert === "") !== (key === ""))
+    throw new CommandError(ExitCode.BadArgs, `KeyFile and CertFile must both be present[key: ${key}, cert: ${cert}]`);
+  return { cert: readPem(cert), key: readPem(key), ca: readPem(cacert), serverName, skipVerify };
+}
+
+function readPem(path: string): Buffer | undefined {
+  if (path === "") return undefined;
+  try {
+    return readFileSync(path);
+  } catch (error) {
+    throw new CommandError(ExitCode.BadArgs, openErrorText(path, error));
+  }
+}
+
+/** Extension commands prompt on standard error, because their output is meant to be redirected. */
+function whoOf(flags: Values<typeof globalFlags>, isExtension: boolean): Pick<Target, "user" | "token"> {
+  if (flags["auth-jwt-token"] !== "") return { user: undefined, token: flags["auth-jwt-token"] };
+  return {
+    user: userOf(flags.user, flags.password, "Password: ", isExtension ? printError : undefined),
+    token: undefined,
+  };
+}
+
+/** "name:password", or a name whose password is given elsewhere or asked for. */
+export function userOf(
+  user: string,
+  password: string,
+  prompt: string,
+  write?: (text: string) => void,
+): EtcdClientOptions["user"] {
+  if (user === "") return undefined;
+  if (password !== "") return { name: user, password };
+  const colon = user.indexOf(":");
+  if (colon === -1) return { name: user, password: askPassword(prompt, write) };
+  return { name: user.slice(0, colon), password: user.slice(colon + 1) };
+}
+
+/** Runs `body`; an error of the server or of the connection ends the command with `code`, behind `what`. */
+export async function failing<T>(body: Promise<T>, code: number = ExitCode.Error, what = ""): Promise<T> {
+  try {
+    return await body;
+  } catch (error) {
+    if (!(error instanceof EtcdError)) throw error;
+    const text = clientText(error);
+    throw new CommandError(code, what === "" ? text : `${what} (${text})`);
+  }
+}
+
+/** The endpoints that a command is about, one after the other: those given, or with --cluster those of all members. */
+export async function eachEndpoint(session: Session, call: Call<Flags>): Promise<readonly string[]> {
+  if (!call.set.values(clusterFlag).cluster) return session.flags.endpoints;
+  const client = await session.connect();
+  try {
+    const { members } = (await memberList(client, session.deadline, true)).message;
+    return members.flatMap(({ clientURLs }) => clientURLs);
+  } catch (error) {
+    const text = `failed to fetch endpoints from etcd cluster member list: ${clientText(error)}`;
+    throw new CommandError(ExitCode.Error, text);
+  } finally {
+    client.close();
+  }
+}

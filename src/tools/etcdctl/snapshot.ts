@@ -1,0 +1,159 @@
+/** etcdctl snapshot. */
+import { closeSync, fsyncSync, openSync, renameSync, rmSync, writeSync } from "node:fs";
+import { join } from "node:path";
+import { bytesText, durationText, openErrorText, packageRoot } from "../../platform/base/index.js";
+import { clientText, type EtcdClient } from "../../client/index.js";
+import { bytesOf, command, CommandError, ExitCode, log, print, printError, standard } from "../cli/index.js";
+import type { Command, FlagSet } from "../cli/index.js";
+import { EtcdError } from "../../proto/errors/index.js";
+import { decodeSnapshotResponse } from "../../proto/index.js";
+import { globalFlags } from "./global-flags.js";
+import { Session } from "./session.js";
+
+const example = `  # Save snapshot to a given file
+  etcdctl snapshot save /backup/etcd-snapshot.db
+  
+  # Get snapshot from given address and save it to file
+  etcdctl snapshot save --endpoints=127.0.0.1:3000 /backup/etcd-snapshot.db
+  
+  # Get snapshot from given address with certificates
+  etcdctl --endpoints=https://127.0.0.1:2379 --cacert=/etc/etcd/ca.crt --cert=/etc/etcd/etcd.crt --key=/etc/etcd/etcd.key snapshot save /backup/etcd-snapshot.db
+  
+  # Get snapshot with certain user and password
+  etcdctl --user=root --password=password123 snapshot save /backup/etcd-snapshot.db
+  
+  # Get snapshot from given address with timeout
+  etcdctl --endpoints=https://127.0.0.1:2379 --dial-timeout=20s snapshot save /backup/etcd-snapshot.db
+  
+  # Save snapshot with desirable time format
+  etcdctl snapshot save /mnt/backup/etcd/backup_$(date +%Y%m%d_%H%M%S).db`;
+
+const digestBytes = 32;
+
+interface Saved {
+  readonly bytes: number;
+  /** The version of the storage; servers before 3.6 do not tell it. */
+  readonly version: string;
+}
+
+/** Writes what the member sends to an open file, and checks the digest that ends it. */
+async function receive(client: EtcdClient, file: number, deadline: number): Promise<Saved> {
+  const stream = await client.open("/etcdserverpb.Maintenance/Snapshot", { deadline });
+  stream.send(new Uint8Array());
+  stream.end();
+  log("info", "opened snapshot stream; downloading", { logger: "client" });
+  log("info", "fetching snapshot", { endpoint: stream.endpoint });
+  const hash = process.getBuiltinModule("node:crypto").createHash("sha256");
+  let last = Buffer.alloc(0);
+  let bytes = 0;
+  let version = "";
+  for await (const message of stream.messages()) {
+    const piece = decodeSnapshotResponse(message);
+    version ||= piece.version;
+    bytes += piece.blob.length;
+    for (let at = 0; at < piece.blob.length;) at += writeSync(file, piece.blob, at);
+    last = Buffer.concat([last, piece.blob]);
+    const known = last.subarray(0, Math.max(0, last.length - digestBytes));
+    hash.update(known);
+    last = Buffer.from(last.subarray(known.length));
+  }
+  log("info", "completed snapshot read; closing", { logger: "client" });
+  if (bytes % 512 !== digestBytes) throw new Error(`sha256 checksum not found [bytes: ${bytes}]`);
+  if (!hash.digest().equals(last)) throw new Error("the snapshot's sha256 checksum does not fit what was received");
+  return { bytes, version };
+}
+
+/** Under another name until it is whole and flushed: no half of a backup is ever taken for one. */
+async function save(session: Session, path: string): Promise<Saved> {
+  const { endpoints } = session;
+  if (endpoints.length !== 1)
+    throw new Error(`snapshot must be requested to one selected node, not multiple [${endpoints.join(" ")}]`);
+  const client = await session.connect();
+  const partPath = `${path}.part`;
+  const part = bytesOf(partPath);
+  const file = openForWriting(partPath);
+  try {
+    log("info", "created temporary db file", { path: partPath });
+    const startMs = performance.now();
+    const deadline = session.isTimeoutGiven ? session.deadline : Infinity;
+    const saved = await receive(client, file, deadline);
+    fsyncSync(file);
+    const took = durationText(performance.now() - startMs);
+    const fields = { endpoint: endpoints[0], size: bytesText(saved.bytes), took, "etcd-version": saved.version };
+    log("info", "fetched snapshot", fields);
+    renameSync(part, bytesOf(path));
+    log("info", "saved", { path });
+    return saved;
+  } finally {
+    closeSync(file);
+    rmSync(part, { force: true });
+  }
+}
+
+function openForWriting(path: string): number {
+  try {
+    return openSync(bytesOf(path), "w", 0o600);
+  } catch (error) {
+    throw new Error(`could not open ${path} (${openErrorText(path, error)})`, { cause: error });
+  }
+}
+
+const saveCommand = command({
+  use: "save <filename>",
+  short: "Stores an etcd node backend snapshot to a given file",
+  example,
+  run: async (call) => {
+    const [path] = call.args;
+    if (path === undefined || call.args.length !== 1)
+      throw new CommandError(ExitCode.BadArgs, "snapshot save expects one argument <filename>");
+    const session = await Session.of(call);
+    try {
+      const { version } = await save(session, path);
+      print(`Snapshot saved at ${path}\n${version === "" ? "" : `Server version ${version}\n`}`);
+    } catch (error) {
+      const text =
+        error instanceof EtcdError ? `could not write snapshot: ${clientText(error)}` : (error as Error).message;
+      throw new CommandError(ExitCode.Interrupted, text);
+    }
+  },
+});
+
+/** What etcdutl knows of a command line: older guides name endpoints and certificates even where a file is read. */
+function withoutClientFlags(args: readonly string[], set: FlagSet): string[] {
+  const kept: string[] = [];
+  for (let at = 0; at < args.length; at++) {
+    const arg = args[at]!;
+    const name = /^--([^=]+)/.exec(arg)?.[1] ?? "";
+    if (name === "write-out" || !Object.hasOwn(globalFlags, name)) kept.push(arg);
+    else if (set.takesNext(arg)) at++;
+  }
+  return kept;
+}
+
+/** What etcdutl does today and etcdctl did before: older guides and scripts call it here. */
+const passedOn = (name: string): Command =>
+  command({
+    use: name,
+    short: "",
+    isHidden: true,
+    passesFlagsOn: true,
+    run: ({ args, set, environment }) => {
+      printError(`Deprecated: Use \`etcdutl snapshot ${name}\` instead.\n`);
+      const { spawnSync } = process.getBuiltinModule("node:child_process");
+      const program = join(packageRoot(), "dist", "bin", "etcdutl");
+      const stdio = [standard.input, standard.output, standard.error];
+      const { status, error } = spawnSync(program, ["snapshot", name, ...withoutClientFlags(args, set)], {
+        env: environment,
+        stdio,
+      });
+      if (status !== 0) throw new CommandError(status ?? ExitCode.Error, error?.message);
+    },
+  });
+
+export const snapshotCommand = command({
+  use: "snapshot <subcommand>",
+  short: "Manages etcd node snapshots",
+  example,
+  group: "cluster",
+  commands: [saveCommand, passedOn("status"), passedOn("restore")],
+});

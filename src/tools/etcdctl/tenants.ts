@@ -1,0 +1,227 @@
+/**
+ * etcdctl quota, rate and the role inclusion commands (etcd-ts extensions). A cluster accepts these tenant settings only
+ * if all its members run etcd-ts.
+ */
+import { quoteBytes } from "../../platform/base/index.js";
+import {
+  bytesOf,
+  command,
+  CommandError,
+  ExitCode,
+  print,
+  printable,
+  printError,
+  size,
+  textOf,
+  truth,
+  unsigned,
+} from "../cli/index.js";
+import type { Call, Command, Flags } from "../cli/index.js";
+import {
+  decodeTenantListResponse,
+  encodeTenantChangeRequest,
+  TenantListResponseDescriptor,
+  type TenantListResponse,
+  type TenantSettingInit,
+} from "../../proto/index.js";
+import { wholeMessage } from "./display.js";
+import { failing, Session } from "./session.js";
+
+const changeMethod = "/tenantspb.Tenants/Change";
+const listMethod = "/tenantspb.Tenants/List";
+
+function needs(args: readonly string[], count: number, what: string): void {
+  if (args.length !== count) throw new CommandError(ExitCode.BadArgs, `this command needs ${what}`);
+}
+
+/** Applies a change and prints `done`. */
+async function change(call: Call<Flags>, setting: TenantSettingInit, remove: boolean, done: string): Promise<void> {
+  const session = await Session.of(call);
+  await failing(session.ask(changeMethod, encodeTenantChangeRequest({ setting, remove })));
+  print(`${printable(done)}\n`);
+}
+
+/** Fetches all settings and shows the rows that `rowsOf` derives from them. */
+async function list(
+  call: Call<Flags>,
+  titles: readonly string[],
+  rowsOf: (response: TenantListResponse) => readonly (readonly string[])[],
+): Promise<void> {
+  needs(call.args, 0, "no arguments");
+  const session = await Session.of(call);
+  const answer = await failing(session.ask(listMethod, new Uint8Array(), true));
+  const response = decodeTenantListResponse(answer);
+  const rows = rowsOf(response).map((row) => row.map((cell) => printable(cell)));
+  session.display.show({
+    simple: () => rows.map((row) => `${row.join(", ")}\n`).join(""),
+    table: () => ({ titles, rows }),
+    ...wholeMessage(TenantListResponseDescriptor, response, answer),
+  });
+}
+
+// quota
+
+const limitNames = ["keys", "bytes"] as const;
+
+const quotaSetCommand = command({
+  use: "set <prefix> [options]",
+  short: "Sets the quota of a prefix, replacing both of its limits",
+  flags: {
+    keys: unsigned("Maximum number of keys; 0 means unlimited"),
+    bytes: size("Maximum total size of keys and values, such as 5000, 50MB or 2GiB; 0 means unlimited"),
+  },
+  run: async (call) => {
+    needs(call.args, 1, "a prefix");
+    const { flags } = call;
+    const prefix = bytesOf(call.args[0]!);
+    const session = await Session.of(call);
+    const { settings } = decodeTenantListResponse(await failing(session.ask(listMethod, new Uint8Array(), true)));
+    const previous = settings.find(({ quota }) => quota !== undefined && prefix.equals(quota.prefix))?.quota;
+    await failing(session.ask(changeMethod, encodeTenantChangeRequest({ setting: { quota: { prefix, ...flags } } })));
+    const limits = limitNames.map((name) => `${flags[name] || "unlimited"} ${name}`);
+    print(`Quota of ${printable(textOf(prefix))} set: ${limits.join(", ")}\n`);
+    if (prefix.length === 0)
+      printError('Warning: the prefix is empty, so this quota limits all keys; to undo it, run quota delete ""\n');
+    for (const name of limitNames) {
+      const limit = previous?.[name] ?? 0;
+      if (limit > 0 && flags[name] === 0)
+        printError(
+          `Warning: removed the limit of ${limit} ${name}; to keep it, repeat the command with --${name}=${limit}\n`,
+        );
+    }
+  },
+});
+
+const quotaDeleteCommand = command({
+  use: "delete <prefix>",
+  short: "Removes the quota of a prefix",
+  run: async (call) => {
+    needs(call.args, 1, "a prefix");
+    const prefix = bytesOf(call.args[0]!);
+    await change(call, { quota: { prefix } }, true, `Quota of ${textOf(prefix)} deleted`);
+  },
+});
+
+const limited = (used: number, max: number): string => (max === 0 ? String(used) : `${used} of ${max}`);
+
+const quotaListCommand = command({
+  use: "list",
+  short: "Lists quotas and their current usage",
+  run: (call) =>
+    list(call, ["prefix", "keys", "bytes"], ({ settings, usage }) =>
+      settings
+        .flatMap(({ quota }) => quota ?? [])
+        .map(({ prefix, keys, bytes }, i) => {
+          const used = usage[i]!;
+          return [quoteBytes(prefix), `${limited(used.keys, keys)} keys`, `${limited(used.bytes, bytes)} bytes`];
+        }),
+    ),
+});
+
+export const quotaCommand: Command = command({
+  use: "quota <subcommand>",
+  short: "Manages storage quotas of prefixes",
+  isExtension: true,
+  commands: [quotaSetCommand, quotaListCommand, quotaDeleteCommand],
+});
+
+// rate
+
+const rateFlags = { "for-user": truth("Treat the name as a user instead of a key prefix") };
+
+function rated(name: string, isUser: boolean): { user: string } | { prefix: Uint8Array } {
+  return isUser ? { user: textOf(bytesOf(name)) } : { prefix: bytesOf(name) };
+}
+
+const rateSetCommand = command({
+  use: "set <prefix or user> <requests a second> [options]",
+  short: "Sets the rate limit of a prefix or user, which applies per member",
+  flags: rateFlags,
+  run: async (call) => {
+    needs(call.args, 2, "a prefix or user, and how many requests a second");
+    const [name = "", perSecond = ""] = call.args;
+    if (!/^[1-9]\d{0,8}$/.test(perSecond))
+      throw new CommandError(ExitCode.BadArgs, `${JSON.stringify(perSecond)} is no number of requests a second`);
+    const rate = { ...rated(name, call.flags["for-user"]), perSecond: Number(perSecond) };
+    await change(call, { rate }, false, `Rate of ${name} set`);
+  },
+});
+
+const rateDeleteCommand = command({
+  use: "delete <prefix or user> [options]",
+  short: "Removes a rate limit",
+  flags: rateFlags,
+  run: async (call) => {
+    needs(call.args, 1, "a prefix or user");
+    const name = call.args[0]!;
+    await change(call, { rate: rated(name, call.flags["for-user"]) }, true, `Rate of ${name} deleted`);
+  },
+});
+
+const rateListCommand = command({
+  use: "list",
+  short: "Lists the rate limits that were set with this command",
+  run: (call) =>
+    list(call, ["of", "name", "rate"], ({ settings }) =>
+      settings
+        .flatMap(({ rate }) => rate ?? [])
+        .map(({ user, prefix, perSecond }) => {
+          const [of, name] = user === "" ? ["prefix", quoteBytes(prefix)] : ["user", user];
+          return [of, name, `${perSecond} a second`];
+        }),
+    ),
+});
+
+export const rateCommand: Command = command({
+  use: "rate <subcommand>",
+  short: "Manages rate limits of prefixes and users",
+  isExtension: true,
+  commands: [rateSetCommand, rateListCommand, rateDeleteCommand],
+});
+
+// role
+
+function inclusionCommand(use: string, short: string, remove: boolean): Command {
+  return command({
+    use: `${use} <role name> <included role name>`,
+    short,
+    isExtension: true,
+    run: async (call) => {
+      needs(call.args, 2, "two roles");
+      const [role = "", included = ""] = call.args;
+      const done = `Role ${role} ${remove ? "no longer includes" : "includes"} role ${included}`;
+      await change(call, { inclusion: { role, included } }, remove, done);
+    },
+  });
+}
+
+const anonymousCommand = command({
+  use: "anonymous [role name]",
+  short: "Grants a role to unauthenticated clients; without a name, revokes it",
+  isExtension: true,
+  run: async (call) => {
+    if (call.args.length > 1) needs(call.args, 1, "one role at most");
+    const [role] = call.args;
+    const done = `Callers without credentials have ${role === undefined ? "no role" : `role ${role}`}`;
+    await change(call, { anonymous: { role: role ?? "" } }, role === undefined, done);
+  },
+});
+
+const inclusionsCommand = command({
+  use: "inclusions",
+  short: "Lists role inclusions and the role of unauthenticated clients",
+  isExtension: true,
+  run: (call) =>
+    list(call, ["role", "included"], ({ settings }) => [
+      ...settings.flatMap(({ inclusion }) => (inclusion === undefined ? [] : [[inclusion.role, inclusion.included]])),
+      ...settings.flatMap(({ anonymous }) => (anonymous === undefined ? [] : [["(anonymous)", anonymous.role]])),
+    ]),
+});
+
+/** Additional subcommands of `role`. */
+export const roleExtensionCommands: readonly Command[] = [
+  inclusionCommand("include", "Adds the permissions of another role to a role", false),
+  inclusionCommand("exclude", "Removes a role inclusion", true),
+  anonymousCommand,
+  inclusionsCommand,
+];

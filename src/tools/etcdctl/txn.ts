@@ -1,0 +1,229 @@
+/** etcdctl txn: conditions and requests from lines of the input. */
+import {
+  command,
+  CommandError,
+  ExitCode,
+  FlagError,
+  FlagSet,
+  parseInteger,
+  print,
+  readLine,
+  saturated,
+} from "../cli/index.js";
+import { bytesOf, printError, quoted, truth, type Flags, type Values } from "../cli/index.js";
+import {
+  CompareResult,
+  CompareTarget,
+  decodeTxnResponse,
+  encodeTxnRequest,
+  RangeResponseDescriptor,
+} from "../../proto/index.js";
+import { DeleteRangeResponseDescriptor, PutResponseDescriptor, ResponseHeaderDescriptor } from "../../proto/index.js";
+import type { CompareInit, RequestOpInit, TxnResponse } from "../../proto/index.js";
+import { delFieldLines, delFlags, delLines, delRequest } from "./del.js";
+import { messageJson, type Display } from "./display.js";
+import { getFieldLines, getFlags, getLines, getRequest } from "./get.js";
+import { putFieldLines, putFlags, putLines, putRequest } from "./put.js";
+import { failing, Session } from "./session.js";
+import { scanQuoted, splitWords } from "./words.js";
+
+const invalid = (text: string): CommandError => new CommandError(ExitCode.InvalidInput, text);
+
+/** The lines up to an empty one. */
+async function readBlock<T>(prompt: string, parse: (line: string) => T | Promise<T>): Promise<T[]> {
+  if (prompt !== "") print(`${prompt}\n`);
+  const parsed: T[] = [];
+  for (;;) {
+    const line = readLine();
+    if (line === undefined) throw invalid("EOF");
+    if (line.trim() === "") return parsed;
+    parsed.push(await parse(line.trim()));
+  }
+}
+
+const results: Readonly<Record<string, number>> = {
+  "=": CompareResult.EQUAL,
+  "!=": CompareResult.NOT_EQUAL,
+  ">": CompareResult.GREATER,
+  "<": CompareResult.LESS,
+};
+
+/** One condition: `mod("key") > "0"`. */
+export function parseCompare(line: string): CompareInit {
+  const open = line.indexOf("(");
+  if (open === -1) throw invalid(`malformed comparison: ${line}`);
+  const target = line.slice(0, open);
+  const key = scanQuoted(line, open + 1);
+  const middle = key === undefined ? null : /^\)\s*(\S+)\s*/.exec(line.slice(key.end));
+  const value = middle === null ? undefined : scanQuoted(line, key!.end + middle[0].length);
+  if (key === undefined || middle === null || value === undefined) {
+    const got = `${target}(${quoted(key?.text ?? "")}) ${middle?.[1] ?? ""} ${quoted("")}`;
+    throw invalid(`malformed comparison: ${line}; got ${got}`);
+  }
+  const result = results[middle[1]!];
+  if (result === undefined) throw invalid(`malformed comparison: ${line} (unknown operator ${middle[1]!})`);
+  return { result, key: bytesOf(key.text), ...operand(target, value.text, line) };
+}
+
+function operand(target: string, given: string, line: string): Pick<CompareInit, "target" | "targetUnion"> {
+  const number = (radix: 10 | 16): bigint => {
+    try {
+      return parseInteger(given, radix);
+    } catch {
+      throw invalid(`invalid txn compare request: ${line}`);
+    }
+  };
+  switch (target) {
+    case "ver":
+    case "version":
+      return { target: CompareTarget.VERSION, targetUnion: { case: "version", value: saturated(number(10)) } };
+    case "c":
+    case "create":
+      return { target: CompareTarget.CREATE, targetUnion: { case: "createRevision", value: saturated(number(10)) } };
+    case "m":
+    case "mod":
+      return { target: CompareTarget.MOD, targetUnion: { case: "modRevision", value: saturated(number(10)) } };
+    case "val":
+    case "value":
+      return { target: CompareTarget.VALUE, targetUnion: { case: "value", value: bytesOf(given) } };
+    case "lease":
+      return { target: CompareTarget.LEASE, targetUnion: { case: "lease", value: number(16) } };
+    default:
+      throw invalid(`malformed comparison: ${line} (unknown target ${target})`);
+  }
+}
+
+function readFlags<F extends Flags>(line: readonly string[], flags: F): { args: string[]; flags: Values<F> } {
+  const set = new FlagSet();
+  set.add(flags);
+  return { args: set.parse(line), flags: set.values(flags) };
+}
+
+/** One request, written as the command of that name. */
+async function parseRequest(line: string): Promise<RequestOpInit> {
+  const [name, ...rest] = splitWords(line);
+  if (rest.length === 0) throw invalid(`invalid txn compare request: ${line}`);
+  const found = ["put", "get", "del"].filter((one) => name !== "" && one.startsWith(name!));
+  try {
+    if (found[0] === "put") {
+      const { args, flags } = readFlags(rest, putFlags);
+      return { request: { case: "requestPut", value: putRequest(args, flags) } };
+    }
+    if (found[0] === "get") {
+      const { args, flags } = readFlags(rest, getFlags);
+      return { request: { case: "requestRange", value: getRequest(args, flags) } };
+    }
+    if (found[0] === "del") {
+      const { args, flags } = readFlags(rest, delFlags);
+      return { request: { case: "requestDeleteRange", value: await delRequest(args, flags) } };
+    }
+  } catch (error) {
+    if (!(error instanceof FlagError)) throw error;
+    printError(`${error.message}\n`);
+  }
+  throw invalid(`invalid txn request: ${line}`);
+}
+
+function txnLines(display: Display, { succeeded, responses }: TxnResponse): string {
+  const parts = responses.map(({ response }) => {
+    switch (response?.case) {
+      case "responsePut":
+        return putLines(display, response.value);
+      case "responseRange":
+        return getLines(display, response.value);
+      case "responseDeleteRange":
+        return delLines(display, response.value);
+      default:
+        return "unexpected response\n";
+    }
+  });
+  return `${succeeded ? "SUCCESS" : "FAILURE"}\n${parts.map((part) => `\n${part}`).join("")}`;
+}
+
+function txnFieldLines(display: Display, { header, succeeded, responses }: TxnResponse): string {
+  const parts = responses.map(({ response }) => {
+    switch (response?.case) {
+      case "responsePut":
+        return putFieldLines(display, response.value);
+      case "responseRange":
+        return getFieldLines(display, response.value);
+      case "responseDeleteRange":
+        return delFieldLines(display, response.value);
+      default:
+        return `"Unknown" : ""\n`;
+    }
+  });
+  return `${display.header(header)}"Succeeded" : ${succeeded}\n${parts.join("")}`;
+}
+
+/** Go's struct of an answer has the kind of each part as a field within a field. */
+function txnJson({ header, succeeded, responses }: TxnResponse): string {
+  const parts = responses.map(({ response }) => {
+    switch (response?.case) {
+      case "responsePut":
+        return `{"response_put":${messageJson(PutResponseDescriptor, response.value)}}`;
+      case "responseRange":
+        return `{"response_range":${messageJson(RangeResponseDescriptor, response.value)}}`;
+      case "responseDeleteRange":
+        return `{"response_delete_range":${messageJson(DeleteRangeResponseDescriptor, response.value)}}`;
+      case "responseTxn":
+        return `{"response_txn":${txnJson(response.value)}}`;
+      default:
+        return "{}";
+    }
+  });
+  const fields = [
+    ...(header === undefined ? [] : [`"header":${messageJson(ResponseHeaderDescriptor, header)}`]),
+    ...(succeeded ? ['"succeeded":true'] : []),
+    ...(parts.length === 0 ? [] : [`"responses":[${parts.map((part) => `{"Response":${part}}`).join(",")}]`]),
+  ];
+  return `{${fields.join(",")}}`;
+}
+
+export const txnCommand = command({
+  use: "txn [options]",
+  short: "Txn processes all the requests in one transaction",
+  long: `Txn reads multiple etcd requests from standard input and applies them as a single atomic transaction.
+
+A transaction consists of three components:
+1) a list of conditions,
+2) a list of requests to apply if all the conditions are true,
+3) a list of requests to apply if any condition is false.
+
+Example interactive stdin usage:
+
+---
+etcdctl txn -i
+# compares:
+mod("key1") > "0"
+
+# success requests (get, put, delete):
+put key1 "overwrote-key1"
+
+# failure requests (get, put, delete):
+put key1 "created-key1"
+put key2 "some extra key"
+---
+
+Refer to https://github.com/etcd-io/etcd/blob/main/etcdctl/README.md#txn-options.`,
+  group: "kv",
+  flags: { interactive: truth("Input transaction in interactive mode", false, { short: "i" }) },
+  run: async (call) => {
+    if (call.args.length !== 0) throw new CommandError(ExitCode.BadArgs, "txn command does not accept argument");
+    const session = await Session.of(call);
+    const client = await session.connect();
+    const prompt = (text: string): string => (call.flags.interactive ? text : "");
+    const compare = await readBlock(prompt("compares:"), parseCompare);
+    const success = await readBlock(prompt("success requests (get, put, del):"), parseRequest);
+    const failure = await readBlock(prompt("failure requests (get, put, del):"), parseRequest);
+    const request = encodeTxnRequest({ compare, success, failure });
+    const answer = await failing(client.call("/etcdserverpb.KV/Txn", request, { isAlone: true }));
+    const response = decodeTxnResponse(answer);
+    session.display.show({
+      simple: () => txnLines(session.display, response),
+      fields: () => txnFieldLines(session.display, response),
+      json: () => `${txnJson(response)}\n`,
+      protobuf: () => answer,
+    });
+  },
+});

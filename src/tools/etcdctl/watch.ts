@@ -1,0 +1,249 @@
+/** etcdctl watch. */
+import { quoteBytes, type Environment } from "../../platform/base/index.js";
+import { clientText, Watch, type EtcdClient } from "../../client/index.js";
+import {
+  bytesOf,
+  command,
+  CommandError,
+  ExitCode,
+  FlagError,
+  FlagSet,
+  integer,
+  print,
+  printError,
+} from "../cli/index.js";
+import { quoted, truth, type Call, type Values } from "../cli/index.js";
+import {
+  ErrCompacted,
+  ErrFutureRevision,
+  errorOf,
+  EtcdError,
+  GrpcCode,
+  isErrorText,
+} from "../../proto/errors/index.js";
+import { encodeWatchResponse, EventDescriptor, EventType } from "../../proto/index.js";
+import { ResponseHeaderDescriptor } from "../../proto/index.js";
+import type { Event, WatchCreateRequestInit, WatchResponse } from "../../proto/index.js";
+import { messageJson, type Display } from "./display.js";
+import { runProgram } from "./program.js";
+import { keyRange } from "./range.js";
+import { Session } from "./session.js";
+import { splitWords } from "./words.js";
+
+const watchFlags = {
+  interactive: truth("Interactive mode", false, { short: "i" }),
+  prefix: truth("Watch on a prefix if prefix is set"),
+  rev: integer("Revision to start watching"),
+  "prev-kv": truth("get the previous key-value pair before the event happens"),
+  "progress-notify": truth("get periodic watch progress notification from server"),
+};
+
+interface Wanted {
+  readonly request: WatchCreateRequestInit;
+  /** Run for each event; empty: nothing is. */
+  readonly program: readonly string[];
+}
+
+/** At a prompt it is said, and the next line read. */
+class RangeFlagsError extends CommandError {
+  constructor() {
+    super(ExitCode.BadArgs, "`range_end` and `--prefix` are mutually exclusive");
+  }
+}
+
+const badArguments = (text: string): CommandError => new CommandError(ExitCode.BadArgs, text);
+
+/** `line` is what followed the word "watch"; the variables may have given the key already. */
+function wantedOf(
+  { line, args, environment }: Pick<Call, "line" | "args" | "environment">,
+  flags: Values<typeof watchFlags>,
+): Wanted {
+  const separator = line.indexOf("--");
+  const program = separator === -1 ? [] : line.slice(separator + 1);
+  if (separator !== -1 && program.length === 0)
+    throw badArguments("bad number of arguments (found separator --, but no commands)");
+  const typed = args.slice(0, args.length - program.length);
+  const { ETCDCTL_WATCH_KEY: fromKey = "", ETCDCTL_WATCH_RANGE_END: fromEnd = "" } = environment;
+  if (fromKey !== "" && typed.length > 0)
+    throw badArguments("bad number of arguments (found conflicting environment key)");
+  const words = fromKey === "" ? typed : [fromKey, ...(fromEnd === "" ? [] : [fromEnd])];
+  const [key] = words;
+  if (key === undefined) throw badArguments("bad number of arguments");
+  // With more words than two etcd takes the first alone.
+  const rangeEnd = words.length === 2 ? words[1] : undefined;
+  if (rangeEnd !== undefined && flags.prefix) throw new RangeFlagsError();
+  const request = {
+    ...keyRange(key, rangeEnd, { prefix: flags.prefix, "from-key": false }),
+    startRevision: flags.rev,
+    prevKv: flags["prev-kv"],
+    progressNotify: flags["progress-notify"],
+  };
+  return { request, program };
+}
+
+const typeName = (type: number): string => (type === EventType.PUT ? "PUT" : "DELETE");
+
+function eventLines(display: Display, { type, prevKv, kv }: Event): string {
+  const before = prevKv === undefined ? "" : display.keyLines(prevKv);
+  return `${typeName(type)}\n${before}${kv === undefined ? "" : display.keyLines(kv)}`;
+}
+
+function eventFieldLines(display: Display, { type, prevKv, kv }: Event): string {
+  const before = prevKv === undefined ? "" : display.keyFields("Prev", prevKv);
+  return `"Type" : ${typeName(type)}\n${before}${kv === undefined ? "" : display.keyFields("", kv)}`;
+}
+
+/** The struct of Go's client has names of its own. */
+function watchJson({ header, events, compactRevision, canceled, created, cancelReason }: WatchResponse): string {
+  const head = header === undefined ? "null" : messageJson(ResponseHeaderDescriptor, header);
+  const list =
+    events.length === 0 ? "null" : `[${events.map((event) => messageJson(EventDescriptor, event)).join(",")}]`;
+  return (
+    `{"Header":${head},"Events":${list},"CompactRevision":${compactRevision},"Canceled":${canceled},` +
+    `"Created":${created},"CancelReason":${JSON.stringify(cancelReason)}}\n`
+  );
+}
+
+function cancelText({ compactRevision, cancelReason }: WatchResponse): string {
+  if (compactRevision !== 0) return clientText(new ErrCompacted());
+  if (isErrorText(cancelReason)) return cancelReason;
+  if (cancelReason !== "") return clientText(errorOf(GrpcCode.FailedPrecondition, cancelReason));
+  return clientText(new ErrFutureRevision());
+}
+
+function show(display: Display, response: WatchResponse): void {
+  const { header, events, compactRevision, canceled, created } = response;
+  if (canceled) printError(`watch was canceled (${cancelText(response)})\n`);
+  const isProgress = events.length === 0 && !canceled && !created && compactRevision === 0;
+  if (isProgress && (header?.revision ?? 0) !== 0) print(`progress notify: ${header!.revision}\n`);
+  display.show({
+    simple: () => events.map((event) => eventLines(display, event)).join(""),
+    fields: () => display.header(header) + events.map((event) => eventFieldLines(display, event)).join(""),
+    json: () => watchJson(response),
+    protobuf: () => encodeWatchResponse({ header, events, compactRevision, canceled, created }),
+  });
+}
+
+interface Program {
+  readonly program: readonly string[];
+  readonly environment: Environment;
+}
+
+/** Runs the program for one event; one that fails ends the watch. */
+async function runFor({ type, kv }: Event, revision: number, { program, environment }: Program): Promise<void> {
+  const env = {
+    ...environment,
+    ETCD_WATCH_REVISION: String(revision),
+    ETCD_WATCH_EVENT_TYPE: `"${typeName(type)}"`,
+    ETCD_WATCH_KEY: quoteBytes(kv?.key ?? new Uint8Array()),
+    ETCD_WATCH_VALUE: quoteBytes(kv?.value ?? new Uint8Array()),
+  };
+  const failure = await runProgram(program, env);
+  if (failure === null) return;
+  printError(`command [${program.map(quoted).join(" ")}] error (${failure.text})\n`);
+  throw new CommandError(ExitCode.Error);
+}
+
+async function follow(display: Display, watch: Watch, forEach: Program): Promise<void> {
+  try {
+    for await (const response of watch.responses()) {
+      if (response.created && !response.canceled) continue;
+      show(display, response);
+      if (forEach.program.length === 0) continue;
+      for (const event of response.events) await runFor(event, response.header?.revision ?? 0, forEach);
+    }
+  } catch (error) {
+    if (!(error instanceof EtcdError)) throw error;
+    printError(`watch was canceled (${clientText(error)})\n`);
+  }
+}
+
+/** Watches that lines of input ask for. */
+class Prompt {
+  readonly #session: Session;
+  readonly #client: EtcdClient;
+  readonly #environment: Environment;
+  readonly #fail: (error: unknown) => void;
+  readonly #watches: Watch[] = [];
+
+  constructor(session: Session, client: EtcdClient, environment: Environment, fail: (error: unknown) => void) {
+    this.#session = session;
+    this.#client = client;
+    this.#environment = environment;
+    this.#fail = fail;
+  }
+
+  take(line: string): void {
+    const [word, ...rest] = splitWords(line);
+    if (word === "progress") for (const watch of this.#watches) watch.requestProgress();
+    else if (word === undefined) printError(`Invalid command: ${line} (watch and progress supported)\n`);
+    else if (word !== "watch") printError(`Invalid command ${line} (only support watch)\n`);
+    else if (rest.length === 0 && (this.#environment["ETCDCTL_WATCH_KEY"] ?? "") === "")
+      printError(`Invalid command ${line} (command type or key is not provided)\n`);
+    else this.#watch(line, rest);
+  }
+
+  #watch(line: string, words: readonly string[]): void {
+    try {
+      const { request, program } = readWatchLine(words, this.#environment);
+      const watch = new Watch(this.#client, request);
+      this.#watches.push(watch);
+      follow(this.#session.display, watch, { program, environment: this.#environment }).catch(this.#fail);
+    } catch (error) {
+      if (!(error instanceof RangeFlagsError)) throw error;
+      printError(`Invalid command ${line} (${error.message})\n`);
+    }
+  }
+}
+
+/** Reads `watch …` and `progress` from lines until the input ends. */
+function interact(session: Session, client: EtcdClient, environment: Environment): Promise<never> {
+  return new Promise((_, reject) => {
+    const prompt = new Prompt(session, client, environment, reject);
+    const read = async (): Promise<void> => {
+      const { createInterface } = process.getBuiltinModule("node:readline");
+      for await (const line of createInterface({ input: process.stdin })) prompt.take(line);
+      throw new CommandError(ExitCode.InvalidInput, "error reading watch request line: EOF");
+    };
+    read().catch(reject);
+  });
+}
+
+function readWatchLine(line: readonly string[], environment: Environment): Wanted {
+  const set = new FlagSet();
+  set.add(watchFlags);
+  try {
+    const args = set.parse(line);
+    return wantedOf({ line, args, environment }, set.values(watchFlags));
+  } catch (error) {
+    if (error instanceof FlagError) throw badArguments(error.message);
+    throw error;
+  }
+}
+
+export const watchCommand = command({
+  use: "watch [options] [key or prefix] [range_end] [--] [exec-command arg1 arg2 ...]",
+  short: "Watches events stream on keys or prefixes",
+  group: "kv",
+  flags: watchFlags,
+  run: async (call) => {
+    const { ETCDCTL_WATCH_KEY: key = "", ETCDCTL_WATCH_RANGE_END: end = "" } = call.environment;
+    if (key === "" && end !== "")
+      throw badArguments(`ETCDCTL_WATCH_KEY is empty but got ETCDCTL_WATCH_RANGE_END=${quoted(end)}`);
+    if (call.flags.interactive) {
+      const session = await Session.of(call);
+      return interact(session, await session.connect(), call.environment);
+    }
+    const { request, program } = wantedOf(call, call.flags);
+    const session = await Session.of(call);
+    const watch = new Watch(await session.connect(), request);
+    await follow(session.display, watch, { program, environment: call.environment });
+    throw new CommandError(ExitCode.Interrupted, "watch is canceled by the server");
+  },
+});
+
+/** Without the escapes of the command line: for keys that other commands wait for. */
+export function keyWatch(client: EtcdClient, key: string, startRevision: number, isPrefix = false): Watch {
+  const range = keyRange(key, undefined, { prefix: isPrefix, "from-key": false });
+  return new Watch(client, { ...range, key: range.key.length === 0 ? bytesOf(key) : range.key, startRevision });
+}

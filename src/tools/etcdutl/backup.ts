@@ -1,0 +1,197 @@
+/** etcdutl's commands for continuous backups (--backup-to): list, verify, and the state that a restore starts from. */
+import { mkdirSync, statSync } from "node:fs";
+import { basename, dirname } from "node:path";
+import {
+  BackupError,
+  chooseHistory,
+  isHeadLost,
+  openBackupStore,
+  rangesOf,
+  readHistories,
+  renamedDirectoriesOf,
+  restoreState,
+  seriesForm,
+  timeText,
+  verifyHistory,
+  type BackupStore,
+  type History,
+  type Point,
+  type RestoreTarget,
+} from "../../backup/index.js";
+import { parseTime, TimeError } from "../../platform/base/index.js";
+import { command, CommandError, ExitCode, log, print, text, unsigned, type Call, type Flags } from "../cli/index.js";
+import { BackupStateBuilder } from "../../server/index.js";
+import { keyFlag, keysOf } from "./encryption.js";
+import { toldPlainly } from "./failure.js";
+import { Progress } from "./progress.js";
+import { globalFlags, show } from "./show.js";
+
+const historyFlag = { history: text("History to use if the backup location holds several; see snapshot list") };
+
+export const targetFlags = {
+  "to-revision": unsigned("Restore the state at this revision from a continuous backup"),
+  "to-time": text("Restore the state at this time from a continuous backup, such as 2026-12-20T08:17:35Z"),
+  ...historyFlag,
+};
+
+/** Returns whether the argument names a continuous backup rather than a snapshot file. */
+export function isBackup(path: string): boolean {
+  if (path.startsWith("s3://")) return true;
+  const found = statSync(path, { throwIfNoEntry: false });
+  if (found === undefined && path.startsWith("~"))
+    throw new CommandError(ExitCode.BadArgs, `${path} begins with an unexpanded ~; use an absolute path`);
+  return found?.isDirectory() === true;
+}
+
+/** The state to restore, and the history that it is in. */
+export interface BackupTarget extends RestoreTarget {
+  readonly history?: string;
+}
+
+/** Reads `targetFlags`. A flag that is given but empty is an error: a script's variable was probably unset. */
+export function targetOf(set: Call<Flags>["set"]): BackupTarget {
+  const { "to-revision": revision, "to-time": time, history } = set.values(targetFlags);
+  const [hasRevision, hasTime] = [set.isChanged("to-revision"), set.isChanged("to-time")];
+  if (hasRevision && hasTime)
+    throw new CommandError(ExitCode.BadArgs, "--to-revision and --to-time are mutually exclusive");
+  if (hasRevision && revision === 0)
+    throw new CommandError(ExitCode.BadArgs, "--to-revision must be at least 1; omit it to restore the newest state");
+  return {
+    ...(hasRevision && { revision }),
+    ...(hasTime && { timeMs: timeOf(time) }),
+    ...(set.isChanged("history") && { history }),
+  };
+}
+
+function timeOf(given: string): number {
+  try {
+    return parseTime(given);
+  } catch (error) {
+    if (!(error instanceof TimeError)) throw error;
+    throw new CommandError(ExitCode.BadArgs, `invalid --to-time ${JSON.stringify(given)}: ${error.message}`);
+  }
+}
+
+interface Location {
+  readonly store: BackupStore;
+  /** At least one. */
+  readonly histories: readonly History[];
+}
+
+async function openLocation(place: string, call: Call<Flags>): Promise<Location> {
+  const store = openBackupStore(place, { environment: call.environment, keys: await keysOf(call) });
+  if (!isBackup(place)) throw new BackupError(`no backup found at ${place}: no such directory`);
+  const histories = await readHistories(store);
+  const renamed = renamedDirectoriesOf(await store.list());
+  if (histories.length === 0) throw new BackupError(`no backup found at ${place}${hintFor(place, renamed)}`);
+  if (renamed.length > 0) log("warn", `ignoring backup files: ${renamedText(renamed)}`, {});
+  return { store, histories };
+}
+
+const renamedText = (directories: readonly string[]): string =>
+  `${directories.join(", ")} is not named like a history; restore the original name, or use one of the form ` +
+  "20261220T081735.123Z-5f0c9a71d2e4b83670a1c4de";
+
+/** Suggests why a location appears to be empty. */
+function hintFor(place: string, renamed: readonly string[]): string {
+  if (seriesForm.test(basename(place))) return `: it is one history of a backup; use its parent, ${dirname(place)}`;
+  if (renamed.length > 0) return `: ${renamedText(renamed)}`;
+  return "; expected the location given to --backup-to, which has one subdirectory per history";
+}
+
+const verifyRemedy =
+  "Delete the corrupt files, or replace them from a copy. Within a minute, a running leader records what is missing and " +
+  "takes a new snapshot if one is needed; then verify again. If the cluster is lost, restore a listed range with --to-revision.";
+
+/** A state that has been rebuilt from a backup. */
+export interface BuiltState extends Point {
+  /** A bbolt file with the state. */
+  readonly path: string;
+  readonly history: string;
+}
+
+/** Rebuilds the target state in `directory`. Throws BackupError. */
+export async function buildState(
+  place: string,
+  call: Call<Flags>,
+  target: BackupTarget,
+  directory: string,
+): Promise<BuiltState> {
+  const { store, histories } = await openLocation(place, call);
+  const history = chooseHistory(histories, target.history);
+  log("info", "reading the backup", { history: history.id });
+  if (history.head === null && !isHeadLost(history) && target.revision === undefined && target.timeMs === undefined)
+    log("warn", "the backup has no head file, so files missing at its end go unnoticed", {
+      history: history.id,
+    });
+  mkdirSync(directory, { recursive: true, mode: 0o700 });
+  const builder = new BackupStateBuilder(directory);
+  const progress = new Progress("applying the log", (entries) => `${entries} entries`);
+  const onUnusable = (file: string, { message }: Error): void =>
+    log("warn", "cannot use a backup file; looking for another", { file, error: message });
+  try {
+    const point = await restoreState({ store, history, target, builder, onUnusable, onProgress: progress.update });
+    return { ...point, path: await builder.finish(), history: history.id };
+  } finally {
+    progress.end();
+  }
+}
+
+export function printRestored(call: Call<Flags>, { revision, timeMs, history }: BuiltState, keys: number): void {
+  const time = timeText(timeMs);
+  const isJson = call.set.values(globalFlags)["write-out"] === "json";
+  const summary = `Restored revision ${revision}, time ${time}, ${keys} ${keys === 1 ? "key" : "keys"}`;
+  print(`${isJson ? JSON.stringify({ revision, time, keys, history }) : summary}\n`);
+}
+
+function showRanges(call: Call<Flags>, histories: readonly History[]): void {
+  const records = histories.flatMap((history) =>
+    rangesOf(history).map(({ from, to, snapshots }) => ({
+      fromRevision: from.revision,
+      fromTime: timeText(from.timeMs),
+      toRevision: to.revision,
+      toTime: timeText(to.timeMs),
+      snapshots,
+      history: history.id,
+    })),
+  );
+  const titles = ["from revision", "from time", "to revision", "to time", "snapshots", "history"];
+  const rows = records.map((record) => Object.values(record).map(String));
+  const fields = rows.map((row) => row.map((value, i) => `"${titles[i]}" : ${value}\n`).join("")).join("\n");
+  show(call, { titles, rows, fields, json: JSON.stringify(records) });
+}
+
+function placeOf({ args }: Call<Flags>, name: string): string {
+  if (args.length !== 1) throw new CommandError(ExitCode.BadArgs, `snapshot ${name} requires exactly one argument`);
+  return args[0]!;
+}
+
+export const listCommand = command({
+  use: "list <directory or s3://bucket/prefix>",
+  short: "Lists the revisions and times that a continuous backup can restore",
+  isExtension: true,
+  flags: keyFlag,
+  run: (call) => toldPlainly(async () => showRanges(call, (await openLocation(placeOf(call, "list"), call)).histories)),
+});
+
+export const verifyCommand = command({
+  use: "verify <directory or s3://bucket/prefix>",
+  short: "Reads every file of a continuous backup, and fails if any is corrupt or missing",
+  isExtension: true,
+  flags: { ...historyFlag, ...keyFlag },
+  run: (call) =>
+    toldPlainly(async () => {
+      const { store, histories } = await openLocation(placeOf(call, "verify"), call);
+      const chosen = call.set.isChanged("history") ? [chooseHistory(histories, call.flags.history)] : histories;
+      const results = [];
+      for (const history of chosen) results.push(await verifyHistory(store, history));
+      for (const warning of results.flatMap(({ warnings }) => warnings)) log("warn", warning, {});
+      showRanges(
+        call,
+        results.map(({ intact }) => intact),
+      );
+      const errors = results.flatMap((result) => result.errors);
+      if (errors.length > 0)
+        throw new BackupError(`the backup failed verification:\n  ${errors.join("\n  ")}\n${verifyRemedy}`);
+    }),
+});

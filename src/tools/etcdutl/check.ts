@@ -1,0 +1,173 @@
+/**
+ * etcdutl check: reads all that a stopped member keeps, of this server or of etcd, and says what is wrong, where, and what
+ * to do. It is no command of etcd's own.
+ */
+import { checkBolt } from "../../storage/bolt/index.js";
+import { command, CommandError, ExitCode, print, text } from "../cli/index.js";
+import { environmentFault } from "../../platform/native/index.js";
+import {
+  checkHalvesFit,
+  holdMember,
+  readMemberLog,
+  refuseIncomplete,
+  type DataFolders,
+  type MemberPaths,
+} from "../../server/index.js";
+import { Bucket, decodeUint64, metaKey } from "../../storage/backend/index.js";
+import { entriesBehind, etcdSegments, readEtcdLog } from "../../storage/etcd-log/index.js";
+import { historyFaults } from "../../storage/mvcc/index.js";
+import { failureOf, toldPlainly } from "./failure.js";
+import { historyOptions, openHistory } from "./history.js";
+import { holdDatabase } from "./hold-database.js";
+import { openDatabase, refuseMissing } from "./database.js";
+import { globalFlags } from "./show.js";
+import { isOwnMember, openOwnDatabase, readBolt, storedMember, type StoredDatabase } from "./stored-database.js";
+
+/** Faults, and what is sound, part by part as they are found. */
+class Report {
+  #faults = 0;
+
+  /** `read` returns what it has found to be sound; null: it cannot be read, and a line says why. */
+  async part<T>(name: string, read: () => Promise<{ text: string; found: T }>): Promise<T | null> {
+    try {
+      const { text: line, found } = await read();
+      this.#line(name, "ok", line);
+      return found;
+    } catch (error) {
+      const failure = failureOf(error);
+      if (!(failure instanceof CommandError)) throw failure;
+      this.#faults++;
+      this.#line(name, "damaged", failure.message);
+      return null;
+    }
+  }
+
+  #line(name: string, state: string, line: string): void {
+    print(`${name.padEnd(9)} ${state.padEnd(8)} ${line.replaceAll("\n", `\n${" ".repeat(19)}`)}\n`);
+  }
+
+  /** Ends the command with what to do. */
+  end(): void {
+    if (this.#faults === 0) return;
+    throw new CommandError(
+      ExitCode.Error,
+      "this member must not go on with these files. Look at the disk first. One of a cluster is replaced: member remove, " +
+        "then member add with an empty data folder. One that is alone is restored from a snapshot (docs/disk.md)",
+    );
+  }
+}
+
+const damaged = (faults: readonly string[]): CommandError => new CommandError(ExitCode.Error, faults.join("\n"));
+
+export const checkCommand = command({
+  use: "check --data-dir {data dir}",
+  short: "Checks the WAL, database and history of a stopped member",
+  isExtension: true,
+  flags: {
+    "data-dir": text("Required. Data directory of a stopped etcd-ts or etcd member"),
+    "wal-dir": text("WAL directory of that member (use --data-dir if none given)"),
+  },
+  required: ["data-dir"],
+  run: ({ flags, set }) =>
+    toldPlainly(async () => {
+      const folders = { dataDir: flags["data-dir"], walDir: flags["wal-dir"] };
+      const report = new Report();
+      const member = storedMember(folders);
+      if (isOwnMember(member)) await checkOwn(folders, report);
+      else await checkEtcd(member, report, set.values(globalFlags).timeout);
+      report.end();
+    }),
+});
+
+async function checkOwn(folders: DataFolders, report: Report): Promise<void> {
+  const held = holdMember(folders);
+  try {
+    const { paths } = held;
+    const log = await report.part("log", async () => {
+      const { log: found, cut } = await readMemberLog(held);
+      const torn = cut === null ? "" : `; a torn write at byte ${cut.offset} of ${cut.segment} was cut off`;
+      return { text: `${paths.walDir}: ${logText(found.mark.index, found.lastIndex, found.hardState)}${torn}`, found };
+    });
+    const database = await report.part("database", async () => {
+      const fault = environmentFault(paths.dbPath);
+      if (fault !== null) throw damaged([`${paths.dbPath}: ${fault}`]);
+      const found = openOwnDatabase(paths.dbPath);
+      const position = positionOf(found);
+      if (log !== null) checkHalvesFit(held, log, position);
+      return { text: `${paths.dbPath}: up to entry ${position.consistentIndex} of term ${position.term}`, found };
+    });
+    await checkHistory(database, report);
+  } finally {
+    held.release();
+  }
+}
+
+async function checkEtcd(member: MemberPaths, report: Report, timeoutMs: number): Promise<void> {
+  const { dbPath: path, walDir } = member;
+  refuseMissing(path);
+  // A forgotten --wal-dir is not corruption.
+  if (etcdSegments(walDir).length === 0) refuseIncomplete(member);
+  const lock = await holdDatabase(path, timeoutMs);
+  try {
+    await report.part("log", () => {
+      const head = readEtcdLog(walDir);
+      const mark = head.snapshots.at(-1)?.index ?? 0;
+      for (const _ of entriesBehind(walDir, mark));
+      const { torn, lastIndex, hardState } = head;
+      const cut = torn === null ? "" : `; a torn write at byte ${torn.offset} of ${torn.segment} does not count`;
+      return Promise.resolve({ text: `${walDir}: ${logText(mark, lastIndex, hardState)}${cut}`, found: null });
+    });
+    const database = await report.part("database", () => {
+      const file = openDatabase(path);
+      const faults = checkBolt(file).map(({ message }) => message);
+      if (faults.length > 0) throw damaged([`${path}: ${faults.length} faults`, ...faults]);
+      const found = readBolt(path, file);
+      const { consistentIndex, term } = positionOf(found);
+      return Promise.resolve({ text: `${path}: up to entry ${consistentIndex} of term ${term}`, found });
+    });
+    await checkHistory(database, report);
+  } finally {
+    lock?.release();
+  }
+}
+
+function logText(
+  mark: number,
+  lastIndex: number,
+  hardState: { readonly term: number; readonly commit: number } | null,
+): string {
+  const entries = lastIndex > mark ? `entries ${mark + 1} to ${lastIndex}` : `no entries behind ${mark}`;
+  return `${entries}, term ${hardState?.term ?? 0}, committed up to ${hardState?.commit ?? 0}`;
+}
+
+function positionOf(database: StoredDatabase): { consistentIndex: number; term: number } {
+  const numbers = new Map<string, number>();
+  const names = [metaKey.consistentIndex, metaKey.term].map((key) => Buffer.from(key).toString());
+  for (const { key, value } of database.entries(Bucket.Meta)) {
+    const name = Buffer.from(key).toString();
+    if (names.includes(name)) numbers.set(name, decodeUint64(value));
+  }
+  return { consistentIndex: numbers.get(names[0]!) ?? 0, term: numbers.get(names[1]!) ?? 0 };
+}
+
+/** Index and HashKV, unless the database cannot be read at all. */
+async function checkHistory(database: StoredDatabase | null, report: Report): Promise<void> {
+  if (database === null) return;
+  try {
+    const history = await report.part("index", async () => {
+      const faults = await historyFaults({ ...historyOptions(database), leases: database.entries(Bucket.Lease) });
+      if (faults.length > 0) throw damaged(faults);
+      const found = await openHistory(database);
+      const compacted = found.compactRevision > 0 ? `, compacted at ${found.compactRevision}` : "";
+      return { text: `${found.liveKeys} keys at revision ${found.currentRevision}${compacted}`, found };
+    });
+    if (history === null) return;
+    await report.part("hashkv", async () => {
+      const { hash, revision } = await history.hashKv(0);
+      const compare = `other members must have the same: etcdctl endpoint hashkv --rev ${revision}`;
+      return { text: `${hash} at revision ${revision}; ${compare}`, found: null };
+    });
+  } finally {
+    await database.close();
+  }
+}

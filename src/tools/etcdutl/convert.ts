@@ -1,0 +1,94 @@
+/**
+ * etcdutl convert: converts a stopped member's data between the formats of etcd and etcd-ts. It is an etcd-ts extension,
+ * and unrelated to etcd's `migrate`, which changes the storage version.
+ */
+import { join } from "node:path";
+import { command, CommandError, ExitCode, log, text } from "../cli/index.js";
+import {
+  convertInPlace,
+  convertInto,
+  memberPaths,
+  type Conversion,
+  type Converted,
+  type DataFolders,
+} from "../../server/index.js";
+import { failureOf } from "./failure.js";
+import { holdDatabase } from "./hold-database.js";
+import { Progress } from "./progress.js";
+import { globalFlags } from "./show.js";
+
+export const convertCommand = command({
+  use: "convert --data-dir {data dir} [--to etcd] [options]",
+  short: "Converts a stopped member's data directory between the formats of etcd and etcd-ts",
+  isExtension: true,
+  flags: {
+    "data-dir": text("Required. Data directory of a stopped member"),
+    "wal-dir": text("WAL directory of that member (use --data-dir if none given)"),
+    "output-dir": text("Write a new data directory here and leave the original unchanged (default: convert in place)"),
+    "output-wal-dir": text("WAL directory to create (use --output-dir if none given)"),
+    to: text("Format to convert to: etcd-ts or etcd", "etcd-ts", { choices: ["etcd-ts", "etcd"] }),
+  },
+  required: ["data-dir"],
+  run: async ({ flags, set }) => {
+    const format = flags.to;
+    if (format !== "etcd-ts" && format !== "etcd")
+      throw new CommandError(ExitCode.BadArgs, `--to is etcd-ts or etcd, not ${JSON.stringify(format)}`);
+    // An unset shell variable must not turn a copy into a conversion in place.
+    if (flags["output-dir"] === "" && (set.isChanged("output-dir") || flags["output-wal-dir"] !== ""))
+      throw new CommandError(ExitCode.BadArgs, "--output-dir is empty: name a directory, or omit both output flags");
+    const from = { dataDir: flags["data-dir"], walDir: flags["wal-dir"] };
+    const to = { dataDir: flags["output-dir"], walDir: flags["output-wal-dir"] };
+    const about = { "data-dir": from.dataDir, "output-dir": to.dataDir || from.dataDir, to: format };
+    log("info", "converting a member's data", about);
+    const progress = new Progress("converting the database");
+    const conversion: Conversion = { from, format, onProgress: progress.update };
+    const began = performance.now();
+    try {
+      const done = await (to.dataDir === ""
+        ? inPlace(conversion)
+        : into(to, conversion, set.values(globalFlags).timeout));
+      progress.end();
+      if (done === null) log("info", "the data directory already has this format", about);
+      else report(done, { ...about, took: `${((performance.now() - began) / 1000).toFixed(1)}s` });
+    } catch (error) {
+      progress.end();
+      throw failureOf(error);
+    }
+  },
+});
+
+async function inPlace(conversion: Conversion): Promise<Converted | null> {
+  const done = await convertInPlace(conversion);
+  if (done === null) return null;
+  const { snapDir, walDir } = memberPaths(conversion.from.dataDir, conversion.from.walDir);
+  log("info", "kept the original files; remove them once the member is healthy", {
+    "original-files": `${join(snapDir, done.keptAs)} ${join(walDir, done.keptAs)}`,
+  });
+  return done;
+}
+
+async function into(to: DataFolders, conversion: Conversion, timeoutMs: number): Promise<Converted> {
+  const { dbPath } = memberPaths(conversion.from.dataDir, "");
+  const held = conversion.format === "etcd" ? null : await holdDatabase(dbPath, timeoutMs);
+  try {
+    return await convertInto(to, conversion);
+  } finally {
+    held?.release();
+  }
+}
+
+function report(done: Converted, about: Readonly<Record<string, string>>): void {
+  if (done.torn !== null) log("warn", "ignored an unacknowledged torn write at the end of the WAL", { ...done.torn });
+  if (done.endsTenants)
+    log("warn", "tenant settings, such as quotas, are no longer in force: etcd does not enforce them", about);
+  log("info", "converted a member's data", {
+    ...about,
+    "local-member-id": done.memberId.toString(16),
+    "cluster-id": done.clusterId.toString(16),
+    "cluster-version": done.clusterVersion ?? "",
+    term: done.hardState.term,
+    "commit-index": done.hardState.commit,
+    "consistent-index": done.index,
+    "last-index": done.lastIndex,
+  });
+}

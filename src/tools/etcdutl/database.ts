@@ -1,0 +1,35 @@
+/** The file of a database, as `snapshot save` writes it, with a digest at its end, or as etcd keeps it, without. */
+import { statSync } from "node:fs";
+import { BoltFile, checkBolt } from "../../storage/bolt/index.js";
+import { CommandError, ExitCode } from "../cli/index.js";
+import { checkDigest, databaseBytes } from "../../storage/snap/index.js";
+
+export { checkDigest, databaseBytes };
+
+/** The command ends, with what is wrong, unless there is such a file. */
+export function refuseMissing(path: string): void {
+  const found = statSync(path, { throwIfNoEntry: false });
+  if (found === undefined) throw new CommandError(ExitCode.Error, `stat ${path}: no such file or directory`);
+}
+
+/** Opens the file, and checks each page of it as bbolt does. */
+export function openChecked(path: string): BoltFile {
+  const file = openDatabase(path);
+  const findings = checkBolt(file);
+  if (findings.length === 0) return file;
+  file.close();
+  const lines = findings.map(({ message }) => message).join("\n");
+  throw new CommandError(
+    ExitCode.Error,
+    `snapshot file integrity check failed. ${findings.length} errors found.\n${lines}`,
+  );
+}
+
+/** Opens the file as it is. */
+export function openDatabase(path: string): BoltFile {
+  try {
+    return BoltFile.open(path, databaseBytes(path));
+  } catch (error) {
+    throw new CommandError(ExitCode.Error, `invalid database: ${(error as Error).message}`);
+  }
+}

@@ -1,0 +1,158 @@
+/**
+ * etcdutl migrate: marks a stopped member's data as that of another minor version of etcd, 3.5 to 3.7. All that differs is
+ * the key `storageVersion`, which 3.5 has not (etcd's storage/schema).
+ */
+import type { EntryBatch } from "../../platform/base/index.js";
+import { command, CommandError, ExitCode, log, text, truth } from "../cli/index.js";
+import { decodeInternalRaftRequest, RaftRequestFields, RequestField } from "../../proto/index.js";
+import { ReplayedLog, type MemberPaths } from "../../server/index.js";
+import { Bucket, decodeUint64, metaKey } from "../../storage/backend/index.js";
+import { entriesBehind, readEtcdLog } from "../../storage/etcd-log/index.js";
+import { Wal } from "../../storage/wal/index.js";
+import { failureOf } from "./failure.js";
+import { globalFlags } from "./show.js";
+import { isOwnMember, openStored, storedMember, type MetaChanges, type StoredDatabase } from "./stored-database.js";
+
+interface Version {
+  readonly major: number;
+  readonly minor: number;
+}
+
+const minorMin = 5;
+/** The first one that keeps its storage version. */
+const minorStored = 6;
+const minorMax = 7;
+const versionText = ({ major, minor }: Version): string => `${major}.${minor}`;
+
+function parseTarget(given: string): Version {
+  const badTarget = (cause: string): CommandError => new CommandError(ExitCode.BadArgs, cause);
+  const parts = given.split(".");
+  if (parts.length !== 2) throw badTarget(`wrong target version format, expected "X.Y", got ${JSON.stringify(given)}`);
+  const wrong = parts.find((part) => !/^[+-]?\d+$/.test(part));
+  if (wrong !== undefined)
+    throw badTarget(
+      `failed to parse target version: strconv.ParseInt: parsing ${JSON.stringify(wrong)}: invalid syntax`,
+    );
+  const [major, minor] = parts.map(Number) as [number, number];
+  if (major < 3 || (major === 3 && minor < minorMin))
+    throw badTarget(`target version ${JSON.stringify(versionText({ major, minor }))} not supported. Minimal "3.5"`);
+  return { major, minor };
+}
+
+/** As etcd finds it: 3.5 has no mark of its own. Throws CommandError. */
+function currentVersion(meta: ReadonlyMap<string, Uint8Array>): Version {
+  const stored = /^(\d+)\.(\d+)\.\d+/.exec(Buffer.from(meta.get(storageVersion) ?? []).toString());
+  if (stored !== null) return { major: Number(stored[1]), minor: Number(stored[2]) };
+  const term = meta.get(nameOf(metaKey.term));
+  if (term === undefined || decodeUint64(term) === 0) {
+    log(
+      "error",
+      "failed to detect storage version. Please make sure you are using data dir from etcd v3.5 and older",
+      {},
+    );
+    throw new CommandError(ExitCode.Error, "missing term information");
+  }
+  return { major: 3, minor: minorMin };
+}
+
+const nameOf = (key: Uint8Array): string => Buffer.from(key).toString("latin1");
+const storageVersion = nameOf(metaKey.storageVersion);
+
+/** Why etcd would not go from one version to the other; null: it does. */
+function planFault(current: Version, target: Version): string | null {
+  if (current.major !== target.major) return "changing major storage version is not supported";
+  const highest = Math.max(current.minor, target.minor);
+  if (highest <= minorMax) return null;
+  const missing = current.minor > minorMax ? current.minor : minorMax + 1;
+  return `version "${current.major}.${missing}.0" is not supported`;
+}
+
+/** The lowest minor version that can read the log: a request that etcd's own tests make names one. */
+function minorNeeded(batches: Iterable<EntryBatch>): number {
+  const entry = new RaftRequestFields();
+  let needed = 0;
+  for (const batch of batches) {
+    for (let index = batch.firstIndex; index <= batch.lastIndex; index++) {
+      if (batch.typeOf(index) !== 0 || batch.endOf(index) === batch.startOf(index)) continue;
+      entry.read(batch.bytes, batch.startOf(index), batch.endOf(index));
+      if (entry.field !== RequestField.DowngradeVersionTest) continue;
+      const { ver = "" } = decodeInternalRaftRequest(batch.dataOf(index)).downgradeVersionTest ?? {};
+      needed = Math.max(needed, minorStored, Number(ver.split(".")[1] ?? 0));
+    }
+  }
+  return needed;
+}
+
+/** The log's entries behind its newest snapshot. */
+async function logBatches(member: MemberPaths): Promise<Iterable<EntryBatch>> {
+  const folder = member.walDir;
+  if (!isOwnMember(member)) return entriesBehind(folder, readEtcdLog(folder).snapshots.at(-1)?.index ?? 0);
+  const replayed = new ReplayedLog();
+  const wal = await Wal.open({ dir: folder, onDurable: () => {}, onFatal: () => {} });
+  try {
+    await wal.replay(replayed);
+  } finally {
+    await wal.close();
+  }
+  return replayed.batches;
+}
+
+async function changesFor(
+  database: StoredDatabase,
+  member: MemberPaths,
+  target: Version,
+  isForced: boolean,
+): Promise<MetaChanges | null> {
+  const meta = new Map<string, Uint8Array>();
+  for (const { key, value } of database.entries(Bucket.Meta)) meta.set(nameOf(key), Uint8Array.from(value));
+  const current = currentVersion(meta);
+  if (versionText(current) === versionText(target)) {
+    log("info", "storage version up-to-date", { "storage-version": versionText(current) });
+    return null;
+  }
+  const needed = minorNeeded(await logBatches(member));
+  const fault = planFault(current, target);
+  const error =
+    fault !== null
+      ? `cannot create migration plan: ${fault}`
+      : target.minor < current.minor && target.minor < needed
+        ? `cannot downgrade storage, WAL contains newer entries, as the target version (${versionText(target)}.0) is lower than the version (3.${needed}.0) detected from WAL logs`
+        : null;
+  if (error !== null) {
+    if (!isForced) throw new CommandError(ExitCode.Error, error);
+    log("info", "normal migrate failed, trying with force", { error });
+  }
+  const isStored = target.major > 3 || target.minor >= minorStored;
+  return new Map([[storageVersion, isStored ? Buffer.from(`${versionText(target)}.0`) : null]]);
+}
+
+export const migrateCommand = command({
+  use: "migrate",
+  short: "Migrates schema of etcd data dir files to make them compatible with different etcd version",
+  flags: {
+    "data-dir": text("Path to the etcd data dir"),
+    "target-version": text(
+      'Target etcd version to migrate contents of data dir. Minimal value 3.5. Format "X.Y" for example 3.6.',
+    ),
+    force: truth("Ignore migration failure and forcefully override storage version. Not recommended."),
+  },
+  required: ["data-dir", "target-version"],
+  run: async ({ flags, set }) => {
+    const dataDir = flags["data-dir"];
+    const target = parseTarget(flags["target-version"]);
+    try {
+      const member = storedMember({ dataDir, walDir: "" });
+      const database = await openStored(member, set.values(globalFlags).timeout);
+      try {
+        const changes = await changesFor(database, member, target, flags.force);
+        if (changes === null) return;
+        await database.rewrite(changes);
+        log("info", "updated storage version", { "new-storage-version": `${versionText(target)}.0` });
+      } finally {
+        await database.close();
+      }
+    } catch (error) {
+      throw failureOf(error);
+    }
+  },
+});

@@ -1,0 +1,215 @@
+/** etcdutl snapshot: what is in a file, and a member's data made from it. */
+import type { BackupKey } from "../../backup/index.js";
+import { bytesText, quoteText } from "../../platform/base/index.js";
+import type { BoltFile } from "../../storage/bolt/index.js";
+import { command, CommandError, ExitCode, log, text, truth, unsigned } from "../cli/index.js";
+import { crc32c } from "../../platform/native/index.js";
+import { decodeKeyValue } from "../../proto/index.js";
+import { restoreMember, type SnapshotSource } from "../../server/index.js";
+import { Bucket, metaKey, RevisionKeyReader } from "../../storage/backend/index.js";
+import { hasDigest, readSnapshotPosition } from "../../storage/snap/index.js";
+import {
+  buildState,
+  type BuiltState,
+  isBackup,
+  listCommand,
+  printRestored,
+  targetFlags,
+  targetOf,
+  verifyCommand,
+} from "./backup.js";
+import { checkDigest, databaseBytes, openChecked, refuseMissing } from "./database.js";
+import { keyFlag, keysOf } from "./encryption.js";
+import { failureOf, toldPlainly } from "./failure.js";
+import { Progress } from "./progress.js";
+import { show } from "./show.js";
+import { readSnapshotInput, withSnapshotInput } from "./snapshot-input.js";
+import { databaseFileAt } from "./stored-database.js";
+
+interface Status {
+  readonly hash: number;
+  readonly revision: number;
+  readonly totalKey: number;
+  readonly version: string;
+}
+
+/** Reads all of the file once. The hash is over all names, keys and values in their order, as etcd's. */
+function statusOf(file: BoltFile): Status {
+  const reader = new RevisionKeyReader();
+  const keys = new Set<string>();
+  let hash = 0;
+  let revision = 0;
+  let version = "";
+  for (const { name: nameBytes, header } of file.buckets()) {
+    const name = Buffer.from(nameBytes).toString();
+    hash = crc32c(hash, nameBytes);
+    for (const { key, value } of file.entries(header)) {
+      hash = crc32c(crc32c(hash, key), value);
+      if (name === Bucket.Meta && Buffer.compare(key, metaKey.storageVersion) === 0)
+        version = Buffer.from(value).toString();
+      if (name !== Bucket.Key) continue;
+      reader.read(key, 0, key.length);
+      revision = reader.main;
+      const user = Buffer.from(decodeKeyValue(value).key).toString("latin1");
+      if (reader.tombstone) keys.delete(user);
+      else keys.add(user);
+    }
+  }
+  return { hash, revision, totalKey: keys.size, version };
+}
+
+export const statusCommand = command({
+  use: "status <filename>",
+  short: "Gets backend snapshot status of a given file",
+  long: `When --write-out is set to simple, this command prints out comma-separated status lists for each endpoint.
+The items in the lists are hash, revision, total keys, total size.
+`,
+  extensionFlags: keyFlag,
+  run: (call) =>
+    toldPlainly(async () => {
+      const [path] = call.args;
+      if (path === undefined || call.args.length !== 1)
+        throw new CommandError(ExitCode.BadArgs, "snapshot status requires exactly one argument");
+      const { hash, revision, totalKey, totalSize, version } = await withSnapshotInput(
+        databaseFileAt(path),
+        (boltPath) => {
+          const file = openChecked(boltPath);
+          try {
+            return { ...statusOf(file), totalSize: file.meta.highWater * file.meta.pageBytes };
+          } finally {
+            file.close();
+          }
+        },
+        await keysOf(call),
+      );
+      const row = [hash.toString(16), String(revision), String(totalKey), bytesText(totalSize), version];
+      show(call, {
+        titles: ["hash", "revision", "total keys", "total size", "version"],
+        rows: [row],
+        fields: `"Hash" : ${hash}\n"Revision" : ${revision}\n"Keys" : ${totalKey}\n"Size" : ${totalSize}\n"Version" : ${version}\n`,
+        json: `{"hash":${hash},"revision":${revision},"totalKey":${totalKey},"totalSize":${totalSize},"version":${quoteText(version)}}`,
+      });
+    }),
+});
+
+/**
+ * Members of the old cluster, and hosts that have restored another state, are not let into a cluster that was made with
+ * this token.
+ */
+const tokenOf = (state: string, history: string): string => `${history} ${readSnapshotPosition(state).index}`;
+
+/** Returns the path of the snapshot as a plain bbolt file. */
+async function verifiedSnapshot(
+  path: string,
+  scratchDir: string,
+  skipsHashCheck: boolean,
+  keys: readonly BackupKey[],
+): Promise<string> {
+  const boltPath = await readSnapshotInput(path, scratchDir, keys);
+  if (!skipsHashCheck) checkDigest(boltPath);
+  else if (!hasDigest(boltPath))
+    log("warn", "restoring a database file: writes that were only in its member's WAL are not included", { path });
+  return boltPath;
+}
+
+/** Of etcd's file; here it changes nothing. */
+const mapBytes = 10_737_418_240;
+
+export const restoreCommand = command({
+  use: "restore <filename> --data-dir {output dir} [options]",
+  short: "Restores an etcd member snapshot to an etcd directory",
+  flags: {
+    "data-dir": text("Path to the output data directory"),
+    "wal-dir": text("Path to the WAL directory (use --data-dir if none given)"),
+    "initial-cluster": text("Initial cluster configuration for restore bootstrap", "default=http://localhost:2380"),
+    "initial-cluster-token": text(
+      "Initial cluster token for the etcd cluster during restore bootstrap",
+      "etcd-cluster",
+    ),
+    "initial-advertise-peer-urls": text(
+      "List of this member's peer URLs to advertise to the rest of the cluster",
+      "http://localhost:2380",
+    ),
+    name: text("Human-readable name for this member", "default"),
+    "skip-hash-check": truth("Ignore snapshot integrity hash value (required if copied from data directory)"),
+    "initial-memory-map-size": unsigned(
+      "Initial memory map size of the database in bytes. It uses the default value if not defined or defined to 0",
+      mapBytes,
+    ),
+    "bump-revision": unsigned("How much to increase the latest revision after restore"),
+    "mark-compacted": truth(
+      "Mark the latest revision after restore as the point of scheduled compaction (required if --bump-revision > 0, disallowed otherwise)",
+    ),
+  },
+  extensionFlags: { ...targetFlags, ...keyFlag },
+  run: async (call) => {
+    const { args, flags } = call;
+    const [path] = args;
+    if (path === undefined || args.length !== 1)
+      throw new CommandError(ExitCode.BadArgs, "snapshot restore requires exactly one argument");
+    const bumpRevision = flags["bump-revision"];
+    if (bumpRevision > 0 !== flags["mark-compacted"])
+      throw new CommandError(ExitCode.BadArgs, "--mark-compacted required if --revision-bump > 0");
+    const dataDir = flags["data-dir"] || `${flags.name}.etcd`;
+    const walDir = flags["wal-dir"];
+    const about = { path, "wal-dir": walDir || `${dataDir}/member/wal`, "data-dir": dataDir };
+    const target = targetOf(call.set);
+    const isOfServer = isBackup(path);
+    if (!isOfServer) {
+      refuseMissing(databaseFileAt(path));
+      if (Object.keys(target).length > 0)
+        throw new CommandError(
+          ExitCode.BadArgs,
+          `${path} holds one state: --to-revision, --to-time and --history are for a backup`,
+        );
+    }
+    const progress = new Progress("restoring the database");
+    let bytes = 0;
+    let token = flags["initial-cluster-token"];
+    let printSummary = (): void => {};
+    const snapshot: SnapshotSource = async (folder, use) => {
+      const open = async (state: string, built?: BuiltState): Promise<void> => {
+        const file = openChecked(state);
+        bytes = databaseBytes(state);
+        try {
+          if (built !== undefined) {
+            if (!call.set.isChanged("initial-cluster-token")) token = tokenOf(state, built.history);
+            const { totalKey } = statusOf(file);
+            printSummary = () => printRestored(call, built, totalKey);
+          }
+          await use({ file, fileBytes: bytes, token });
+        } finally {
+          progress.end();
+          file.close();
+        }
+      };
+      if (isOfServer) {
+        const built = await buildState(path, call, target, folder);
+        return open(built.path, built);
+      }
+      await open(await verifiedSnapshot(databaseFileAt(path), folder, flags["skip-hash-check"], await keysOf(call)));
+    };
+    log("info", "restoring snapshot", about);
+    try {
+      await restoreMember(snapshot, {
+        dataDir,
+        walDir,
+        name: flags.name,
+        initialCluster: flags["initial-cluster"],
+        advertisedUrls: flags["initial-advertise-peer-urls"],
+        bumpRevision,
+        onProgress: (done) => progress.update(done, bytes),
+      });
+    } catch (error) {
+      throw failureOf(error);
+    }
+    log("info", "restored snapshot", { ...about, "initial-cluster-token": token });
+    printSummary();
+  },
+});
+
+export const snapshotCommand = command({
+  use: "snapshot <subcommand>",
+  short: "Manages etcd node snapshots",
+  commands: [restoreCommand, statusCommand, listCommand, verifyCommand],
+});

@@ -1,0 +1,314 @@
+/**
+ * The database of a member that is stopped, of this server or of an etcd: read bucket by bucket, and made anew without
+ * what is free in it. A new one takes the old one's place by a rename.
+ */
+import { closeSync, existsSync, fsyncSync, openSync, renameSync, rmSync, statSync, writeSync } from "node:fs";
+import { dirname, resolve } from "node:path";
+import { keepOwner, syncPath } from "../../platform/base/index.js";
+import {
+  type BoltFile,
+  drive,
+  PageOutput,
+  sizeBuckets,
+  writeBuckets,
+  type BucketSource,
+  type EntryCursor,
+} from "../../storage/bolt/index.js";
+import { CommandError, ExitCode } from "../cli/index.js";
+import type { DirLock } from "../../platform/native/index.js";
+import {
+  locateDatabase,
+  memberPaths,
+  refuseOverwrittenLegacy,
+  refuseUnfinished,
+  type DataFolders,
+  type MemberPaths,
+} from "../../server/index.js";
+import {
+  Bucket,
+  buckets,
+  checkEnvironment,
+  environmentLockPath,
+  EnvironmentWriter,
+  PinnedReader,
+  rebuildPath,
+  removeRebuild,
+  replaceEnvironment,
+  spaceOf,
+  type PinnedRead,
+} from "../../storage/backend/index.js";
+import { fileFormatOf, soundEntriesOf } from "../../storage/snap/index.js";
+import { databaseBytes, openDatabase, refuseMissing } from "./database.js";
+import { failureOf } from "./failure.js";
+import { holdDatabase } from "./hold-database.js";
+
+export interface Entry {
+  /** Both are valid until the next one. */
+  readonly key: Uint8Array;
+  readonly value: Uint8Array;
+}
+
+/** New values of the bucket meta, by key in latin1; null: it goes. */
+export type MetaChanges = ReadonlyMap<string, Uint8Array | null>;
+
+export interface StoredDatabase {
+  entries(bucket: Bucket): Iterable<Entry>;
+  /** Nothing may be read any more. Throws without a change when there is no room for a copy. */
+  rewrite(changes: MetaChanges): Promise<void>;
+  close(): Promise<void>;
+}
+
+/**
+ * Returns the paths of the stopped member in `dataDir`, with the database where it is. Throws DataDirError if the file at
+ * `member/snap/db` is not the member's data.
+ */
+export function storedMember({ dataDir, walDir }: DataFolders): MemberPaths {
+  const paths = memberPaths(dataDir, walDir);
+  refuseUnfinished(paths);
+  refuseOverwrittenLegacy(paths);
+  return locateDatabase(paths);
+}
+
+/** Returns the data directory of which `path` is `member/snap/db`, or null. */
+export function dataDirOf(path: string): string | null {
+  const dataDir = dirname(dirname(dirname(path)));
+  return resolve(memberPaths(dataDir, "").dbPath) === resolve(path) ? dataDir : null;
+}
+
+/** Returns `path`, or the member's real database if `path` is `member/snap/db` of a directory in the old layout. */
+export function databaseFileAt(path: string): string {
+  const dataDir = dataDirOf(path);
+  if (dataDir === null) return path;
+  try {
+    return storedMember({ dataDir, walDir: "" }).dbPath;
+  } catch (error) {
+    throw failureOf(error);
+  }
+}
+
+/** Returns whether the member is one of etcd-ts. If the database's header is corrupt, the other files decide. */
+export function isOwnMember({ dbPath, pairFile }: MemberPaths): boolean {
+  const format = fileFormatOf(dbPath);
+  return format === "lmdb" || (format === "unknown" && existsSync(pairFile));
+}
+
+/** Locks and opens a member's database in place. */
+export async function openStored(paths: MemberPaths, timeoutMs: number): Promise<StoredDatabase> {
+  const { dbPath, lockFile } = paths;
+  refuseMissing(dbPath);
+  if (isOwnMember(paths)) return LmdbDatabase.open(dbPath, await holdDatabase(lockFile, timeoutMs));
+  return openBolt(dbPath, timeoutMs);
+}
+
+/** Locks and opens a bbolt file. */
+export async function openBolt(path: string, timeoutMs: number): Promise<StoredDatabase> {
+  return BoltDatabase.open(path, await holdDatabase(path, timeoutMs));
+}
+
+/** Opens an environment of this server that has been checked, and that nobody else can open. */
+export const openOwnDatabase = (dbPath: string): StoredDatabase => new LmdbDatabase(dbPath, null);
+
+/** The database in a bbolt file that is open. */
+export const readBolt = (path: string, file: BoltFile): StoredDatabase => new BoltDatabase(path, file, null);
+
+function refuseShortage(folder: string, bytes: number): void {
+  const { freeBytes } = spaceOf(folder);
+  if (freeBytes >= bytes) return;
+  const text = `not enough disk space: ${bytes} bytes are needed in ${folder}, ${freeBytes} are free`;
+  throw new CommandError(ExitCode.Error, text);
+}
+
+class BoltDatabase implements StoredDatabase {
+  readonly #path: string;
+  readonly #file: BoltFile;
+  readonly #lock: DirLock | null;
+
+  constructor(path: string, file: BoltFile, lock: DirLock | null) {
+    this.#path = path;
+    this.#file = file;
+    this.#lock = lock;
+  }
+
+  static open(path: string, lock: DirLock | null): BoltDatabase {
+    try {
+      return new BoltDatabase(path, openDatabase(path), lock);
+    } catch (error) {
+      lock?.release();
+      throw error;
+    }
+  }
+
+  entries(bucket: Bucket): Iterable<Entry> {
+    return soundEntriesOf(this.#file, bucket);
+  }
+
+  rewrite(changes: MetaChanges): Promise<void> {
+    const folder = dirname(this.#path);
+    refuseShortage(folder, databaseBytes(this.#path));
+    // A start of etcd clears away what has such a name.
+    const temporary = `${this.#path}.tmp.${process.pid}`;
+    try {
+      this.#write(temporary, changes);
+      renameSync(temporary, this.#path);
+      syncPath(folder);
+    } finally {
+      rmSync(temporary, { force: true });
+    }
+    return Promise.resolve();
+  }
+
+  #write(path: string, changes: MetaChanges): void {
+    const fd = openSync(path, "wx", 0o600);
+    try {
+      const sources = Array.from(this.#file.buckets(), ({ name, header }): BucketSource => {
+        const isMeta = Buffer.from(name).toString() === Bucket.Meta;
+        const entries = isMeta ? changed(this.#file.entries(header), changes) : null;
+        return { name, open: () => new Cursor(entries ?? this.#file.entries(header)) };
+      });
+      const layout = drive(sizeBuckets(sources));
+      const output = new PageOutput();
+      const flush = (): void => {
+        for (let at = 0; at < output.length;) at += writeSync(fd, output.bytes, at, output.length - at);
+        output.drop(output.length);
+      };
+      for (const _ of writeBuckets(sources, layout, output, writeBytes)) if (output.length >= writeBytes) flush();
+      flush();
+      keepOwner(this.#path, path);
+      fsyncSync(fd);
+    } finally {
+      closeSync(fd);
+    }
+  }
+
+  close(): Promise<void> {
+    this.#file.close();
+    this.#lock?.release();
+    return Promise.resolve();
+  }
+}
+
+const writeBytes = 1 << 20;
+
+/** The few entries of meta as they will be, in order. */
+function changed(entries: Iterable<Entry>, changes: MetaChanges): readonly Entry[] {
+  const values = new Map<string, Uint8Array>();
+  for (const { key, value } of entries) values.set(Buffer.from(key).toString("latin1"), Uint8Array.from(value));
+  for (const [key, value] of changes) {
+    if (value === null) values.delete(key);
+    else values.set(key, value);
+  }
+  return [...values]
+    .map(([key, value]) => ({ key: Buffer.from(key, "latin1"), value }))
+    .toSorted((a, b) => Buffer.compare(a.key, b.key));
+}
+
+class Cursor implements EntryCursor {
+  readonly #entries: Iterator<Entry>;
+  #entry: Entry = { key: new Uint8Array(0), value: new Uint8Array(0) };
+
+  constructor(entries: Iterable<Entry>) {
+    this.#entries = entries[Symbol.iterator]();
+  }
+
+  next(): boolean {
+    const step = this.#entries.next();
+    if (step.done === true) return false;
+    this.#entry = step.value;
+    return true;
+  }
+
+  get key(): Uint8Array {
+    return this.#entry.key;
+  }
+  get value(): Uint8Array {
+    return this.#entry.value;
+  }
+  get keyLength(): number {
+    return this.#entry.key.length;
+  }
+  get valueLength(): number {
+    return this.#entry.value.length;
+  }
+
+  close(): void {
+    this.#entries.return?.();
+  }
+}
+
+/** Of a write transaction. */
+const transactionBytes = 8 << 20;
+
+class LmdbDatabase implements StoredDatabase {
+  readonly #dbPath: string;
+  readonly #lock: DirLock | null;
+  readonly #reader: PinnedReader;
+  readonly #read: PinnedRead;
+
+  constructor(dbPath: string, lock: DirLock | null) {
+    this.#dbPath = dbPath;
+    this.#lock = lock;
+    this.#reader = new PinnedReader(dbPath);
+    this.#read = this.#reader.pin();
+    // LMDB may just have created it, as another user than the server's.
+    keepOwner(dbPath, environmentLockPath(dbPath));
+  }
+
+  static open(dbPath: string, lock: DirLock | null): LmdbDatabase {
+    try {
+      checkEnvironment(dbPath);
+      return new LmdbDatabase(dbPath, lock);
+    } catch (error) {
+      lock?.release();
+      throw error;
+    }
+  }
+
+  *entries(bucket: Bucket): Iterable<Entry> {
+    const cursor = this.#read.open(bucket);
+    try {
+      while (cursor.next()) yield cursor;
+    } finally {
+      cursor.close();
+    }
+  }
+
+  async rewrite(changes: MetaChanges): Promise<void> {
+    const bytes = statSync(this.#dbPath).size;
+    refuseShortage(dirname(this.#dbPath), bytes);
+    removeRebuild(this.#dbPath);
+    try {
+      const { dictionary } = this.#reader;
+      const into = new EnvironmentWriter({
+        dbPath: rebuildPath(this.#dbPath),
+        quotaBytes: bytes,
+        compresses: dictionary !== null,
+        dictionary,
+      });
+      await this.#copy(into, changes);
+      replaceEnvironment(this.#dbPath);
+    } finally {
+      removeRebuild(this.#dbPath);
+    }
+  }
+
+  async #copy(into: EnvironmentWriter, changes: MetaChanges): Promise<void> {
+    try {
+      for (const bucket of buckets) {
+        const entries = this.entries(bucket);
+        for (const { key, value } of bucket === Bucket.Meta ? changed(entries, changes) : entries) {
+          into.put(bucket, key, value, true);
+          if (into.bytes >= transactionBytes) await into.flush();
+        }
+      }
+      await into.flush();
+    } finally {
+      into.close();
+    }
+  }
+
+  async close(): Promise<void> {
+    this.#read.release();
+    await this.#reader.close();
+    this.#lock?.release();
+  }
+}

@@ -1,0 +1,49 @@
+/** Endpoints that a proxy finds by SRV records: --discovery-srv. */
+import { connect } from "node:net";
+import type { LogFields, Logger } from "../../platform/base/index.js";
+import { srvEndpoints, type SrvEndpoint } from "../../client/index.js";
+import { quoted } from "../cli/index.js";
+import { Refusal } from "./surroundings.js";
+
+export interface DiscoveryOptions {
+  /** Empty: nothing is looked up. */
+  readonly domain: string;
+  readonly service: string;
+  /** Endpoints without TLS are taken, too, and none is tried. */
+  readonly isInsecure: boolean;
+}
+
+/** Those that can be used; none when there is no domain. */
+export async function discoverEndpoints(
+  { domain, service, isInsecure }: DiscoveryOptions,
+  logger: Logger,
+): Promise<readonly SrvEndpoint[]> {
+  if (domain === "") return [];
+  const found = await srvEndpoints(domain, service).catch((error: Error) => {
+    throw new Refusal(error.message);
+  });
+  const about = (endpoints: readonly SrvEndpoint[]): LogFields => ({
+    "srv-server": domain,
+    endpoints: endpoints.map(({ url }) => url),
+  });
+  logger.info("discovered cluster from SRV", about(found));
+  if (isInsecure) return found;
+  logger.info("validating discovered SRV endpoints", about(found));
+  const faults = await Promise.all(found.map(faultOf));
+  const usable = found.filter((_, i) => faults[i] === undefined);
+  const error = faults.filter((fault) => fault !== undefined).join(",");
+  if (error === "") logger.info("using validated discovered SRV endpoints", about(usable));
+  else logger.warn("failed to validate discovered endpoints", { ...about(usable), error });
+  return usable;
+}
+
+async function faultOf({ url, host, port }: SrvEndpoint): Promise<string | undefined> {
+  if (!url.startsWith("https://")) return `${quoted(url)} is insecure`;
+  return new Promise((resolve) => {
+    const socket = connect({ host, port }, () => {
+      socket.destroy();
+      resolve(undefined);
+    });
+    socket.once("error", (error) => resolve(`${quoted(url)} failed to dial (${error.message})`));
+  });
+}

@@ -1,0 +1,90 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { connect, createServer, type AddressInfo, type Server, type Socket } from "node:net";
+import { after, test } from "node:test";
+import { silentLogger, type Logger } from "../../../platform/base/index.js";
+import { TcpProxy, type Remote } from "./tcp-proxy.js";
+
+/** Nobody's outgoing connection comes from this address, so that a port may be left and taken again. */
+const host = process.platform === "linux" ? "127.0.0.2" : "127.0.0.1";
+const servers: Server[] = [];
+after(() => servers.forEach((server) => server.close()));
+
+async function listening(server: Server): Promise<Remote> {
+  servers.push(server);
+  server.listen(0, host);
+  await once(server, "listening");
+  return { host, port: (server.address() as AddressInfo).port, priority: 0, weight: 0 };
+}
+
+/** All that comes until the other side has ended; the socket stays open. */
+async function received(socket: Socket): Promise<string> {
+  let text = "";
+  socket.on("data", (chunk: Buffer) => (text += chunk.toString()));
+  await once(socket, "end");
+  return text;
+}
+
+/** Answers with its name and all that it was sent, once the client has ended its side. */
+const echo = (name: string): Promise<Remote> =>
+  listening(
+    createServer({ allowHalfOpen: true }, (socket) => void received(socket).then((got) => socket.end(name + got))),
+  );
+
+async function ask({ host, port }: Remote, question: string): Promise<string> {
+  const socket = connect({ host, port, allowHalfOpen: true });
+  socket.end(question);
+  return received(socket);
+}
+
+const front = async (proxy: TcpProxy): Promise<Remote> => {
+  const server = createServer({ allowHalfOpen: true });
+  proxy.serve(server);
+  return listening(server);
+};
+
+test("endpoints take turns, and each byte arrives although one side has ended", async () => {
+  const proxy = await front(new TcpProxy([await echo("a"), await echo("b")], 60_000, silentLogger));
+  const long = "x".repeat(1_000_000);
+  assert.deepEqual([await ask(proxy, "1"), await ask(proxy, long), await ask(proxy, "3")], ["a1", `b${long}`, "a3"]);
+});
+
+test("an endpoint that refuses is left out until it answers again", async () => {
+  const lines: string[] = [];
+  let wake = (): void => {};
+  const note = (message: string): void => {
+    lines.push(message);
+    wake();
+  };
+  const logger: Logger = { ...silentLogger, info: note, warn: note };
+  const gone = createServer({ allowHalfOpen: true }, (socket) => {
+    // The proxy only looks whether somebody is there.
+    socket.on("error", () => {}).end("back");
+  });
+  const remote = await listening(gone);
+  gone.close();
+  await once(gone, "close");
+  const proxy = await front(new TcpProxy([remote, await echo("b")], 20, logger));
+  assert.deepEqual([await ask(proxy, "1"), await ask(proxy, "2")], ["b1", "b2"]);
+  assert.equal(lines.filter((line) => line === "deactivated endpoint").length, 1);
+  const activated = new Promise<void>((resolve) => (wake = () => lines.at(-1) === "activated" && resolve()));
+  gone.listen(remote.port, remote.host);
+  await activated;
+  assert.deepEqual([await ask(proxy, "1"), await ask(proxy, "2")].toSorted(), ["b1", "back"].toSorted());
+});
+
+test("a client is sent away when no endpoint answers", async () => {
+  const none = createServer();
+  const remote = await listening(none);
+  none.close();
+  const proxy = await front(new TcpProxy([remote], 60_000, silentLogger));
+  assert.equal(await ask(proxy, "").catch(() => "reset"), "");
+});
+
+test("records of the lowest priority are taken as often as their weights say", () => {
+  const record = (port: number, priority: number, weight: number): Remote => ({ host: "h", port, priority, weight });
+  const records = [record(1, 10, 3), record(2, 10, 1), record(3, 10, 0), record(4, 20, 9)];
+  const proxy = new TcpProxy(records, 0, silentLogger);
+  const picked = (...chances: number[]): number => proxy.pick(() => chances.shift()!)!.port;
+  assert.deepEqual([picked(0.5, 0), picked(0.5, 0.74), picked(0.5, 0.76), picked(0.001)], [1, 1, 2, 3]);
+});

@@ -1,0 +1,122 @@
+/**
+ * Passes TCP connections on to endpoints in turn. One that refuses is left out until it answers again.
+ * Thread: main. Invariant: bytes pass unchanged and in both directions until each side has ended its own.
+ */
+import { connect, type Server, type Socket } from "node:net";
+import { durationText, type LogFields, type Logger } from "../../../platform/base/index.js";
+
+export interface Remote {
+  readonly host: string;
+  readonly port: number;
+  /** Of its SRV record: the lowest comes first. */
+  readonly priority: number;
+  /** How often it is taken among those of its priority. */
+  readonly weight: number;
+}
+
+const defaultRetryMs = 5 * 60_000;
+/** Among records with weights, those without are to have "a very small chance" (RFC 2782). */
+const unweightedShare = 0.01;
+
+export function addressOf({ host, port }: Pick<Remote, "host" | "port">): string {
+  return `${host.includes(":") ? `[${host}]` : host}:${port}`;
+}
+
+export class TcpProxy {
+  readonly #remotes: readonly Remote[];
+  readonly #inactive = new Set<Remote>();
+  readonly #retryMs: number;
+  readonly #logger: Logger;
+  #turn = 0;
+
+  /** `retryMs`: how long an endpoint that failed is left alone. */
+  constructor(remotes: readonly Remote[], retryMs: number, logger: Logger) {
+    this.#remotes = remotes;
+    this.#retryMs = retryMs > 0 ? retryMs : defaultRetryMs;
+    this.#logger = logger;
+  }
+
+  /** Serves the connections of `server`, which must keep sockets open whose client has ended its side. */
+  serve(server: Server): void {
+    this.#logger.info("ready to proxy client requests", { endpoints: this.#remotes.map(addressOf) });
+    server.on("connection", (client) => void this.#connect(client));
+    const timer = setInterval(() => this.#retry(), this.#retryMs);
+    server.once("close", () => clearInterval(timer));
+  }
+
+  /** The next endpoint; undefined when all have failed. */
+  pick(random: () => number = Math.random): Remote | undefined {
+    const active = this.#remotes.filter((remote) => !this.#inactive.has(remote));
+    const priority = Math.min(...active.map((remote) => remote.priority));
+    const best = active.filter((remote) => remote.priority === priority);
+    const weighted = best.filter(({ weight }) => weight > 0);
+    const unweighted = best.filter(({ weight }) => weight === 0);
+    if (weighted.length === 0 || (unweighted.length > 0 && random() < unweightedShare))
+      return unweighted[this.#turn++ % unweighted.length];
+    let chosen = random() * weighted.reduce((sum, { weight }) => sum + weight, 0);
+    return weighted.find(({ weight }) => (chosen -= weight) < 0);
+  }
+
+  async #connect(client: Socket): Promise<void> {
+    // Until the other side is there nobody else hears of it.
+    client.on("error", () => client.destroy());
+    for (let remote = this.pick(); remote !== undefined && !client.destroyed; remote = this.pick()) {
+      try {
+        return join(client, await dial(remote));
+      } catch (error) {
+        this.#inactive.add(remote);
+        this.#logger.warn("deactivated endpoint", { ...this.#about(remote), error });
+      }
+    }
+    client.destroy();
+  }
+
+  #retry(): void {
+    for (const remote of this.#inactive) {
+      dial(remote).then(
+        (socket) => {
+          socket.destroy();
+          this.#inactive.delete(remote);
+          this.#logger.info("activated", { address: addressOf(remote) });
+        },
+        (error: unknown) =>
+          this.#logger.warn("failed to activate endpoint (stay inactive for another interval)", {
+            ...this.#about(remote),
+            error,
+          }),
+      );
+    }
+  }
+
+  #about(remote: Remote): LogFields {
+    return { address: addressOf(remote), interval: durationText(this.#retryMs) };
+  }
+}
+
+/** As Go's connections are: who waits for a host that has vanished hears of it after minutes. */
+export const socketOptions = {
+  noDelay: true,
+  allowHalfOpen: true,
+  keepAlive: true,
+  keepAliveInitialDelay: 15_000,
+} as const;
+
+function dial({ host, port }: Remote): Promise<Socket> {
+  return new Promise((resolve, reject) => {
+    const socket = connect({ host, port, ...socketOptions });
+    socket.once("connect", () => resolve(socket));
+    socket.once("error", reject);
+  });
+}
+
+function join(client: Socket, server: Socket): void {
+  if (client.destroyed) return void server.destroy();
+  for (const [from, to] of [
+    [client, server],
+    [server, client],
+  ] as const) {
+    from.on("error", () => from.destroy());
+    from.once("close", () => to.destroySoon());
+    from.pipe(to);
+  }
+}

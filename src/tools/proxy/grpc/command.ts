@@ -1,0 +1,210 @@
+/** `etcd grpc-proxy start`: puts the proxy together as etcd's etcdmain/grpc_proxy.go does. */
+import { hostname } from "node:os";
+import type { RootLogger } from "../../../platform/base/index.js";
+import { command, type Call, type Command } from "../../cli/index.js";
+import { clientText, EtcdClient, tlsOptionsFault, type TlsOptions } from "../../../client/index.js";
+import { grpcCodeNames } from "../../../proto/errors/index.js";
+import { GrpcSeries, registry as metrics } from "../../../platform/metrics/index.js";
+import { edgeCounters, EdgeListenError, type EdgeListener } from "../../../platform/native/index.js";
+import { decodeMemberListResponse, encodeMemberListRequest } from "../../../proto/index.js";
+import { listenRules, type TlsFiles } from "../../../platform/tls/index.js";
+import { discoverEndpoints } from "../discovery.js";
+import { splitHostPort } from "../host-port.js";
+import { Refusal, type Surroundings } from "../surroundings.js";
+import { flags, type GrpcProxyOptions } from "./flags.js";
+import { Front, type ServedMethod } from "./front.js";
+import { httpServer, listenForEdge } from "./http.js";
+import { ClusterKv, type KvStore } from "./kv-store.js";
+import { LeasingKv } from "./leasing.js";
+import { Namespace, NamespacedKv } from "./namespace.js";
+import { checkOptions, clusterTls, listenTls } from "./options.js";
+import { OrderedKv } from "./ordering.js";
+import { servedMethods } from "./proxy.js";
+import { ProxyRegistry } from "./registration.js";
+import { Upstream } from "./upstream.js";
+
+/** As grpc-go: what a server receives at most unless it is told otherwise. */
+const receiveBytesMax = 4 << 20;
+
+function addressOf(text: string, scheme = "tcp"): { host: string; port: number } {
+  const address = splitHostPort(text);
+  if (address === undefined) throw new Refusal(`listen ${scheme}: address ${text}: missing port in address`);
+  return { host: address.host === "" ? "::" : address.host, port: address.port };
+}
+
+async function clusterClient(
+  options: GrpcProxyOptions,
+  tls: TlsOptions | undefined,
+  logger: RootLogger,
+): Promise<EtcdClient> {
+  const fault = await tlsOptionsFault(tls);
+  if (fault !== undefined) throw new Refusal(fault);
+  const discovery = {
+    domain: options["discovery-srv"],
+    service: options["discovery-srv-name"],
+    isInsecure: options["insecure-discovery"],
+  };
+  const found = (await discoverEndpoints(discovery, logger)).map(({ url }) => url);
+  const client = new EtcdClient({
+    endpoints: found.length > 0 ? found : options.endpoints,
+    tls,
+    keepAlive: { everyMs: options["dial-keepalive-time"], timeoutMs: options["dial-keepalive-timeout"] },
+    requestBytesMax: options["max-send-bytes"] || undefined,
+    answerBytesMax: options["max-recv-bytes"] || undefined,
+  });
+  const syncMs = options["endpoints-auto-sync-interval"];
+  if (syncMs > 0) setInterval(() => void syncEndpoints(client, logger), syncMs);
+  return client;
+}
+
+/** Members come and go. */
+async function syncEndpoints(client: EtcdClient, logger: RootLogger): Promise<void> {
+  try {
+    const request = encodeMemberListRequest({ linearizable: true });
+    const deadline = performance.now() + 5000;
+    const answer = await client.call("/etcdserverpb.Cluster/MemberList", request, { deadline, isRepeatable: true });
+    const { members } = decodeMemberListResponse(answer);
+    // One that has not started, or learns, cannot serve.
+    const endpoints = members
+      .filter(({ name, isLearner }) => name !== "" && !isLearner)
+      .flatMap((one) => one.clientURLs);
+    if (endpoints.length === 0 || endpoints.join() === client.endpoints.join()) return;
+    client.endpoints = endpoints;
+    logger.info("set etcd endpoints by autoSync", { endpoints });
+  } catch (error) {
+    logger.info("Auto sync endpoints failed.", { error: clientText(error) });
+  }
+}
+
+/** This proxy as its own client sees it: with the certificate that it shows, if it has one. */
+function selfClient({ "advertise-client-url": address }: GrpcProxyOptions, files: TlsFiles | null): EtcdClient | null {
+  if (address === "") return null;
+  if (files === null) return new EtcdClient({ endpoints: [address] });
+  const { certificate: cert, key, trustedCas } = files.material;
+  const tls = { cert, key, ca: trustedCas ?? undefined, skipVerify: files.settings.isSelfMade };
+  return new EtcdClient({ endpoints: [address], tls });
+}
+
+/** What stands between clients and the cluster's keys; null: nothing. */
+async function layers(
+  options: GrpcProxyOptions,
+  { client, namespace: outer, logger }: { client: EtcdClient; namespace: Namespace | null; logger: RootLogger },
+): Promise<KvStore | null> {
+  const { "experimental-leasing-prefix": prefix, "experimental-serializable-ordering": isOrdered } = options;
+  if (!isOrdered && outer === null && prefix === "") return null;
+  let store: KvStore = new ClusterKv(new Upstream(client));
+  if (isOrdered) {
+    const ordered = new OrderedKv(store, client);
+    await ordered.recover(logger);
+    store = ordered;
+  }
+  if (outer !== null) store = new NamespacedKv(store, outer);
+  return prefix === "" ? store : new LeasingKv(store, { client, outer, prefix, logger });
+}
+
+async function start({ flags: options, cleanups }: Call<typeof flags>, surroundings: Surroundings): Promise<void> {
+  const { openLogger, ready, stopped } = surroundings;
+  checkOptions(options);
+  const logger = openLogger(options.debug ? "debug" : "info");
+  const files = listenTls(options, logger);
+  const tls = clusterTls(options, logger);
+  const client = await clusterClient(options, tls, logger);
+  const namespace = options.namespace === "" ? null : new Namespace(options.namespace);
+  const store = await layers(options, { client, namespace, logger });
+  const registration = {
+    prefix: options["resolver-prefix"] === "" ? "" : options.namespace + options["resolver-prefix"],
+    address: options["advertise-client-url"],
+    ttlSeconds: options["resolver-ttl"],
+    hostname: hostname(),
+  };
+  const registry = registration.prefix === "" ? null : new ProxyRegistry(client, registration, logger);
+  registry?.start();
+
+  const http = httpServer({ cluster: client, tls, self: selfClient(options, files), logger });
+  const httpSocketPath = await listenForEdge(http, cleanups);
+
+  const served = servedMethods({ client, store, namespace, registration, registry, logger });
+  const front = open(options, files, httpSocketPath, served);
+  addGrpcMetrics(front, served);
+  files?.onChange((material) => front.edge.setTls(listenRules(files.settings, material)));
+  const [clients = "", metricsAddress = ""] = front.edge.addresses;
+  const address = withBoundPort(options["listen-addr"], clients);
+  logger.info("listening for gRPC proxy client requests", { address });
+  if (options["metrics-addr"] !== "")
+    logger.info("gRPC proxy listening for metrics", {
+      address: withBoundPort(options["metrics-addr"], metricsAddress),
+    });
+  logger.info("started gRPC proxy", { address });
+  ready(logger);
+  await stopped;
+}
+
+/** Replaces port 0 in `given` with the port of the listener's real address. */
+function withBoundPort(given: string, bound: string): string {
+  return given.replace(/:0$/, bound.slice(bound.lastIndexOf(":")));
+}
+
+function addGrpcMetrics({ edge }: Front, served: readonly ServedMethod[]): void {
+  const methods = served.map(({ method }) => method);
+  const series = new GrpcSeries(metrics, { methods, layout: edgeCounters, codeNames: grpcCodeNames, bounds: null });
+  const counts = edge.counterBuffer();
+  metrics.onCollect(() => {
+    edge.counters(counts);
+    series.load(counts);
+  });
+}
+
+function open(
+  options: GrpcProxyOptions,
+  files: TlsFiles | null,
+  httpSocketPath: string,
+  served: readonly ServedMethod[],
+): Front {
+  const security = files === null ? {} : ({ tls: "only" } as const);
+  const listeners: EdgeListener[] = [
+    { address: addressOf(options["listen-addr"]), grpc: true, httpSocketPath, ...security },
+  ];
+  const metricsUrl = options["metrics-addr"];
+  if (metricsUrl !== "") {
+    const match = /^(https?):\/\/([^/?#]*)/.exec(metricsUrl);
+    if (match === null) throw new Refusal(`cannot parse ${JSON.stringify(metricsUrl)}`);
+    const isSecure = match[1] === "https";
+    if (isSecure && files === null)
+      throw new Refusal(`cannot listen on TLS for ${match[2]}: KeyFile and CertFile are not presented`);
+    listeners.push({ address: addressOf(match[2]!), grpc: false, httpSocketPath, ...(isSecure ? security : {}) });
+  }
+  try {
+    return new Front(
+      {
+        listeners,
+        ...(files !== null && { tls: listenRules(files.settings, files.material) }),
+        receiveBytesMax,
+        maxConcurrentStreams: options["max-concurrent-streams"],
+        keepalive: {
+          minTimeMs: options["grpc-keepalive-min-time"],
+          intervalMs: options["grpc-keepalive-interval"],
+          timeoutMs: options["grpc-keepalive-timeout"],
+        },
+      },
+      served,
+    );
+  } catch (error) {
+    if (error instanceof EdgeListenError) throw new Refusal(error.message);
+    throw error;
+  }
+}
+
+export function grpcProxyCommand(surroundings: Surroundings): Command {
+  return command({
+    use: "grpc-proxy <subcommand>",
+    short: "grpc-proxy related command",
+    commands: [
+      command({
+        use: "start",
+        short: "start the grpc proxy",
+        flags,
+        run: (call) => start(call, surroundings),
+      }),
+    ],
+  });
+}

@@ -1,0 +1,127 @@
+/**
+ * The side of the proxy that clients see: the edge's calls, each handed to who serves its method.
+ * Thread: main. Invariant: records of a call that has ended are dropped.
+ */
+import { copyOf } from "../../../platform/base/index.js";
+import { unmarshalMessageError, unmarshalRequestError } from "../../../proto/errors/index.js";
+import {
+  CallBatchReader,
+  CallFlag,
+  CallKind,
+  InboxBuffer,
+  MetadataTag,
+  MethodKind,
+  replyBatch,
+  ReplyBatchWriter,
+  startEdge,
+} from "../../../platform/native/index.js";
+import type { Edge, EdgeOptions } from "../../../platform/native/index.js";
+import { validate, type MethodDescriptor } from "../../../proto/index.js";
+import { ClientCall, type ReplyOutput } from "./client-call.js";
+
+/** A method, and who takes its calls over: sets `events` at once if it is a stream, and ends the call when it is done. */
+export interface ServedMethod {
+  readonly method: MethodDescriptor;
+  readonly serve: (call: ClientCall) => void;
+}
+
+/** Unary calls that may wait for as long as their clients do. */
+const blockingPaths = new Set(["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"]);
+
+const kindOf = ({ clientStreams, serverStreams }: MethodDescriptor): MethodKind =>
+  clientStreams ? MethodKind.Bidi : serverStreams ? MethodKind.ServerStream : MethodKind.Unary;
+
+export class Front implements ReplyOutput {
+  readonly edge: Edge;
+  readonly writer = new ReplyBatchWriter();
+  readonly #served: readonly ServedMethod[];
+  readonly #calls = new Map<number, ClientCall>();
+  readonly #inbox = new InboxBuffer();
+  readonly #reader = new CallBatchReader();
+  #isFlushPlanned = false;
+
+  /** Throws EdgeListenError. */
+  constructor(options: Omit<EdgeOptions, "methods">, served: readonly ServedMethod[]) {
+    this.#served = served;
+    const methods = served.map(({ method }) => ({
+      path: method.path,
+      kind: kindOf(method),
+      blocking: blockingPaths.has(method.path),
+    }));
+    this.edge = startEdge({ ...options, methods }, () => this.#drain());
+  }
+
+  flushSoon(): void {
+    if (this.#isFlushPlanned) return;
+    this.#isFlushPlanned = true;
+    setImmediate(() => {
+      this.#isFlushPlanned = false;
+      replyBatch(this.writer.bytes, this.writer.length);
+      this.writer.clear();
+    });
+  }
+
+  forget(callId: number): void {
+    this.#calls.delete(callId);
+  }
+
+  #drain(): void {
+    for (;;) {
+      const length = this.#inbox.receive((into) => this.edge.drain(into));
+      if (length === 0) return;
+      this.#reader.reset(this.#inbox.bytes, length);
+      while (this.#reader.next()) this.#take(this.#reader);
+      this.#inbox.done(length);
+    }
+  }
+
+  #take(reader: CallBatchReader): void {
+    const { kind, callId } = reader;
+    const call = kind === CallKind.Call ? this.#open(reader) : this.#calls.get(callId);
+    if (call === undefined) return;
+    try {
+      if (kind === CallKind.Call) this.#begin(call, reader);
+      else if (kind === CallKind.Message) this.#message(call, reader);
+      else if (kind === CallKind.HalfClose) call.events?.halfClose();
+      else if (kind === CallKind.Writable) call.taken();
+      else if (kind === CallKind.Cancel) {
+        this.#calls.delete(callId);
+        call.cancel();
+      }
+    } catch (error) {
+      // A request can be made such that reading it takes all of the stack.
+      call.fail(error);
+    }
+  }
+
+  #open(reader: CallBatchReader): ClientCall {
+    const { callId, flags } = reader;
+    const token = reader.metadata(MetadataTag.Token);
+    const facts = {
+      callId,
+      request: messageOf(reader),
+      token: token === undefined ? undefined : Buffer.from(token).toString("latin1"),
+      needsLeader: (flags & CallFlag.RequireLeader) !== 0,
+    };
+    const call = new ClientCall(facts, this);
+    this.#calls.set(callId, call);
+    return call;
+  }
+
+  #begin(call: ClientCall, { method: index }: CallBatchReader): void {
+    const { method, serve } = this.#served[index]!;
+    const text = method.clientStreams ? undefined : validate(method.request, call.request);
+    if (text === undefined) return serve(call);
+    call.fail(method.serverStreams ? unmarshalMessageError(text) : unmarshalRequestError(text));
+  }
+
+  #message(call: ClientCall, reader: CallBatchReader): void {
+    const message = messageOf(reader);
+    const text = validate(this.#served[reader.method]!.method.request, message);
+    if (text === undefined) call.events?.message(message);
+    else call.fail(unmarshalMessageError(text));
+  }
+}
+
+/** The inbox is used again: what is kept is copied. */
+const messageOf = (reader: CallBatchReader): Uint8Array => copyOf(reader.bytes, reader.messageStart, reader.messageEnd);

@@ -1,0 +1,61 @@
+/** The proxy's own HTTP answers, from a server that the edge would reach by the same path. */
+import assert from "node:assert/strict";
+import { existsSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
+import { get, type Server } from "node:http";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test, type TestContext } from "node:test";
+import { silentLogger } from "../../../platform/base/index.js";
+import type { EtcdClient } from "../../../client/index.js";
+import { ErrPermissionDenied, ErrUserEmpty, type EtcdError } from "../../../proto/errors/index.js";
+import { httpServer, listenForEdge } from "./http.js";
+
+/** A client whose user is refused. */
+function refused(read: EtcdError, watch: EtcdError): EtcdClient {
+  const client = { call: () => Promise.reject(read), open: () => Promise.reject(watch) };
+  // The real one would need a cluster with users.
+  return client as unknown as EtcdClient;
+}
+
+async function answerOf(server: Server, path: string, t: TestContext): Promise<string> {
+  const cleanups: (() => void)[] = [];
+  const socketPath = await listenForEdge(server, cleanups);
+  t.after(() => {
+    server.close();
+    for (const cleanUp of cleanups) cleanUp();
+  });
+  return new Promise((resolve, reject) => {
+    get({ socketPath, path }, (response) => {
+      let body = "";
+      response.setEncoding("utf8");
+      response.on("data", (piece: string) => (body += piece));
+      response.on("end", () => resolve(`${response.statusCode} ${body.trimEnd()}`));
+    }).on("error", reject);
+  });
+}
+
+test("a watch that is refused is an answer, a read that is refused but for rights is a fault", async (t) => {
+  const denied = new ErrPermissionDenied();
+  const healthOf = (self: EtcdClient): Promise<string> => {
+    const server = httpServer({ cluster: self, tls: undefined, self, logger: silentLogger });
+    return answerOf(server, "/proxy/health", t);
+  };
+  assert.equal(await healthOf(refused(denied, denied)), '200 {"health":"true","reason":""}');
+  const reason = "GET ERROR:etcdserver: user name is empty";
+  assert.equal(await healthOf(refused(new ErrUserEmpty(), denied)), `503 {"health":"false","reason":"${reason}"}`);
+});
+
+test("the socket leaves no file behind", { skip: !existsSync("/proc/self/fd") }, async (t) => {
+  const folder = mkdtempSync(join(tmpdir(), "etcd-ts-proxy-http-"));
+  const { TMPDIR: before } = process.env;
+  process.env["TMPDIR"] = folder;
+  t.after(() => {
+    if (before === undefined) delete process.env["TMPDIR"];
+    else process.env["TMPDIR"] = before;
+    rmSync(folder, { recursive: true });
+  });
+  const cluster = refused(new ErrPermissionDenied(), new ErrPermissionDenied());
+  const server = httpServer({ cluster, tls: undefined, self: null, logger: silentLogger });
+  assert.match(await answerOf(server, "/health", t), /^200 /);
+  assert.deepEqual(readdirSync(folder), []);
+});

@@ -1,0 +1,147 @@
+/**
+ * What the proxy answers to HTTP/1.1, behind the edge: the health and metrics of the cluster, and below /proxy its own.
+ */
+import { existsSync, mkdtempSync, openSync, rmSync } from "node:fs";
+import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { goJsonString, type Logger } from "../../../platform/base/index.js";
+import { clientText, fetchText, Watch, type EtcdClient, type TlsOptions } from "../../../client/index.js";
+import { ErrPermissionDenied, EtcdError } from "../../../proto/errors/index.js";
+import { mergeTexts, ProcessMetrics, registry } from "../../../platform/metrics/index.js";
+import { encodeRangeRequest } from "../../../proto/index.js";
+
+const readMsMax = 1000;
+const watchMsMax = 3000;
+const anyKey = Buffer.from("a");
+const metricsType = "text/plain; version=0.0.4; charset=utf-8";
+
+export interface HttpOptions {
+  readonly cluster: EtcdClient;
+  /** For /metrics. */
+  readonly tls: TlsOptions | undefined;
+  /** A client of this proxy by its advertised address; null without one. */
+  readonly self: EtcdClient | null;
+  readonly logger: Logger;
+}
+
+/** Why a key cannot be read; "" when it can. */
+async function readFault(client: EtcdClient): Promise<string> {
+  const request = encodeRangeRequest({ key: anyKey });
+  const deadline = performance.now() + readMsMax;
+  try {
+    await client.call("/etcdserverpb.KV/Range", request, { deadline, isRepeatable: true });
+    return "";
+  } catch (error) {
+    return error instanceof ErrPermissionDenied ? "" : `GET ERROR:${clientText(error)}`;
+  }
+}
+
+async function proxyFault(client: EtcdClient | null): Promise<string> {
+  if (client === null) return "no connection to proxy";
+  const fault = await readFault(client);
+  if (fault !== "") return fault;
+  const watch = new Watch(client, { key: anyKey }, { needsLeader: false });
+  let isLate = false;
+  const timer = setTimeout(() => {
+    isLate = true;
+    watch.cancel();
+  }, watchMsMax);
+  try {
+    // The first response is enough; to etcd, a refusal is one, too.
+    for await (const _ of watch.responses()) break;
+  } catch (error) {
+    if (!(error instanceof EtcdError)) throw error;
+  } finally {
+    clearTimeout(timer);
+  }
+  return isLate ? "WATCH TIMEOUT" : "";
+}
+
+class HttpService {
+  readonly #options: HttpOptions;
+  readonly #process = new ProcessMetrics();
+
+  constructor(options: HttpOptions) {
+    this.#options = options;
+  }
+
+  async answer({ method = "", url = "" }: IncomingMessage, response: ServerResponse): Promise<void> {
+    const { cluster, self } = this.#options;
+    switch (url.replace(/[?#].*$/, "")) {
+      case "/health":
+        return this.#health(method, response, () => readFault(cluster));
+      case "/proxy/health":
+        return this.#health(method, response, () => proxyFault(self));
+      case "/metrics":
+        return send(response, 200, await this.#clusterMetrics(), metricsType);
+      case "/proxy/metrics":
+        return send(response, 200, mergeTexts([registry.text(), await this.#process.text()]), metricsType);
+      default:
+        return send(response, 404, "404 page not found\n");
+    }
+  }
+
+  async #health(method: string, response: ServerResponse, fault: () => Promise<string>): Promise<void> {
+    const { logger } = this.#options;
+    if (method !== "GET") {
+      response.setHeader("Allow", "GET");
+      send(response, 405, "Method Not Allowed\n");
+      return logger.warn("/health error", { "status-code": 405 });
+    }
+    const reason = await fault();
+    const output = `{"health":"${reason === ""}","reason":${goJsonString(reason)}}`;
+    if (reason === "") return send(response, 200, output);
+    send(response, 503, `${output}\n`);
+    logger.warn("/health error", { output, "status-code": 503 });
+  }
+
+  #clusterMetrics(): Promise<string> {
+    const { tls, cluster } = this.#options;
+    const [endpoint = ""] = cluster.endpoints;
+    const scheme = tls === undefined ? "http" : "https";
+    return fetchText(`${endpoint.includes("://") ? endpoint : `${scheme}://${endpoint}`}/metrics`, tls);
+  }
+}
+
+function send(response: ServerResponse, status: number, body: string, type = "text/plain; charset=utf-8"): void {
+  // The edge takes a body of unknown length for a stream of messages.
+  response.writeHead(status, { "Content-Type": type, "Content-Length": Buffer.byteLength(body) }).end(body);
+}
+
+/** The edge has seen to it that heads are neither too long nor too late, and ends connections by itself. */
+const serverOptions = { headersTimeout: 0, requestTimeout: 0, keepAliveTimeout: 0 };
+
+/** To be listened with by `listenForEdge`. */
+export function httpServer(options: HttpOptions): Server {
+  const service = new HttpService(options);
+  return createServer(serverOptions, (request, response) => {
+    service.answer(request, response).catch((error: unknown) => {
+      options.logger.warn("failed to answer an HTTP request", { path: request.url, error });
+      if (response.headersSent) response.destroy();
+      else send(response, 500, "Internal server error\n");
+    });
+  });
+}
+
+const descriptors = "/proc/self/fd";
+/** open(2): a descriptor that only stands for the file. Node has no name for it. */
+const O_PATH = 0o10000000;
+
+/**
+ * Listens on a socket and returns its path, by which the edge finds the server. On Linux that is a descriptor's, so that
+ * a process which is killed leaves no file behind; elsewhere `cleanups` gets what removes it.
+ */
+export async function listenForEdge(server: Server, cleanups: (() => void)[]): Promise<string> {
+  const folder = mkdtempSync(join(tmpdir(), "etcd-proxy-"));
+  const removeFolder = (): void => rmSync(folder, { recursive: true, force: true });
+  const path = join(folder, "http.sock");
+  await new Promise<void>((resolve) => server.listen(path, resolve));
+  if (!existsSync(descriptors)) {
+    cleanups.push(removeFolder);
+    return path;
+  }
+  const descriptor = openSync(path, O_PATH);
+  removeFolder();
+  return `${descriptors}/${descriptor}`;
+}

@@ -1,0 +1,73 @@
+import assert from "node:assert/strict";
+import { test, type TestContext } from "node:test";
+import { setTimeout as delay } from "node:timers/promises";
+import { silentLogger } from "../../../platform/base/index.js";
+import type { EtcdClient } from "../../../client/index.js";
+import {
+  decodeLeaseRevokeRequest,
+  encodeLeaseGrantResponse,
+  encodeWatchResponse,
+  newRangeResponse,
+} from "../../../proto/index.js";
+import type { KvStore } from "./kv-store.js";
+import { LeasingKv } from "./leasing.js";
+
+/** A cluster that grants leases and says nothing on streams, but for `watched`. */
+class Cluster {
+  granted = 0n;
+  readonly revoked: bigint[] = [];
+  renewals = 0;
+  readonly watched: Uint8Array[] = [];
+
+  async call(method: string, request: Uint8Array): Promise<Uint8Array> {
+    if (method.endsWith("LeaseGrant")) return encodeLeaseGrantResponse({ ID: ++this.granted, TTL: 60 });
+    this.revoked.push(decodeLeaseRevokeRequest(request).ID);
+    return new Uint8Array();
+  }
+
+  async open(method: string): Promise<unknown> {
+    const messages = method.endsWith("Watch") ? this.watched.splice(0) : [];
+    const change = method.endsWith("LeaseKeepAlive") ? 1 : 0;
+    this.renewals += change;
+    let cancel = (): void => {};
+    const cancelled = new Promise<void>((resolve) => (cancel = resolve));
+    void cancelled.then(() => (this.renewals -= change));
+    return {
+      send: () => {},
+      cancel,
+      async *messages() {
+        yield* messages;
+        await cancelled;
+      },
+    };
+  }
+
+  /** Puts the proxy's layer before it, below which `range` reads. */
+  serve(t: TestContext, range: KvStore["range"]): void {
+    // A lease that lives for a minute would hold the process for as long.
+    t.mock.timers.enable({ apis: ["setTimeout"] });
+    const client = this as unknown as EtcdClient;
+    const below = { range } as KvStore;
+    new LeasingKv(below, { client, outer: null, prefix: "leases/", logger: silentLogger });
+  }
+}
+
+test("a lease is not renewed for ever when what follows it has failed", async (t) => {
+  const cluster = new Cluster();
+  cluster.serve(t, async () => {
+    if (cluster.granted < 2n) throw new Error("not now");
+    return newRangeResponse();
+  });
+  while (cluster.granted < 2n) await delay(10);
+  await delay(10);
+  assert.equal(cluster.renewals, 1);
+});
+
+test("when nobody tells any more what others want, all that is held is given up", async (t) => {
+  const cluster = new Cluster();
+  const cancelReason = "etcdserver: mvcc: required revision has been compacted";
+  cluster.watched.push(encodeWatchResponse({ canceled: true, compactRevision: 7, cancelReason }));
+  cluster.serve(t, async () => newRangeResponse());
+  while (cluster.granted < 2n) await delay(10);
+  assert.deepEqual(cluster.revoked, [1n]);
+});

@@ -1,0 +1,320 @@
+/**
+ * --experimental-leasing-prefix: keys that are read are leased, and then read from memory until somebody else wants to
+ * change them. The protocol is that of etcd's clientv3/leasing, so that proxies of both kinds share a cluster:
+ *
+ *   prefix + key   is there while somebody has leased the key, by that one's lease
+ *   "REVOKE"       as its value asks for the key back; it is given back by deleting prefix + key
+ *
+ * Each write makes sure in its own transaction that nobody else has leased what it changes.
+ */
+import { setTimeout as delay } from "node:timers/promises";
+import type { Logger } from "../../../platform/base/index.js";
+import { clientText, LeaseSession, Watch, type EtcdClient } from "../../../client/index.js";
+import {
+  CompareResult,
+  CompareTarget,
+  encodeLeaseRevokeRequest,
+  EventType,
+  newDeleteRangeResponse,
+  newPutResponse,
+} from "../../../proto/index.js";
+import type {
+  CompareInit,
+  DeleteRangeRequestInit,
+  DeleteRangeResponse,
+  KeyValue,
+  PutRequestInit,
+  PutResponse,
+  RangeRequestInit,
+  RangeResponse,
+  RequestOpInit,
+  TxnRequestInit,
+  TxnResponse,
+} from "../../../proto/index.js";
+import type { KvStore } from "./kv-store.js";
+import { LeasedKeys, shownTo, type LeasedKey } from "./leased-keys.js";
+import { Namespace } from "./namespace.js";
+import type { KeySpan } from "./range-cache.js";
+import type { Asker } from "./upstream.js";
+
+const ttlSeconds = 60;
+const retryMs = 1000;
+const revoke = Buffer.from("REVOKE");
+const noEnd = new Uint8Array();
+
+const textOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString("latin1");
+
+/** What a request writes. */
+function* writesOf(ops: readonly RequestOpInit[]): Generator<KeySpan> {
+  for (const { request } of ops) {
+    if (request?.case === "requestPut") yield { key: request.value.key ?? noEnd, rangeEnd: noEnd };
+    if (request?.case === "requestDeleteRange")
+      yield { key: request.value.key ?? noEnd, rangeEnd: request.value.rangeEnd ?? noEnd };
+    if (request?.case === "requestTxn")
+      yield* writesOf([...(request.value.success ?? []), ...(request.value.failure ?? [])]);
+  }
+}
+
+const isWithin = ({ key, rangeEnd }: KeySpan, one: string): boolean => {
+  const [first, end] = [textOf(key), textOf(rangeEnd)];
+  return end === "" ? one === first : one >= first && (end === "\0" || one < end);
+};
+
+export class LeasingKv implements KvStore {
+  readonly #below: KvStore;
+  readonly #client: EtcdClient;
+  readonly #outer: Namespace | null;
+  readonly #leases: Namespace;
+  readonly #logger: Logger;
+  readonly #keys = new LeasedKeys();
+  /** Settles when there is a lease by which keys can be held. */
+  #ready: Promise<LeaseSession>;
+  #session: LeaseSession | null = null;
+
+  /** `outer` is the namespace that `below` puts keys into. */
+  constructor(
+    below: KvStore,
+    { client, outer, prefix, logger }: { client: EtcdClient; outer: Namespace | null; prefix: string; logger: Logger },
+  ) {
+    this.#below = below;
+    this.#client = client;
+    this.#outer = outer;
+    this.#leases = new Namespace(prefix);
+    this.#logger = logger;
+    this.#ready = this.#open();
+  }
+
+  async range(request: RangeRequestInit, asker: Asker): Promise<RangeResponse> {
+    const { key = noEnd, rangeEnd = noEnd, revision = 0, serializable = false } = request;
+    const session = this.#session;
+    const ask = (): Promise<RangeResponse> => this.#below.range(request, asker);
+    if (rangeEnd.length > 0 || revision > 0 || session?.isAlive !== true) return ask();
+    const name = textOf(key);
+    const leased = this.#keys.get(name);
+    if (leased !== undefined) return shownTo(request, await this.#read(leased, key, asker));
+    if (serializable || !this.#keys.mayLease(name)) return ask();
+    return shownTo(request, await this.#lease(key, session, asker));
+  }
+
+  async put(request: PutRequestInit, asker: Asker): Promise<PutResponse> {
+    const op: RequestOpInit = { request: { case: "requestPut", value: request } };
+    const { header, responses } = await this.#change(request.key ?? noEnd, op, asker);
+    const response = responses[0]?.response;
+    return { ...(response?.case === "responsePut" ? response.value : newPutResponse()), header };
+  }
+
+  async deleteRange(request: DeleteRangeRequestInit, asker: Asker): Promise<DeleteRangeResponse> {
+    const op: RequestOpInit = { request: { case: "requestDeleteRange", value: request } };
+    const isRange = (request.rangeEnd ?? noEnd).length > 0;
+    const { header, responses } = isRange
+      ? await this.txn({ success: [op] }, asker)
+      : await this.#change(request.key ?? noEnd, op, asker);
+    const response = responses[0]?.response;
+    return { ...(response?.case === "responseDeleteRange" ? response.value : newDeleteRangeResponse()), header };
+  }
+
+  async txn(request: TxnRequestInit, asker: Asker): Promise<TxnResponse> {
+    const spans = [...writesOf([...(request.success ?? []), ...(request.failure ?? [])])];
+    if (spans.length === 0) return this.#below.txn(request, asker);
+    const session = await this.#ready;
+    const success: RequestOpInit[] = [{ request: { case: "requestTxn", value: request } }];
+    for (;;) {
+      const compare: CompareInit[] = [];
+      for (const span of spans) compare.push(await this.#freed(span, session, asker));
+      const { header, succeeded, responses } = await this.#writing(spans, () =>
+        this.#below.txn({ compare, success }, asker),
+      );
+      const response = responses[0]?.response;
+      if (succeeded && response?.case === "responseTxn") return { ...response.value, header };
+    }
+  }
+
+  /** Has others give back what they have leased of a span. The comparison holds while nobody leases it anew. */
+  async #freed(span: KeySpan, session: LeaseSession, asker: Asker): Promise<CompareInit> {
+    const leases = this.#leases.inside(span);
+    let revision = 0;
+    for (const kv of (await this.#below.range(leases, asker)).kvs) {
+      if (kv.lease === session.id) revision = Math.max(revision, kv.createRevision);
+      else await this.#askBack(kv, asker);
+    }
+    return { ...createdBefore(leases.key, revision + 1), rangeEnd: leases.rangeEnd };
+  }
+
+  async #askBack({ key, createRevision }: KeyValue, asker: Asker): Promise<void> {
+    const value = { key, value: revoke, ignoreLease: true };
+    const { header, succeeded } = await this.#below.txn(
+      {
+        compare: [{ ...createdBefore(key, createRevision), result: CompareResult.EQUAL }],
+        success: [{ request: { case: "requestPut", value } }],
+      },
+      asker,
+    );
+    if (succeeded) await this.#deleted(key, header?.revision ?? 0, asker);
+  }
+
+  /** Changes one key, which nobody else may have leased. */
+  async #change(key: Uint8Array, op: RequestOpInit, asker: Asker): Promise<TxnResponse> {
+    await this.#ready;
+    const lease = this.#leases.inside({ key }).key;
+    const askBack = { key: lease, value: revoke, ignoreLease: true };
+    for (;;) {
+      const own = this.#keys.get(textOf(key));
+      const response = await this.#writing([{ key, rangeEnd: noEnd }], () =>
+        this.#below.txn(
+          {
+            compare: [createdBefore(lease, (own?.revision ?? 0) + 1)],
+            success: [op],
+            failure: own === undefined ? [{ request: { case: "requestPut", value: askBack } }] : [],
+          },
+          asker,
+        ),
+      );
+      if (response.succeeded) return response;
+      if (own === undefined) await this.#deleted(lease, response.header?.revision ?? 0, asker);
+      else this.#keys.forget(textOf(key));
+    }
+  }
+
+  /** What was known of the keys is not used again before they are read anew. */
+  async #writing<T>(spans: readonly KeySpan[], write: () => Promise<T>): Promise<T> {
+    const touched = [...this.#keys.within((key) => spans.some((span) => isWithin(span, key)))];
+    for (const leased of touched) {
+      leased.response = undefined;
+      leased.writes++;
+      leased.writesUnderWay++;
+    }
+    try {
+      return await write();
+    } finally {
+      for (const leased of touched) leased.writesUnderWay--;
+    }
+  }
+
+  async #read(leased: LeasedKey, key: Uint8Array, asker: Asker): Promise<RangeResponse> {
+    if (leased.response !== undefined && leased.readers.has(asker.token)) return leased.response;
+    const { writes } = leased;
+    const response = await this.#below.range({ key }, asker);
+    leased.readers.add(asker.token);
+    if (leased.writes === writes && leased.writesUnderWay === 0) leased.keep(response);
+    return response;
+  }
+
+  /** Reads a key and leases it, if nobody has; one with a lease of its own may end at any time, and is not. */
+  async #lease(key: Uint8Array, session: LeaseSession, asker: Asker): Promise<RangeResponse> {
+    const lease = this.#leases.inside({ key }).key;
+    const get = (value: RangeRequestInit): RequestOpInit => ({ request: { case: "requestRange", value } });
+    const hold = { key: lease, lease: session.id };
+    const { header, succeeded, responses } = await this.#below.txn(
+      {
+        compare: [
+          { ...createdBefore(lease, 0), result: CompareResult.EQUAL },
+          { key, result: CompareResult.EQUAL, target: CompareTarget.LEASE, targetUnion: { case: "lease", value: 0n } },
+        ],
+        success: [get({ key }), { request: { case: "requestPut", value: hold } }],
+        failure: [get({ key })],
+      },
+      asker,
+    );
+    const found = responses[0]?.response;
+    if (found?.case !== "responseRange") throw new Error("etcd has not answered a read within a transaction");
+    const response = { ...found.value, header };
+    const leased =
+      succeeded && session === this.#session ? this.#keys.add(textOf(key), header?.revision ?? 0) : undefined;
+    if (leased?.writes === 0) leased.keep(response);
+    leased?.readers.add(asker.token);
+    return response;
+  }
+
+  /** Returns when a key was deleted after `revision`. */
+  async #deleted(key: Uint8Array, revision: number, { token, signal }: Asker): Promise<void> {
+    const watch = this.#watch({ key, rangeEnd: noEnd }, revision + 1, token);
+    const stop = (): void => watch.cancel();
+    signal.addEventListener("abort", stop);
+    try {
+      for await (const { events } of watch.responses())
+        if (events.some(({ type }) => type === EventType.DELETE)) return;
+      signal.throwIfAborted();
+    } finally {
+      signal.removeEventListener("abort", stop);
+    }
+  }
+
+  #watch(span: KeySpan, startRevision: number, token?: string): Watch {
+    const inside = this.#outer?.inside(span) ?? span;
+    return new Watch(this.#client, { ...inside, startRevision }, { token });
+  }
+
+  /** Gets a lease, and another one whenever it has ended. */
+  async #open(): Promise<LeaseSession> {
+    for (;;) {
+      let opened: LeaseSession | undefined;
+      try {
+        const session = (opened = await LeaseSession.open(this.#client, ttlSeconds));
+        const asker = { token: undefined, signal: new AbortController().signal };
+        const { header } = await this.#below.range(this.#leases.inside({ key: noEnd }), asker);
+        const watch = this.#watch(this.#leases.inside({ rangeEnd: Buffer.of(0) }), (header?.revision ?? 0) + 1);
+        this.#session = session;
+        void this.#giveBack(session, watch, asker);
+        void session.ended.then(() => {
+          watch.cancel();
+          this.#session = null;
+          this.#keys.clear();
+          this.#ready = this.#open();
+        });
+        return session;
+      } catch (error) {
+        opened?.abandon();
+        this.#logger.warn("failed to get a lease for leasing", { error: clientText(error) });
+        await delay(retryMs);
+      }
+    }
+  }
+
+  /** Gives keys back as others ask for them. */
+  async #giveBack(session: LeaseSession, watch: Watch, asker: Asker): Promise<void> {
+    try {
+      for await (const { events, canceled, cancelReason } of watch.responses()) {
+        // As when a connection is back and all since its last event is compacted.
+        if (canceled) throw new Error(cancelReason);
+        for (const { kv } of events) {
+          if (kv === undefined || kv.lease !== session.id || !revoke.equals(kv.value)) continue;
+          const lease = this.#outer?.outside(kv.key) ?? kv.key;
+          if (this.#keys.giveBack(textOf(this.#leases.outside(lease)), kv.modRevision))
+            await this.#release(lease, kv.modRevision, asker);
+        }
+      }
+    } catch (error) {
+      this.#logger.warn("failed to watch for keys that others want", { error: clientText(error) });
+      // Nobody would give back what is held: the lease ends, and with it all of that.
+      this.#session = null;
+      this.#keys.clear();
+      await delay(retryMs);
+      const request = encodeLeaseRevokeRequest({ ID: session.id });
+      await this.#client.call("/etcdserverpb.Lease/LeaseRevoke", request).catch(() => {});
+      session.abandon();
+    }
+  }
+
+  async #release(lease: Uint8Array, revision: number, asker: Asker): Promise<void> {
+    const value = { key: lease };
+    const request: TxnRequestInit = {
+      compare: [createdBefore(lease, revision)],
+      success: [{ request: { case: "requestDeleteRange", value } }],
+    };
+    while (this.#session !== null) {
+      try {
+        await this.#below.txn(request, asker);
+        return;
+      } catch (error) {
+        this.#logger.warn("failed to give a key back", { key: Buffer.from(lease).toString(), error });
+        await delay(retryMs);
+      }
+    }
+  }
+}
+
+/** That a key is not there, or was made before `revision`. */
+function createdBefore(key: Uint8Array, revision: number): CompareInit {
+  const targetUnion = { case: "createRevision", value: revision } as const;
+  return { key, result: CompareResult.LESS, target: CompareTarget.CREATE, targetUnion };
+}

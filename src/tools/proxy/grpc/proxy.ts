@@ -1,0 +1,91 @@
+/** Which service of the proxy serves which method of etcd's API. */
+import type { Logger } from "../../../platform/base/index.js";
+import type { EtcdClient } from "../../../client/index.js";
+import {
+  decodeLeaseTimeToLiveResponse,
+  encodeLeaseTimeToLiveResponse,
+  encodeMemberListResponse,
+  methods,
+} from "../../../proto/index.js";
+import type { ClientCall } from "./client-call.js";
+import type { ServedMethod } from "./front.js";
+import { KvProxy } from "./kv.js";
+import type { KvStore } from "./kv-store.js";
+import { LeaseRenewals } from "./lease-renewals.js";
+import { MergedWatches } from "./merged-watches.js";
+import type { Namespace } from "./namespace.js";
+import type { ProxyRegistry, Registration } from "./registration.js";
+import { Upstream } from "./upstream.js";
+import { WatchStream } from "./watch-stream.js";
+
+export interface ProxyParts {
+  readonly client: EtcdClient;
+  /** Layers between clients and the cluster's keys; null: there are none. */
+  readonly store: KvStore | null;
+  readonly namespace: Namespace | null;
+  /** Whom MemberList shows; with an empty address the cluster's members. */
+  readonly registration: Registration;
+  readonly registry: ProxyRegistry | null;
+  readonly logger: Logger;
+}
+
+export function servedMethods({
+  client,
+  store,
+  namespace,
+  registration,
+  registry,
+  logger,
+}: ProxyParts): ServedMethod[] {
+  const upstream = new Upstream(client);
+  const kv = new KvProxy(upstream, store);
+  const watches = new MergedWatches(client, namespace);
+  const renewals = new LeaseRenewals(client);
+
+  const revoke = async (call: ClientCall): Promise<void> => {
+    const answer = await upstream.ask("/etcdserverpb.Lease/LeaseRevoke", call.request, call);
+    kv.forget();
+    call.answer(answer);
+  };
+  const timeToLive = async (call: ClientCall): Promise<void> => {
+    const answer = await upstream.ask("/etcdserverpb.Lease/LeaseTimeToLive", call.request, call);
+    if (namespace === null) return call.answer(answer);
+    const response = decodeLeaseTimeToLiveResponse(answer);
+    const keys = response.keys.filter((key) => namespace.has(key)).map((key) => namespace.outside(key));
+    call.answer(encodeLeaseTimeToLiveResponse({ ...response, keys }));
+  };
+  const memberList = (call: ClientCall): void => {
+    const { address, hostname } = registration;
+    if (address === "") return upstream.forward("/etcdserverpb.Cluster/MemberList", call);
+    const known = registry?.known ?? [];
+    const shown = known.length > 0 ? known : [{ name: hostname, address }];
+    const members = shown.map((one) => ({ name: one.name, clientURLs: [one.address] }));
+    call.answer(encodeMemberListResponse({ members }));
+  };
+  const waited =
+    (body: (call: ClientCall) => Promise<void>) =>
+    (call: ClientCall): void =>
+      void body(call).catch((error: unknown) => call.fail(error));
+
+  const own: Readonly<Record<string, (call: ClientCall) => void>> = {
+    "/etcdserverpb.KV/Range": (call) => kv.range(call),
+    "/etcdserverpb.KV/RangeStream": (call) => kv.rangeStream(call),
+    "/etcdserverpb.KV/Put": (call) => kv.put(call),
+    "/etcdserverpb.KV/DeleteRange": (call) => kv.deleteRange(call),
+    "/etcdserverpb.KV/Txn": (call) => kv.txn(call),
+    "/etcdserverpb.KV/Compact": (call) => kv.compact(call),
+    "/etcdserverpb.Watch/Watch": (call) => void new WatchStream(call, watches, logger),
+    "/etcdserverpb.Lease/LeaseKeepAlive": (call) => renewals.open(call),
+    "/etcdserverpb.Lease/LeaseRevoke": waited(revoke),
+    "/etcdserverpb.Lease/LeaseTimeToLive": waited(timeToLive),
+    "/etcdserverpb.Cluster/MemberList": memberList,
+  };
+  return methods
+    .filter(({ service }) => service !== "grpc.health.v1.Health")
+    .map((method) => {
+      const { path, serverStreams } = method;
+      const forward = (call: ClientCall): void =>
+        serverStreams ? void upstream.forwardStream(path, call) : upstream.forward(path, call);
+      return { method, serve: own[path] ?? forward };
+    });
+}

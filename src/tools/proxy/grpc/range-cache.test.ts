@@ -1,0 +1,64 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Value } from "../../../platform/metrics/index.js";
+import { newRangeRequest } from "../../../proto/index.js";
+import { RangeCache } from "./range-cache.js";
+
+const bytes = (text: string): Buffer => Buffer.from(text, "latin1");
+const span = (key: string, rangeEnd = ""): { key: Buffer; rangeEnd: Buffer } => ({
+  key: bytes(key),
+  rangeEnd: bytes(rangeEnd),
+});
+
+/** One answer for each span, under the span's own name. */
+function cacheOf(spans: readonly (readonly [string, string?])[], size = new Value()): RangeCache {
+  const cache = new RangeCache(size);
+  for (const [key, end = ""] of spans)
+    cache.add(`${key}-${end}`, { ...newRangeRequest(), ...span(key, end) }, bytes(key), cache.moment);
+  return cache;
+}
+
+test("a write drops the answers that its keys are in, and no others", () => {
+  const spans = [["a"], ["b"], ["a", "b"], ["a", "c"], ["b", "\0"], ["\0", "\0"], ["c", "d"]] as const;
+  const left = (key: string, end?: string): string[] => {
+    const cache = cacheOf(spans);
+    cache.drop(span(key, end));
+    return spans.map(([from, to = ""]) => `${from}-${to}`).filter((name) => cache.get(name) !== undefined);
+  };
+  assert.deepEqual(left("b"), ["a-", "a-b", "c-d"]);
+  assert.deepEqual(left("aa"), ["a-", "b-", "b-\0", "c-d"]);
+  assert.deepEqual(left("b", "c"), ["a-", "a-b", "c-d"]);
+  assert.deepEqual(left("b", "\0"), ["a-", "a-b"]);
+  assert.deepEqual(left("e", "f"), ["a-", "b-", "a-b", "a-c", "c-d"]);
+});
+
+test("an answer that was asked for before a write is not kept", () => {
+  const cache = cacheOf([]);
+  const { moment } = cache;
+  cache.drop(span("x"));
+  cache.add("a", { ...newRangeRequest(), ...span("a") }, bytes("a"), moment);
+  assert.equal(cache.get("a"), undefined);
+});
+
+test("what was used last stays when there is too much", () => {
+  const size = new Value();
+  const cache = cacheOf([["first"], ["second"]], size);
+  cache.get("first-");
+  const large = new Uint8Array((32 << 20) - 5);
+  for (const name of ["x", "y"]) cache.add(name, { ...newRangeRequest(), ...span(name) }, large, cache.moment);
+  assert.deepEqual(
+    ["first-", "second-", "x", "y"].map((name) => cache.get(name) !== undefined),
+    [true, false, true, true],
+  );
+  assert.equal(size.value, 3);
+});
+
+test("a compaction drops what was read before it at a given revision", () => {
+  const cache = cacheOf([["a"]]);
+  for (const revision of [4, 5])
+    cache.add(String(revision), { ...newRangeRequest(), ...span("a"), revision }, bytes("a"), cache.moment);
+  cache.drop(span("a"));
+  assert.deepEqual([cache.get("4"), cache.get("5"), cache.get("a-")].map(Boolean), [true, true, false]);
+  cache.compact(5);
+  assert.deepEqual([cache.get("4"), cache.get("5")].map(Boolean), [false, true]);
+});

@@ -1,0 +1,115 @@
+/**
+ * Proxies that know each other: each has its address under --resolver-prefix, as long as it lives, in the form of
+ * clientv3's naming/endpoints. MemberList shows clients all of them.
+ */
+import { setTimeout as delay } from "node:timers/promises";
+import type { Logger } from "../../../platform/base/index.js";
+import { LeaseSession, Watch, type EtcdClient } from "../../../client/index.js";
+import { decodeRangeResponse, encodePutRequest, encodeRangeRequest, EventType } from "../../../proto/index.js";
+import type { KeyValue } from "../../../proto/index.js";
+
+export interface Registration {
+  /** Empty: nobody is told, and nobody known. */
+  readonly prefix: string;
+  readonly address: string;
+  readonly ttlSeconds: number;
+  readonly hostname: string;
+}
+
+export interface KnownProxy {
+  readonly name: string;
+  readonly address: string;
+}
+
+/** Between attempts, when the cluster does not answer. */
+const pauseMs = 1000;
+
+/** A record of naming/endpoints. */
+interface Endpoint {
+  readonly Addr?: string;
+  readonly Metadata?: unknown;
+}
+
+export class ProxyRegistry {
+  readonly #client: EtcdClient;
+  readonly #registration: Registration;
+  readonly #logger: Logger;
+  readonly #known = new Map<string, KnownProxy>();
+
+  constructor(client: EtcdClient, registration: Registration, logger: Logger) {
+    this.#client = client;
+    this.#registration = registration;
+    this.#logger = logger;
+  }
+
+  get known(): readonly KnownProxy[] {
+    return [...this.#known.values()];
+  }
+
+  /** Registers this proxy and follows the others, for as long as the process lives. */
+  start(): void {
+    void this.#repeat("failed to create a session", () => this.#register());
+    void this.#repeat("failed to establish endpoint watch", () => this.#follow());
+  }
+
+  async #repeat(failure: string, body: () => Promise<void>): Promise<never> {
+    for (;;) {
+      await body().catch((error: unknown) => this.#logger.warn(failure, { error }));
+      await delay(pauseMs);
+    }
+  }
+
+  /** Returns when the lease has ended. */
+  async #register(): Promise<void> {
+    const { prefix, address, ttlSeconds, hostname } = this.#registration;
+    const session = await LeaseSession.open(this.#client, ttlSeconds);
+    const endpoint = { Op: 0, Addr: address, Metadata: JSON.stringify({ name: hostname }) };
+    const put = {
+      key: Buffer.from(`${prefix}/${address}`),
+      value: Buffer.from(JSON.stringify(endpoint)),
+      lease: session.id,
+    };
+    try {
+      await this.#client.call("/etcdserverpb.KV/Put", encodePutRequest(put));
+    } catch (error) {
+      session.abandon();
+      throw error;
+    }
+    this.#logger.info("registered session with lease", { addr: address, "lease-ttl": ttlSeconds });
+    await session.ended;
+    this.#logger.warn("session expired; possible network partition or server restart");
+    this.#logger.warn("creating a new session to rejoin");
+  }
+
+  async #follow(): Promise<void> {
+    const prefix = Buffer.from(`${this.#registration.prefix}/`);
+    // "0" follows "/".
+    const span = { key: prefix, rangeEnd: Buffer.from(`${this.#registration.prefix}0`) };
+    const request = encodeRangeRequest({ ...span, serializable: true });
+    const { kvs, header } = decodeRangeResponse(
+      await this.#client.call("/etcdserverpb.KV/Range", request, { isRepeatable: true }),
+    );
+    this.#known.clear();
+    for (const kv of kvs) this.#learn(kv);
+    const startRevision = (header?.revision ?? 0) + 1;
+    for await (const { events } of new Watch(this.#client, { ...span, startRevision }).responses()) {
+      for (const { type, kv } of events) {
+        if (kv === undefined) continue;
+        if (type === EventType.DELETE) this.#known.delete(textOf(kv.key));
+        else this.#learn(kv);
+      }
+    }
+  }
+
+  #learn({ key, value }: KeyValue): void {
+    try {
+      const { Addr: address = "", Metadata } = JSON.parse(textOf(value)) as Endpoint;
+      const { name = "" } = JSON.parse(String(Metadata)) as { name?: string };
+      this.#known.set(textOf(key), { name, address });
+    } catch (error) {
+      this.#logger.warn("unmarshal endpoint update failed", { key: textOf(key), error });
+    }
+  }
+}
+
+const textOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString();
