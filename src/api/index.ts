@@ -9,7 +9,7 @@
  *   await api.serve(server);                                       // calls are taken once a quorum is there
  *   await api.close();
  *
- * A call's way begins in `grpc/dispatcher.ts`: its table has a line for each RPC.
+ * A call starts in `grpc/dispatcher.ts`; `grpc/router.ts` has a line for each RPC.
  */
 export { startApi, type Api } from "./api.js";
 export { DescriptorLimitError } from "./descriptors.js";

@@ -1,0 +1,85 @@
+/**
+ * Handlers for the calls that read and write keys. Each validates its request, applies the space quota and the rate
+ * limit, and then proposes the request or queues it as a read.
+ *
+ * Thread: main. These are the hot path: requests are read in place and never decoded into objects.
+ */
+import { type EtcdError, GrpcCode } from "../../proto/errors/index.js";
+import { type DeleteRangeFields, type PutFields, type RangeFields, RequestField } from "../../proto/index.js";
+import type { EtcdServer } from "../../server/index.js";
+import type { CallContext } from "./call-context.js";
+import type { Throttle } from "./call-throttle.js";
+import { KvValidator } from "./validate-kv.js";
+import { isTxnReadonly, isTxnSerializable } from "./validate-txn.js";
+
+export class KvHandlers {
+  readonly #server: EtcdServer;
+  readonly #call: CallContext;
+  readonly #validator: KvValidator;
+
+  constructor(server: EtcdServer, call: CallContext) {
+    this.#server = server;
+    this.#call = call;
+    this.#validator = new KvValidator({ txnOpsMax: server.config.maxTxnOps });
+  }
+
+  range(throttle: Throttle): void {
+    const { bytes, messageStart, messageEnd } = this.#call.record;
+    this.#read(this.#validator.checkRange(bytes, messageStart, messageEnd), throttle);
+  }
+
+  rangeStream(throttle: Throttle): void {
+    const { bytes, messageStart, messageEnd } = this.#call.record;
+    this.#read(this.#validator.checkRangeStream(bytes, messageStart, messageEnd), throttle);
+  }
+
+  put(throttle: Throttle): void {
+    const { bytes, messageStart, messageEnd } = this.#call.record;
+    const error = this.#validator.checkPut(bytes, messageStart, messageEnd);
+    if (!this.requireValidWrite(RequestField.Put, error)) return;
+    if (throttle.admit(firstKey(this.#validator.put))) this.#call.propose(RequestField.Put);
+  }
+
+  deleteRange(throttle: Throttle): void {
+    const { bytes, messageStart, messageEnd } = this.#call.record;
+    const error = this.#validator.checkDeleteRange(bytes, messageStart, messageEnd);
+    if (error !== undefined) this.#call.fail(error);
+    else if (throttle.admit(firstKey(this.#validator.deleteRange))) this.#call.propose(RequestField.DeleteRange);
+  }
+
+  txn(throttle: Throttle): void {
+    const { bytes, messageStart, messageEnd } = this.#call.record;
+    const error = this.#validator.checkTxn(bytes, messageStart, messageEnd);
+    if (!this.requireValidWrite(RequestField.Txn, error)) return;
+    const { txn } = this.#validator;
+    if (!throttle.admit(txn)) return;
+    if (!isTxnReadonly(txn)) this.#call.propose(RequestField.Txn);
+    else if (isTxnSerializable(txn)) this.#call.serveLocally();
+    else this.#call.readLinearizable();
+  }
+
+  /**
+   * Returns true if the write fits in the space quota and passed validation, whose result is `error`. Otherwise fails
+   * the call. As in etcd, a quota error takes precedence over every validation error except a parse error.
+   */
+  requireValidWrite(field: number, error: EtcdError | undefined): boolean {
+    const { callId, bytes, messageStart, messageEnd } = this.#call.record;
+    const { space } = this.#server.core;
+    const isParsed = error === undefined || error.code !== GrpcCode.Internal;
+    if (isParsed && space.hasNoRoom(field, bytes, messageStart, messageEnd)) space.refuse(callId);
+    else if (error !== undefined) this.#call.fail(error);
+    else return true;
+    return false;
+  }
+
+  #read(error: EtcdError | undefined, throttle: Throttle): void {
+    if (error !== undefined) return this.#call.fail(error);
+    if (!throttle.admit(firstKey(this.#validator.range))) return;
+    if (this.#validator.range.serializable) this.#call.serveLocally();
+    else this.#call.readLinearizable();
+  }
+}
+
+function firstKey({ bytes, keyStart, keyEnd }: PutFields | RangeFields | DeleteRangeFields): Uint8Array {
+  return bytes.subarray(keyStart, keyEnd);
+}

@@ -1,0 +1,373 @@
+/**
+ * The routing table: one handler for each RPC, and the service that owns a call after it has started. A handler checks
+ * its request in the same order as etcd, so that a request with several faults gets the same error.
+ *
+ * Thread: main.
+ */
+import type { Logger } from "../../platform/base/index.js";
+import { callHeaderBytes, CallFlag, CallKind, cancelRecord } from "../../platform/native/index.js";
+import {
+  ErrNoLeader,
+  ErrTooManyRequests,
+  EtcdError,
+  GrpcCode,
+  unmarshalRequestError,
+} from "../../proto/errors/index.js";
+import {
+  AlarmRequestDescriptor,
+  AuthDisableRequestDescriptor,
+  AuthEnableRequestDescriptor,
+  AuthenticateRequestDescriptor,
+  AlarmAction,
+  AuthRoleAddRequestDescriptor,
+  AuthRoleDeleteRequestDescriptor,
+  AuthRoleGetRequestDescriptor,
+  AuthRoleGrantPermissionRequestDescriptor,
+  AuthRoleListRequestDescriptor,
+  AuthRoleRevokePermissionRequestDescriptor,
+  AuthStatusRequestDescriptor,
+  AuthUserAddRequestDescriptor,
+  AuthUserChangePasswordRequestDescriptor,
+  AuthUserDeleteRequestDescriptor,
+  AuthUserGetRequestDescriptor,
+  AuthUserGrantRoleRequestDescriptor,
+  AuthUserListRequestDescriptor,
+  AuthUserRevokeRoleRequestDescriptor,
+  CompactionRequestDescriptor,
+  decodeAlarmRequest,
+  decodeLeaseTimeToLiveRequest,
+  decodeMemberListRequest,
+  DefragmentRequestDescriptor,
+  HashKVRequestDescriptor,
+  HashRequestDescriptor,
+  LeaseGrantRequestDescriptor,
+  LeaseLeasesRequestDescriptor,
+  LeaseRevokeRequestDescriptor,
+  LeaseTimeToLiveRequestDescriptor,
+  MemberListRequestDescriptor,
+  type MessageDescriptor,
+  RequestField,
+  SnapshotRequestDescriptor,
+  StatusRequestDescriptor,
+  TenantChangeRequestDescriptor,
+  TenantListRequestDescriptor,
+  validate,
+} from "../../proto/index.js";
+import { type EtcdServer, Permission } from "../../server/index.js";
+import { AuthService } from "./auth-service.js";
+import type { CallAuthorizer } from "./call-authorizer.js";
+import type { CallContext } from "./call-context.js";
+import type { Throttle } from "./call-throttle.js";
+import { clusterRequests, ClusterService, refusalOfAdding, type ClusterMethod } from "./cluster-service.js";
+import type { HandedOverCalls } from "./handed-over-calls.js";
+import { HealthService } from "./health.js";
+import type { Identities } from "./identities.js";
+import { KvHandlers } from "./kv-handlers.js";
+import { LeaderStreams } from "./leader-streams.js";
+import { highOf, LeaseService, lowOf, renewedLease } from "./lease-service.js";
+import { type HandedOverPath, servedMethods, type ServedPath } from "./methods.js";
+
+/** A service that receives the later events of the calls it has started. */
+interface CallOwner {
+  /** The client has gone or has been sent an error. No further response will reach it. */
+  cancel(callId: number): void;
+  /** The stream's send buffer has drained, and an earlier response requested this notification. */
+  writable?(callId: number): void;
+  /** The client sent the message `bytes[start, end)` on its stream. */
+  message?(callId: number, bytes: Uint8Array, start: number, end: number): void;
+  /** The client will send no more messages. */
+  halfClosed?(callId: number): void;
+}
+
+/** Starts the current call. Only key-value handlers consult the throttle. */
+type Handler = (throttle: Throttle) => void;
+
+export interface RouterOptions {
+  readonly server: EtcdServer;
+  readonly call: CallContext;
+  readonly authorizer: CallAuthorizer;
+  readonly identities: Identities;
+  readonly handedOver: HandedOverCalls;
+  /** The StopGRPCServiceOnDefrag feature gate. */
+  readonly stopsOnDefragment: boolean;
+  readonly logger: Logger;
+}
+
+const alarmActionMax = 2;
+
+export class Router {
+  readonly #server: EtcdServer;
+  readonly #call: CallContext;
+  readonly #authorizer: CallAuthorizer;
+  readonly #identities: Identities;
+  readonly #handedOver: HandedOverCalls;
+  readonly #kv: KvHandlers;
+  readonly #health: HealthService;
+  readonly #leases: LeaseService;
+  readonly #cluster: ClusterService;
+  readonly #auth: AuthService;
+  readonly #leaderStreams: LeaderStreams;
+  /** Indexed by method number. */
+  readonly #handlers: readonly Handler[];
+  /** Indexed by method number. Null if the apply thread owns the method's calls. */
+  readonly #owners: readonly (CallOwner | null)[];
+
+  constructor(options: RouterOptions) {
+    const { server } = options;
+    this.#server = server;
+    this.#call = options.call;
+    this.#authorizer = options.authorizer;
+    this.#identities = options.identities;
+    this.#handedOver = options.handedOver;
+    this.#kv = new KvHandlers(server, options.call);
+    this.#health = new HealthService(server, options);
+    this.#leases = new LeaseService(server);
+    this.#auth = new AuthService(server, options.logger);
+    this.#cluster = new ClusterService(server);
+    this.#leaderStreams = new LeaderStreams({
+      electionTimeoutMs: server.config.electionTimeout,
+      hasLeader: () => server.core.leader !== 0n,
+      end: (callId, method) => this.failStream(callId, method, new ErrNoLeader()),
+      after: (milliseconds, run) => void setTimeout(run, milliseconds).unref(),
+    });
+    const table: Readonly<Record<Exclude<ServedPath, HandedOverPath>, Handler>> = {
+      "/etcdserverpb.KV/Range": (throttle) => this.#kv.range(throttle),
+      "/etcdserverpb.KV/Put": (throttle) => this.#kv.put(throttle),
+      "/etcdserverpb.KV/DeleteRange": (throttle) => this.#kv.deleteRange(throttle),
+      "/etcdserverpb.KV/Txn": (throttle) => this.#kv.txn(throttle),
+      "/etcdserverpb.KV/RangeStream": (throttle) => this.#kv.rangeStream(throttle),
+      "/etcdserverpb.KV/Compact": () => this.#compact(),
+      "/etcdserverpb.Lease/LeaseGrant": () => this.#leaseGrant(),
+      "/etcdserverpb.Lease/LeaseRevoke": () => this.#leaseRevoke(),
+      "/etcdserverpb.Lease/LeaseKeepAlive": () => this.#leaseKeepAlive(),
+      "/etcdserverpb.Lease/LeaseTimeToLive": () => this.#leaseTimeToLive(),
+      "/etcdserverpb.Lease/LeaseLeases": () => this.#leaseLeases(),
+      "/etcdserverpb.Maintenance/Alarm": () => this.#alarm(),
+      "/etcdserverpb.Maintenance/Status": () => this.#localCall(StatusRequestDescriptor),
+      "/etcdserverpb.Maintenance/Hash": () => this.#localCall(HashRequestDescriptor),
+      "/etcdserverpb.Maintenance/HashKV": () => this.#localCall(HashKVRequestDescriptor),
+      "/etcdserverpb.Maintenance/Snapshot": () => this.#snapshot(),
+      "/etcdserverpb.Maintenance/Defragment": () => this.#localCall(DefragmentRequestDescriptor),
+      "/etcdserverpb.Maintenance/MoveLeader": () => this.#clusterCall("moveLeader"),
+      "/etcdserverpb.Maintenance/Downgrade": () => this.#clusterCall("downgrade"),
+      "/etcdserverpb.Cluster/MemberList": () => this.#memberList(),
+      "/etcdserverpb.Cluster/MemberAdd": () => this.#clusterCall("memberAdd"),
+      "/etcdserverpb.Cluster/MemberRemove": () => this.#clusterCall("memberRemove"),
+      "/etcdserverpb.Cluster/MemberUpdate": () => this.#clusterCall("memberUpdate"),
+      "/etcdserverpb.Cluster/MemberPromote": () => this.#clusterCall("memberPromote"),
+      "/etcdserverpb.Auth/Authenticate": () => this.#linearizableCall(AuthenticateRequestDescriptor),
+      "/etcdserverpb.Auth/AuthStatus": () => this.#linearizableCall(AuthStatusRequestDescriptor),
+      "/etcdserverpb.Auth/AuthEnable": () => this.#proposeCall(AuthEnableRequestDescriptor, RequestField.AuthEnable),
+      "/etcdserverpb.Auth/AuthDisable": () => this.#proposeCall(AuthDisableRequestDescriptor, RequestField.AuthDisable),
+      "/etcdserverpb.Auth/UserAdd": () => this.#withPassword("userAdd", AuthUserAddRequestDescriptor),
+      "/etcdserverpb.Auth/UserGet": () => this.#linearizableCall(AuthUserGetRequestDescriptor),
+      "/etcdserverpb.Auth/UserList": () => this.#linearizableCall(AuthUserListRequestDescriptor),
+      "/etcdserverpb.Auth/UserDelete": () =>
+        this.#proposeCall(AuthUserDeleteRequestDescriptor, RequestField.AuthUserDelete),
+      "/etcdserverpb.Auth/UserChangePassword": () =>
+        this.#withPassword("changePassword", AuthUserChangePasswordRequestDescriptor),
+      "/etcdserverpb.Auth/UserGrantRole": () =>
+        this.#proposeCall(AuthUserGrantRoleRequestDescriptor, RequestField.AuthUserGrantRole),
+      "/etcdserverpb.Auth/UserRevokeRole": () =>
+        this.#proposeCall(AuthUserRevokeRoleRequestDescriptor, RequestField.AuthUserRevokeRole),
+      "/etcdserverpb.Auth/RoleAdd": () => this.#proposeCall(AuthRoleAddRequestDescriptor, RequestField.AuthRoleAdd),
+      "/etcdserverpb.Auth/RoleGet": () => this.#linearizableCall(AuthRoleGetRequestDescriptor),
+      "/etcdserverpb.Auth/RoleList": () => this.#linearizableCall(AuthRoleListRequestDescriptor),
+      "/etcdserverpb.Auth/RoleDelete": () =>
+        this.#proposeCall(AuthRoleDeleteRequestDescriptor, RequestField.AuthRoleDelete),
+      "/etcdserverpb.Auth/RoleGrantPermission": () =>
+        this.#proposeCall(AuthRoleGrantPermissionRequestDescriptor, RequestField.AuthRoleGrantPermission),
+      "/etcdserverpb.Auth/RoleRevokePermission": () =>
+        this.#proposeCall(AuthRoleRevokePermissionRequestDescriptor, RequestField.AuthRoleRevokePermission),
+      "/etcdserverpb.Watch/Watch": () => this.#watch(),
+      "/tenantspb.Tenants/Change": () => this.#tenantChange(),
+      "/tenantspb.Tenants/List": () => this.#linearizableCall(TenantListRequestDescriptor),
+      "/grpc.health.v1.Health/Check": () => this.#health.check(...this.#call.idAndRequest()),
+      "/grpc.health.v1.Health/List": () => this.#health.list(...this.#call.idAndRequest()),
+      "/grpc.health.v1.Health/Watch": () => this.#health.watch(...this.#call.idAndRequest()),
+    };
+    this.#handlers = servedMethods.map(({ path }) =>
+      path in table ? table[path as keyof typeof table] : () => this.#handOver(),
+    );
+    const owners: Partial<Record<string, CallOwner>> = {
+      "/etcdserverpb.Lease/LeaseKeepAlive": this.#leases,
+      "/etcdserverpb.Maintenance/Snapshot": server.snapshots,
+      "/etcdserverpb.Maintenance/MoveLeader": this.#cluster,
+      "/etcdserverpb.Maintenance/Downgrade": this.#cluster,
+      "/etcdserverpb.Cluster/MemberAdd": this.#cluster,
+      "/etcdserverpb.Cluster/MemberRemove": this.#cluster,
+      "/etcdserverpb.Cluster/MemberUpdate": this.#cluster,
+      "/etcdserverpb.Cluster/MemberPromote": this.#cluster,
+      "/grpc.health.v1.Health/Watch": this.#health,
+    };
+    this.#owners = servedMethods.map(({ path }) => owners[path] ?? (path in table ? null : this.#handedOver));
+  }
+
+  /** Runs the handler of the call that the current record starts. */
+  start(throttle: Throttle): void {
+    this.#handlers[this.#call.record.method]!(throttle);
+  }
+
+  /** Passes the current record, an event of a call in progress, to the call's owner. */
+  deliver(): void {
+    const { kind, callId, method } = this.#call.record;
+    const owner = this.#owners[method]!;
+    if (kind === CallKind.Cancel) {
+      this.#leaderStreams.delete(callId);
+      this.#identities.closed(callId);
+    }
+    if (owner === null) this.#call.serveLocally();
+    else if (kind === CallKind.Cancel) owner.cancel(callId);
+    else if (kind === CallKind.Writable) owner.writable?.(callId);
+    else if (kind === CallKind.HalfClose) owner.halfClosed?.(callId);
+    else if (kind === CallKind.Message) this.#deliverMessage(owner);
+  }
+
+  /** Fails a stream. Its owner sees this as a client cancellation. */
+  failStream(callId: number, method: number, error: EtcdError): void {
+    const owner = this.#owners[method]!;
+    if (owner === null) this.#server.core.requests.calls.send(0, cancelRecord(callId), callHeaderBytes);
+    else owner.cancel(callId);
+    this.#server.replies.error(callId, error);
+    this.#server.replies.flush();
+  }
+
+  #deliverMessage(owner: CallOwner): void {
+    if (owner === this.#leases && this.#authorizer.isEnabled) this.#renewLeaseIfPermitted();
+    else owner.message?.(...this.#call.idAndRequest());
+  }
+
+  /** Handles a keepalive request. Renewing a lease requires write permission on its keys. */
+  #renewLeaseIfPermitted(): void {
+    const { callId } = this.#call.record;
+    const { low, high } = renewedLease(...this.#call.request());
+    const renew = (): void => this.#leases.message(...this.#call.idAndRequest());
+    this.#authorizer.ifPermitted(Permission.RenewLease, low, high, renew, (error) =>
+      this.#leases.refuse(callId, error),
+    );
+  }
+
+  #watch(): void {
+    this.#openStream();
+    this.#call.serveLocally();
+  }
+
+  #openStream(): void {
+    this.#trackLeaderRequirement();
+    this.#identities.opened(this.#call.record);
+  }
+
+  /** If the client requires a leader, arranges for its stream to fail when this member has none. */
+  #trackLeaderRequirement(): void {
+    const { callId, flags, method } = this.#call.record;
+    if ((flags & CallFlag.RequireLeader) !== 0) this.#leaderStreams.add(callId, method);
+  }
+
+  #compact(): void {
+    if (this.#call.requireWellFormed(CompactionRequestDescriptor))
+      this.#authorizer.ifAdministrator(() => this.#call.propose(RequestField.Compaction));
+  }
+
+  #leaseGrant(): void {
+    const { bytes, messageStart, messageEnd, callId, caller } = this.#call.record;
+    const text = validate(LeaseGrantRequestDescriptor, bytes, messageStart, messageEnd);
+    const parseError = text === undefined ? undefined : unmarshalRequestError(text);
+    if (!this.#kv.requireValidWrite(RequestField.LeaseGrant, parseError)) return;
+    if (!this.#authorizer.requireUser()) return;
+    const error = this.#leases.grant(bytes, messageStart, messageEnd, callId, caller);
+    if (error !== null) this.#call.fail(error);
+  }
+
+  #leaseRevoke(): void {
+    if (this.#call.requireWellFormed(LeaseRevokeRequestDescriptor) && this.#authorizer.requireUser())
+      this.#call.propose(RequestField.LeaseRevoke);
+  }
+
+  #leaseKeepAlive(): void {
+    this.#openStream();
+    this.#leases.open(this.#call.record.callId);
+  }
+
+  #leaseTimeToLive(): void {
+    if (!this.#call.requireWellFormed(LeaseTimeToLiveRequestDescriptor) || !this.#authorizer.requireUser()) return;
+    const { ID, keys } = decodeLeaseTimeToLiveRequest(...this.#call.request());
+    const run = (): void => this.#leases.timeToLive(...this.#call.idAndRequest());
+    if (!keys) return run();
+    this.#authorizer.ifPermitted(Permission.ReadLease, lowOf(ID), highOf(ID), run);
+  }
+
+  #leaseLeases(): void {
+    if (!this.#call.requireWellFormed(LeaseLeasesRequestDescriptor)) return;
+    this.#authorizer.ifPermitted(Permission.ReadLeases, 0, 0, () => this.#leases.list(this.#call.record.callId));
+  }
+
+  #alarm(): void {
+    if (!this.#call.requireWellFormed(AlarmRequestDescriptor)) return;
+    const { bytes, messageStart, messageEnd } = this.#call.record;
+    const { action } = decodeAlarmRequest(bytes, messageStart, messageEnd);
+    const propose = (): void => {
+      if (action >= 0 && action <= alarmActionMax) this.#call.propose(RequestField.Alarm);
+      // An unknown action crashes an etcd member, so none is ever proposed.
+      else this.#call.fail(new EtcdError(GrpcCode.InvalidArgument, "etcdserver: unknown alarm action"));
+    };
+    if (action !== AlarmAction.GET) this.#authorizer.ifAdministrator(propose);
+    else if (this.#authorizer.requireUser()) propose();
+  }
+
+  #memberList(): void {
+    if (!this.#call.requireWellFormed(MemberListRequestDescriptor)) return;
+    const { bytes, messageStart, messageEnd } = this.#call.record;
+    if (decodeMemberListRequest(bytes, messageStart, messageEnd).linearizable) this.#call.readLinearizable();
+    else this.#call.serveLocally();
+  }
+
+  #clusterCall(name: ClusterMethod): void {
+    if (!this.#call.requireWellFormed(clusterRequests[name])) return;
+    // As in etcd a new member's URLs are validated before the caller is authorized.
+    const error = name === "memberAdd" ? refusalOfAdding(...this.#call.request()) : null;
+    if (error !== null) this.#call.fail(error);
+    else
+      this.#authorizer.ifAdministrator(() =>
+        this.#cluster[name](...this.#call.idAndRequest(), this.#identities.tokenOf(this.#call.record)),
+      );
+  }
+
+  #tenantChange(): void {
+    if (!this.#call.requireWellFormed(TenantChangeRequestDescriptor)) return;
+    this.#authorizer.ifAdministrator(() => {
+      const { callId, caller } = this.#call.record;
+      this.#server.core.tenants.change(callId, caller, ...this.#call.request());
+    });
+  }
+
+  #localCall(request: MessageDescriptor): void {
+    if (this.#call.requireWellFormed(request)) this.#call.serveLocally();
+  }
+
+  #linearizableCall(request: MessageDescriptor): void {
+    if (this.#call.requireWellFormed(request)) this.#call.readLinearizable();
+  }
+
+  #proposeCall(request: MessageDescriptor, field: number): void {
+    if (this.#call.requireWellFormed(request)) this.#call.propose(field);
+  }
+
+  #withPassword(name: "userAdd" | "changePassword", request: MessageDescriptor): void {
+    const { callId, caller } = this.#call.record;
+    if (this.#call.requireWellFormed(request)) this.#auth[name](callId, caller, ...this.#call.request());
+  }
+
+  #snapshot(): void {
+    if (!this.#call.requireWellFormed(SnapshotRequestDescriptor)) return;
+    this.#authorizer.ifAdministrator(() => {
+      if (!this.#server.snapshots.start(this.#call.record.callId)) this.#call.fail(new ErrTooManyRequests());
+    });
+  }
+
+  /** Locks and elections are served by the HTTP thread. */
+  #handOver(): void {
+    const error = this.#handedOver.start(this.#call.record);
+    if (error !== null) this.#call.fail(error);
+    else if (servedMethods[this.#call.record.method]!.serverStreams) this.#trackLeaderRequirement();
+  }
+}
