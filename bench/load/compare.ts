@@ -113,7 +113,7 @@ function printHead(options: BenchOptions, machine: Machine, h2load: string | nul
   if (options.members > 1) console.log(`clusters of ${options.members} members, all on this machine`);
   const { turns, warmupMs, measureMs, keys, valueBytes, seed } = options;
   console.log(`seed ${seed}; ${turns} turns of ${measureMs} ms after ${warmupMs} ms; ${keys} keys, ${valueBytes} B`);
-  console.log(`generators: load (native/core/examples/load); h2load: ${h2load ?? "not installed"}; autocannon`);
+  console.log(`generators: load (native/loadgen); h2load: ${h2load ?? "not installed"}; autocannon`);
   console.log(`fio: ${toolVersion("fio") ?? "not installed"}`);
   if (isMemoryFileSystem(options.folder)) console.log(`${options.folder} is in memory: disk figures mean nothing`);
   console.log();

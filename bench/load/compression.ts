@@ -24,7 +24,7 @@ const { values } = parseArgs({
     turns: { type: "string", default: "6" },
     nodes: { type: "string", default: "4000" },
     puts: { type: "boolean", default: false },
-    load: { type: "string", default: join(packageRoot, "native", "target", "release", "examples", "load") },
+    load: { type: "string", default: join(packageRoot, "native", "target", "release", "load") },
     folder: { type: "string", default: tmpdir() },
   },
 });

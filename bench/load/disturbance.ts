@@ -56,7 +56,7 @@ export const commonOptions = {
   servers: { type: "string", default: "ours,etcd" },
   turns: { type: "string", default: "3" },
   rate: { type: "string", default: "2000" },
-  load: { type: "string", default: join(packageRoot, "native", "target", "release", "examples", "load") },
+  load: { type: "string", default: join(packageRoot, "native", "target", "release", "load") },
   folder: { type: "string", default: tmpdir() },
 } as const;
 

@@ -1,6 +1,6 @@
 /**
  * The load generators, each run as a program of its own:
- * load (native/core/examples/load, ours), h2load (where installed), autocannon (for the JSON gateway).
+ * load (native/loadgen, ours), h2load (where installed), autocannon (for the JSON gateway).
  */
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -58,7 +58,7 @@ export interface LoadSettings {
   readonly folder: string;
   /** The measured time ends when this file is gone, and after `measureMs` at the latest. */
   readonly whileFile?: string;
-  /** Gets when each success was due and when it was answered; see native/core/examples/load. */
+  /** Gets when each success was due and when it was answered; see native/loadgen. */
   readonly timelineFile?: string;
 }
 

@@ -1,4 +1,4 @@
-/** The programs that the bench runs: our Rust examples, which are built when needed, and tools that may be absent. */
+/** The programs that the bench runs: our Rust programs, which are built when needed, and tools that may be absent. */
 import { execFile, execFileSync, spawnSync } from "node:child_process";
 import { delimiter, join } from "node:path";
 import { homedir } from "node:os";
@@ -9,20 +9,22 @@ import { packageRoot } from "../../src/platform/base/index.js";
 const outputBytesMax = 64 << 20;
 const run = promisify(execFile);
 
-/** Builds an example of native/core in release mode and returns its path. */
+/** Builds `load` (native/loadgen) or examples of native/core in release mode, and returns their paths. */
 export function buildExamples(names: readonly string[]): string[] {
   const native = join(packageRoot(), "native");
   const target = process.env["CARGO_TARGET_DIR"] ?? join(native, "target");
   const cargoBin = join(process.env["CARGO_HOME"] ?? join(homedir(), ".cargo"), "bin");
-  const args = ["build", "--release", "--locked", "--quiet", "-p", "etcd-core"];
-  const { status, error } = spawnSync("cargo", [...args, ...names.flatMap((name) => ["--example", name])], {
+  // Selecting both packages unifies their features, so that AWS-LC is not compiled a second time.
+  const args = ["build", "--release", "--locked", "--quiet", "-p", "etcd-core", "-p", "etcd-loadgen"];
+  const targets = names.flatMap((name) => [name === "load" ? "--bin" : "--example", name]);
+  const { status, error } = spawnSync("cargo", [...args, ...targets], {
     cwd: native,
     env: { ...process.env, CARGO_TARGET_DIR: target, PATH: `${process.env["PATH"] ?? ""}${delimiter}${cargoBin}` },
     stdio: ["ignore", 2, 2],
   });
   if (error !== undefined) throw new Error(`cargo, which builds the load generator: ${error.message}`);
   if (status !== 0) throw new Error("the build of the load generator failed, see above");
-  return names.map((name) => join(target, "release", "examples", name));
+  return names.map((name) => join(target, "release", name === "load" ? "" : "examples", name));
 }
 
 /** First line of a tool's version; null when it is not installed. */

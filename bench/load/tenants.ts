@@ -26,7 +26,7 @@ const { values, positionals } = parseArgs({
   options: {
     turns: { type: "string", default: "5" },
     seconds: { type: "string", default: "4" },
-    load: { type: "string", default: join(packageRoot, "native", "target", "release", "examples", "load") },
+    load: { type: "string", default: join(packageRoot, "native", "target", "release", "load") },
     folder: { type: "string", default: tmpdir() },
   },
 });

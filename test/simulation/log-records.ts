@@ -1,5 +1,5 @@
 /**
- * Records of the log as `src/storage/wal` hands them to its disk (native/core/src/wal/codec.rs describes the bytes),
+ * Records of the log as `src/storage/wal` hands them to its disk (native/core/src/wal/codec/ describes the bytes),
  * read for the twin of that disk; and the state that a log's records come to.
  */
 import { copyOf } from "../../src/platform/base/index.js";

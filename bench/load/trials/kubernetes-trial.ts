@@ -1,5 +1,5 @@
 /**
- * What a kube-apiserver asks for clusters of more and more nodes (native/core/examples/load/kubernetes), until the server
+ * What a kube-apiserver asks for clusters of more and more nodes (native/loadgen/src/kubernetes), until the server
  * is too slow for one.
  */
 import { IdleCheck } from "../generators.js";

@@ -1,4 +1,4 @@
-/** The generator's watchers (native/core/examples/load/watch.rs). */
+/** The generator's watchers (native/loadgen/src/watch.rs). */
 import { Commanded } from "./commanded.js";
 import type { Arena, LoadArguments } from "./trial.js";
 

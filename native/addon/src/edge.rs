@@ -6,7 +6,7 @@ use crate::wake::wake_function;
 use etcd_core::edge::{
     self, Address, Door, Limits, ListenError, Method, MethodKind, Tls, TlsSettings,
 };
-use etcd_core::mailbox::Mailbox;
+use etcd_core::queue::mailbox::Mailbox;
 use napi::bindgen_prelude::{
     AsyncTask, Error, Float64ArraySlice, Function, Result, Uint8Array, Uint8ArraySlice, Unknown,
 };

@@ -1,11 +1,11 @@
-//! Conversions for `etcd_core::large_files`.
+//! Conversions for `etcd_core::sys::large_files`.
 
-use etcd_core::large_files;
+use etcd_core::sys::large_files;
 use napi::bindgen_prelude::{AsyncTask, BigInt, Error, Result};
 use napi::{Env, Task};
 use napi_derive::napi;
 
-/// See `etcd_core::large_files::LeavingFile`.
+/// See `etcd_core::sys::large_files::LeavingFile`.
 #[napi]
 pub struct LeavingFile {
     file: Option<large_files::LeavingFile>,

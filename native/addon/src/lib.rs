@@ -1,21 +1,21 @@
 //! N-API conversions for `etcd-core`; no logic of its own.
 
 mod audit;
+mod bounded_write;
 mod client_call;
+mod crash_handler;
 mod datagram;
 mod dir_lock;
+mod dns;
 mod edge;
-mod environment;
-mod exit_now;
-mod fault_end;
-mod held_socket;
+mod exit;
+mod fd_socket;
 mod large_files;
+mod lmdb;
 mod mailbox;
 mod memory;
 mod memory_lock;
-mod names;
 mod password;
-mod patient_write;
 mod reads;
 mod tls_sockets;
 mod wake;

@@ -1,8 +1,8 @@
-//! Conversions for `etcd_core::mailbox`.
+//! Conversions for `etcd_core::queue::mailbox`.
 
 use crate::wake::wake_function;
-use etcd_core::byte_queue::BufferTooSmall;
-use etcd_core::mailbox::Mailbox;
+use etcd_core::queue::byte_queue::BufferTooSmall;
+use etcd_core::queue::mailbox::Mailbox;
 use napi::Env;
 use napi::bindgen_prelude::{Error, Function, Result, Uint8ArraySlice, Unknown};
 use napi_derive::napi;
@@ -46,7 +46,7 @@ impl MailboxDoor {
         self.mailbox.send(&bytes[..length as usize])
     }
 
-    /// See `etcd_core::mailbox`.
+    /// See `etcd_core::queue::mailbox`.
     #[napi]
     pub fn receive(&self, mut into: Uint8ArraySlice<'_>) -> f64 {
         // SAFETY: JavaScript runs on this thread and waits for us, so nobody else touches its buffer.

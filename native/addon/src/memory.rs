@@ -1,6 +1,6 @@
-//! Conversions for `etcd_core::memory` and `etcd_core::heaps`.
+//! Conversions for `etcd_core::sys::memory` and `etcd_core::sys::v8_heaps`.
 
-use etcd_core::heaps;
+use etcd_core::sys::v8_heaps;
 use napi::bindgen_prelude::{AsyncTask, Object};
 use napi::{Env, Result, Task};
 use napi_derive::napi;
@@ -8,16 +8,16 @@ use napi_derive::napi;
 /// Each thread that loads the addon has its heap collected by `collect_garbage`, as long as it lives.
 #[napi(module_exports)]
 pub fn enter_heap(_exports: Object<'_>, env: Env) -> Result<()> {
-    if let Some(heap) = heaps::enter() {
-        env.add_env_cleanup_hook(heap, heaps::leave)?;
+    if let Some(heap) = v8_heaps::enter() {
+        env.add_env_cleanup_hook(heap, v8_heaps::leave)?;
     }
     Ok(())
 }
 
-/// See `etcd_core::heaps::collect`.
+/// See `etcd_core::sys::v8_heaps::collect`.
 #[napi]
 pub fn collect_garbage() {
-    heaps::collect();
+    v8_heaps::collect();
 }
 
 /// Runs on a thread of libuv's pool, since it takes some milliseconds.
@@ -28,8 +28,8 @@ impl Task for ReleaseMemory {
     type JsValue = ();
 
     fn compute(&mut self) -> Result<()> {
-        etcd_core::memory::release_program();
-        etcd_core::memory::release_heap();
+        etcd_core::sys::memory::release_program();
+        etcd_core::sys::memory::release_heap();
         Ok(())
     }
 

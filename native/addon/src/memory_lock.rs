@@ -1,12 +1,12 @@
-//! Conversions for `etcd_core::memory_lock`.
+//! Conversions for `etcd_core::sys::memory_lock`.
 
-use etcd_core::memory_lock;
+use etcd_core::sys::memory_lock;
 use napi::bindgen_prelude::{AsyncTask, Error, Result};
 use napi::{Env, Task};
 use napi_derive::napi;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// See `etcd_core::memory_lock::MemoryLock`.
+/// See `etcd_core::sys::memory_lock::MemoryLock`.
 #[napi]
 pub struct MemoryLock {
     lock: Arc<Mutex<memory_lock::MemoryLock>>,

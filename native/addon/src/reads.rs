@@ -1,8 +1,10 @@
-//! Conversions for `etcd_core::reads`, and for `RecordFile` and `EtcdTree` of `etcd_core::environment`.
+//! Conversions for `etcd_core::lmdb::reads`, and for `RecordFile` and `EtcdTree` of `etcd_core::lmdb`.
 
-use etcd_core::environment::{self, Records};
-use etcd_core::mailbox::Mailbox;
-use etcd_core::reads::{self, Answer, Framed, Framing, Hash, HashRules, Kept, Named, Order, Slice};
+use etcd_core::lmdb::reads::{
+    self, Answer, Framed, Framing, Hash, HashRules, Kept, Named, Order, Slice,
+};
+use etcd_core::lmdb::{self, Records};
+use etcd_core::queue::mailbox::Mailbox;
 use napi::bindgen_prelude::{Error, Result, Uint8Array, Uint8ArraySlice};
 use napi_derive::napi;
 use std::mem;
@@ -12,14 +14,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// LMDB's file, open beside LMDB.
 #[napi]
 pub struct RecordFile {
-    file: Option<environment::RecordFile>,
+    file: Option<lmdb::RecordFile>,
 }
 
 #[napi]
 impl RecordFile {
     #[napi(factory)]
     pub fn open(path: String) -> Result<RecordFile> {
-        match environment::RecordFile::open(Path::new(&path)) {
+        match lmdb::RecordFile::open(Path::new(&path)) {
             Ok(file) => Ok(RecordFile { file: Some(file) }),
             Err(error) => Err(Error::from_reason(format!("open {path}: {error}"))),
         }
@@ -34,7 +36,7 @@ impl RecordFile {
         })
     }
 
-    /// See `etcd_core::environment::Fetch`.
+    /// See `etcd_core::lmdb::Fetch`.
     #[napi]
     pub fn fetch(&self, main: f64, sub: f64, number: u32, mailbox: u32) -> Result<()> {
         let Some(file) = &self.file else {
@@ -55,13 +57,13 @@ impl RecordFile {
     }
 }
 
-/// See `etcd_core::reads::page_waits`.
+/// See `etcd_core::lmdb::reads::page_waits`.
 #[napi]
 pub fn page_waits() -> f64 {
     reads::page_waits() as f64
 }
 
-/// See `etcd_core::reads::Hash`.
+/// See `etcd_core::lmdb::reads::Hash`.
 #[napi(object, use_nullable = true)]
 pub struct HashBounds {
     pub crc: u32,
@@ -69,7 +71,7 @@ pub struct HashBounds {
     pub end_revision: f64,
 }
 
-/// See `etcd_core::reads::Kept`.
+/// See `etcd_core::lmdb::reads::Kept`.
 #[napi]
 #[derive(Default)]
 pub struct KeptRevisions {
@@ -131,13 +133,13 @@ impl RecordState {
             return Err(Error::from_reason("the state of records was released"));
         };
         let tree = match first_page {
-            Some(number) => environment::EtcdTree::make(records, number as u64),
-            None => environment::EtcdTree::count(records),
+            Some(number) => lmdb::EtcdTree::make(records, number as u64),
+            None => lmdb::EtcdTree::count(records),
         };
         Ok(EtcdTree { tree: Some(tree) })
     }
 
-    /// CRC-32C over the records that count; see `etcd_core::reads::Hash`. It takes what is in `kept`.
+    /// CRC-32C over the records that count; see `etcd_core::lmdb::reads::Hash`. It takes what is in `kept`.
     #[napi]
     pub fn hash(
         &self,
@@ -159,7 +161,7 @@ impl RecordState {
     }
 }
 
-/// See `etcd_core::environment::TreeSize`.
+/// See `etcd_core::lmdb::TreeSize`.
 #[napi(object)]
 pub struct EtcdTreeSize {
     pub entries: f64,
@@ -171,10 +173,10 @@ pub struct EtcdTreeSize {
 /// So many leaves of LMDB's are counted at a time.
 const LEAVES_A_STEP: usize = 500;
 
-/// See `etcd_core::environment::EtcdTree`.
+/// See `etcd_core::lmdb::EtcdTree`.
 #[napi]
 pub struct EtcdTree {
-    tree: Option<environment::EtcdTree>,
+    tree: Option<lmdb::EtcdTree>,
 }
 
 #[napi]
@@ -205,7 +207,7 @@ impl EtcdTree {
         self.tree = None;
     }
 
-    fn open(&mut self) -> Result<&mut environment::EtcdTree> {
+    fn open(&mut self) -> Result<&mut lmdb::EtcdTree> {
         match &mut self.tree {
             Some(tree) => Ok(tree),
             None => Err(Error::from_reason("the tree was closed")),
@@ -213,11 +215,11 @@ impl EtcdTree {
     }
 }
 
-fn reason(fault: environment::Fault) -> Error {
+fn reason(fault: lmdb::Fault) -> Error {
     Error::from_reason(fault.to_string())
 }
 
-/// See `etcd_core::reads::Order`.
+/// See `etcd_core::lmdb::reads::Order`.
 #[napi(object, use_nullable = true)]
 pub struct ListOrder {
     pub field: u32,
@@ -247,7 +249,7 @@ impl ListAnswer {
         }
     }
 
-    /// The next slice; see `etcd_core::reads::Slice`.
+    /// The next slice; see `etcd_core::lmdb::reads::Slice`.
     #[napi]
     pub fn read(
         &mut self,
@@ -282,7 +284,7 @@ impl ListAnswer {
     }
 }
 
-/// See `etcd_core::reads::Framed`.
+/// See `etcd_core::lmdb::reads::Framed`.
 #[napi]
 #[derive(Default)]
 pub struct FramedRecords {
@@ -296,7 +298,7 @@ impl FramedRecords {
         FramedRecords::default()
     }
 
-    /// See `etcd_core::reads::Framing`.
+    /// See `etcd_core::lmdb::reads::Framing`.
     #[napi]
     pub fn read(
         &self,

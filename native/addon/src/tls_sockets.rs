@@ -1,9 +1,9 @@
-//! Conversions for `etcd_core::tls_sockets`.
+//! Conversions for `etcd_core::tls::sockets`.
 
 use crate::edge::{TlsRules, listen_error, tls_settings};
 use crate::wake::wake_function;
 use etcd_core::edge::Address;
-use etcd_core::tls_sockets::{self, Accepted, Destination, DialRules, Failed, Rejected};
+use etcd_core::tls::sockets::{self, Accepted, Destination, DialRules, Failed, Rejected};
 use napi::Env;
 use napi::bindgen_prelude::{Buffer, Error, Function, Result, Unknown};
 use napi_derive::napi;
@@ -74,13 +74,13 @@ impl TlsDialConfig {
 
 #[napi]
 pub fn system_roots() -> Buffer {
-    etcd_core::x509::system_roots_pem().into()
+    etcd_core::tls::x509::system_roots_pem().into()
 }
 
 /// Running sockets.
 #[napi]
 pub struct TlsSocketsDoor {
-    sockets: Arc<tls_sockets::TlsSockets>,
+    sockets: Arc<sockets::TlsSockets>,
 }
 
 #[napi]
@@ -92,7 +92,7 @@ impl TlsSocketsDoor {
         listening: Option<TlsRules>,
         on_wake: Function<'_, (), Unknown<'static>>,
     ) -> Result<TlsSocketsDoor> {
-        let slot: Arc<OnceLock<Weak<tls_sockets::TlsSockets>>> = Arc::default();
+        let slot: Arc<OnceLock<Weak<sockets::TlsSockets>>> = Arc::default();
         let found = slot.clone();
         let forget = move || {
             if let Some(sockets) = found.get().and_then(Weak::upgrade) {
@@ -101,7 +101,7 @@ impl TlsSocketsDoor {
         };
         let wake = wake_function(&env, on_wake, forget)?;
         let listening = listening.map(tls_settings);
-        let sockets = tls_sockets::TlsSockets::start(listening.as_ref(), wake);
+        let sockets = sockets::TlsSockets::start(listening.as_ref(), wake);
         let sockets = Arc::new(sockets.map_err(Error::from_reason)?);
         // It was empty until now, so this cannot fail.
         let _ = slot.set(Arc::downgrade(&sockets));

@@ -1,48 +1,23 @@
-//! The parts of etcd-ts that talk to the hardware, in plain Rust.
+//! The native layer of etcd-ts: networking, disk I/O and operating system calls, in plain Rust.
 //!
-//! * [`audit`]: who has asked for what, a line a call, which nobody waits for.
-//! * [`byte_queue`]: bounded queues of records between threads, with one wake-up for many of them.
-//! * [`datagram`]: tells systemd that the server is ready, and its journal what it logs.
-//! * [`dir_lock`]: keeps a second process off a data folder.
-//! * [`edge`]: the gRPC front: HTTP/2, framing, deadlines; calls leave it in batches.
-//! * [`environment`]: the check of an LMDB file, the checksums in it, and its records beside LMDB.
-//! * [`exit_now`]: the end of a process that must not write any more.
-//! * [`heaps`]: the heaps of JavaScript threads, and their collection.
-//! * [`held_socket`]: sockets that need no file.
-//! * [`large_files`]: files and maps of gigabytes go without holding anybody up.
-//! * [`memory`]: memory that is held and not used is given back.
-//! * [`memory_lock`]: the database's file stays in memory.
-//! * [`names`]: host name resolution that tolerates DNS outages.
-//! * [`patient_write`]: writes to logs, which no reader can hold up.
-//! * [`reads`]: long reads of records, on threads of their own.
-//! * [`fault_end`]: a name for the end of a process whose database cannot be read.
-//! * [`tls_sockets`]: connections by TLS, as plain sockets.
-//! * [`wal`]: the write-ahead log: direct I/O, CRC chain, one fdatasync for all that waits.
-//! * [`x509`]: certificates, keys and revocation lists, by Go's rules.
-//! * [`mailbox`]: bounded byte queues between JavaScript threads.
+//! * [`audit`]: the audit log, one JSON line per client request, written asynchronously.
+//! * [`edge`]: the client-facing server: HTTP/2, gRPC framing, deadlines and HTTP/1.1 forwarding.
+//! * [`lmdb`]: direct access to the LMDB file: verification, compression, bulk loading and large reads.
+//! * [`password`]: bcrypt password hashes.
+//! * `protobuf`: an in-place reader of protobuf messages.
+//! * [`queue`]: bounded queues between threads.
+//! * [`sys`]: helpers for the operating system and V8.
+//! * [`tls`]: TLS for clients and peers, and X.509 validation.
+//! * [`wal`]: the write-ahead log, with direct I/O, chained CRCs and group commit.
 //!
-//! Nothing here knows of N-API; the `addon` crate only converts.
+//! This crate does not depend on N-API. The `addon` crate contains the bindings.
 
 pub mod audit;
-pub mod byte_queue;
-pub mod datagram;
-pub mod dir_lock;
 pub mod edge;
-pub mod environment;
-pub mod exit_now;
-pub mod fault_end;
-pub mod heaps;
-pub mod held_socket;
-pub mod large_files;
-pub mod mailbox;
-pub mod memory;
-pub mod memory_lock;
-pub mod names;
+pub mod lmdb;
 pub mod password;
-pub mod patient_write;
-mod priority;
 mod protobuf;
-pub mod reads;
-pub mod tls_sockets;
+pub mod queue;
+pub mod sys;
+pub mod tls;
 pub mod wal;
-pub mod x509;

@@ -41,7 +41,7 @@ export type StreamBody = (sink: BodySink) => void;
 /**
  * What an HTTP server sends before each message of a stream: its length. So the server may cut its chunks as it likes:
  * the edge takes them apart and gives the client each message as one chunk, whole at once, or without chunks to one of
- * HTTP/1.0 (native/core/src/edge/http_answer.rs).
+ * HTTP/1.0 (native/core/src/edge/http1/response.rs).
  */
 export function messageHead(messageBytes: number): Uint8Array {
   const head = Buffer.allocUnsafe(4);

@@ -1,5 +1,6 @@
 /**
- * Single datagrams to sockets of this machine, which `native/core/src/datagram.rs` sends: to systemd, and to its journal.
+ * Single datagrams to sockets of this machine, which `native/core/src/sys/datagram.rs` sends: to systemd, and to its
+ * journal.
  * Thread: any.
  */
 import { addon } from "./addon.js";

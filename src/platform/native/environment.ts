@@ -1,5 +1,5 @@
 /**
- * The check of an LMDB file and the checksums in it; `native/core/src/environment/` has the layout.
+ * The check of an LMDB file and the checksums in it; `native/core/src/lmdb/` has the layout.
  * Thread: any.
  */
 import { addon } from "./addon.js";

@@ -1,5 +1,5 @@
 /**
- * The end of a process whose database cannot be read through LMDB's map; `native/core/src/fault_end/` says how.
+ * The end of a process whose database cannot be read through LMDB's map; `native/core/src/sys/crash_handler/` says how.
  * Thread: main, once; it holds for all threads.
  */
 import { addon } from "./addon.js";

@@ -1,5 +1,5 @@
 /**
- * Unix sockets without a file; see `native/core/src/held_socket.rs`.
+ * Unix sockets without a file; see `native/core/src/sys/fd_socket.rs`.
  * Thread: any.
  */
 import { addon } from "./addon.js";

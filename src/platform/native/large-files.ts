@@ -1,6 +1,6 @@
 /**
  * Large files go piece by piece, since at once they would hold up the log's flushes and every thread that wants memory;
- * `native/core/src/large_files.rs` says how.
+ * `native/core/src/sys/large_files.rs` says how.
  * Thread: any.
  */
 import { rm } from "node:fs/promises";

@@ -1,5 +1,5 @@
 /**
- * Keeps the pages of a mapped file in memory; `native/core/src/memory_lock.rs` says how.
+ * Keeps the pages of a mapped file in memory; `native/core/src/sys/memory_lock.rs` says how.
  * Thread: any.
  */
 import { addon } from "./addon.js";

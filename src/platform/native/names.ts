@@ -1,4 +1,4 @@
-/** Host name resolution outside libuv's thread pool; `native/core/src/names.rs` describes it. Thread: main. */
+/** Host name resolution outside libuv's thread pool; `native/core/src/sys/dns.rs` describes it. Thread: main. */
 import { isIP } from "node:net";
 import { addon } from "./addon.js";
 

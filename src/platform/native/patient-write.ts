@@ -1,5 +1,5 @@
 /**
- * Writes that no reader can hold up, for logs; `native/core/src/patient_write.rs` says how.
+ * Writes that no reader can hold up, for logs; `native/core/src/sys/bounded_write.rs` says how.
  * Thread: any.
  */
 import { addon } from "./addon.js";

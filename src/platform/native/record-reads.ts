@@ -1,6 +1,6 @@
 /**
- * Records as native code reads them from LMDB's file: long reads by threads of its own (`native/core/src/reads/` has the
- * layout), and files of etcd's, made on the caller's.
+ * Records as native code reads them from LMDB's file: long reads by threads of its own (`native/core/src/lmdb/reads/`
+ * has the layout), and files of etcd's, made on the caller's.
  *
  *   const state = file.newest();                      // while LMDB holds a read transaction of that state
  *   const answer = newListAnswer(callId, order);
@@ -132,7 +132,7 @@ export const pageWaits = (): number => native.pageWaits();
 export const noRecords: RecordState = new native.RecordState();
 
 const wordsEach = 3;
-/** In place of a revision's upper half: `RECORD` and `FIELDS` of native/core/src/reads/named.rs. */
+/** In place of a revision's upper half: `RECORD` and `FIELDS` of native/core/src/lmdb/reads/record_refs.rs. */
 const recordMark = 0xffff_ffff;
 const fieldsMark = 0xffff_fffe;
 

@@ -1,4 +1,4 @@
-/** When lists of revoked certificates run out. Whom they name is read in `native/core/src/edge/tls/`. */
+/** When lists of revoked certificates run out. Whom they name is read in `native/core/src/tls/`. */
 import { tag } from "./x509.js";
 
 const pemLists = /-----BEGIN X509 CRL-----([^-]*)-----END X509 CRL-----/g;

@@ -3,7 +3,7 @@
  * `checks` says with each transaction what each bucket holds: how many entries, and the sum of their checksums. A bit
  * that flips is noticed by the first, an entry that is lost or stale by the second. Nothing of it leaves the backend.
  *
- * Everything is checked at start, by `native/core/src/environment/`, which has the layout; each value again when it is
+ * Everything is checked at start, by `native/core/src/lmdb/`, which has the layout; each value again when it is
  * read. `consistent_index` and `term` of `meta`, written with each transaction, are outside its digest: the index is
  * repeated beside the digests.
  */

@@ -1,6 +1,6 @@
 /**
  * Gives the plain values of stored records that have passed their checksum. Compressed ones, whose form
- * `native/core/src/environment/compression/` has, are expanded into memory that the next one reuses.
+ * `native/core/src/lmdb/compression/` has, are expanded into memory that the next one reuses.
  */
 import { expandRecord, plainLength } from "../../platform/native/index.js";
 import { checksumBytes } from "./checks.js";

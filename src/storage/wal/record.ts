@@ -1,5 +1,5 @@
 /**
- * Records of the log, built in place and read back. `native/core/src/wal/codec.rs` is the twin and
+ * Records of the log, built in place and read back. `native/core/src/wal/codec/` is the twin and
  * describes the bytes; checksums are its business.
  *
  * Thread: the log's owner. A writer allocates nothing a record once its buffer has grown.

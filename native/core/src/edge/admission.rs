@@ -6,11 +6,11 @@
 
 use super::Tls;
 use super::batch::{call_kind, put_metadata, tag};
+use super::http1::splice::Side;
 use super::server::Server;
 use super::socket::Socket;
-use super::splice::Side;
-use super::tls::{Arrival, Handshakes, Outcome, Rejected};
-use super::traffic::Client;
+use super::socket_io::Client;
+use crate::tls::{Arrival, Handshakes, Outcome, Rejected};
 
 /// Accepted at once; more wait a turn.
 const ACCEPTS_MAX: usize = 256;
@@ -169,8 +169,8 @@ mod tests {
     use super::*;
     use crate::edge::connection::Connection;
     use crate::edge::server::PREFACE_WITHIN;
+    use crate::edge::socket_io::Peer;
     use crate::edge::tests::server;
-    use crate::edge::traffic::Peer;
     use mio::net::UnixStream;
 
     #[test]

@@ -5,7 +5,7 @@
 //! meets no other call.
 
 use super::call_stats::Facts;
-use super::outgoing::Outgoing;
+use super::send_buffer::Outgoing;
 use std::collections::VecDeque;
 
 const INDEX_BITS: u32 = 20;
@@ -87,7 +87,7 @@ pub struct Call {
     pub shown: Vec<u8>,
     /// When its header fields came, in microseconds of the edge's clock.
     pub began: u64,
-    /// It is a request of plain HTTP, see `relay.rs`.
+    /// It is a request of plain HTTP, see `http1/relay.rs`.
     pub is_plain: bool,
     /// The client has ended its side.
     pub remote_closed: bool,

@@ -5,11 +5,11 @@
 //! is one that a server with any settings takes.
 
 use super::connection::unpadded;
-use super::field::Field;
 use super::frame::{
     self, HEADER_BYTES, Header, PAYLOAD_BYTES_MAX, PREFACE, WINDOW_DEFAULT, flag, kind, setting,
 };
 use super::grpc;
+use super::header_field::Field;
 use super::hpack::{Decoder, Sink};
 use super::send::{Block, put_data};
 use std::io::{BufReader, Error, ErrorKind, Read, Result, Write};

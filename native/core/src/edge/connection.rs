@@ -2,7 +2,7 @@
 //! holds what the socket shall take.
 //!
 //! The parts: frames (here), settings and windows (`settings.rs`), requests (`request.rs`), messages coming in (`receive.rs`), replies going out
-//! (`send.rs`), pings and the way to the end (`health.rs`).
+//! (`send.rs`), pings and the way to the end (`keepalive.rs`).
 //!
 //! Invariants: `streams` holds exactly the calls under way of this connection. Whatever a client does, this
 //! holds at most `assembly_bytes_max` of messages that are not whole, `deferred_bytes_max` and a window of whole ones
@@ -17,9 +17,9 @@ use super::context::Context;
 use super::counters::Counters;
 use super::frame::{self, Fatal, HEADER_BYTES, Header, Reason, flag, kind, setting};
 use super::grpc::code;
-use super::health::Health;
 use super::hpack::Decoder;
-use super::relay::Spoken;
+use super::http1::relay::Spoken;
+use super::keepalive::Health;
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasherDefault, Hasher};
 

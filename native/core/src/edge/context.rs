@@ -4,8 +4,8 @@ use super::batch::{CallRecord, call_kind};
 use super::call_table::{Call, CallTable, MethodKind};
 use super::counters::Counters;
 use super::deadlines::Deadlines;
-use super::field::Paths;
-use super::head::Head;
+use super::header_field::Paths;
+use super::request_headers::Head;
 use crate::audit::Lines;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -94,7 +94,7 @@ pub struct Context {
     pub chance: u64,
     /// Call records made in this turn.
     pub records: Vec<u8>,
-    /// Requests of plain HTTP for which there is something to do, see `relay.rs`.
+    /// Requests of plain HTTP for which there is something to do, see `http1/relay.rs`.
     pub relayed: Vec<u32>,
     /// The head of the request being read.
     pub head: Head,

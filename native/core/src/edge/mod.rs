@@ -1,12 +1,12 @@
 //! The gRPC edge: HTTP/2 with prior knowledge and gRPC's framing on one thread of its own.
 //!
 //! Calls leave it in batches for JavaScript (`batch.rs`), replies come back in batches from any JavaScript
-//! thread. Anything that is not HTTP/2 on the same port is spliced to the HTTP server (`splice.rs`).
+//! thread. Anything that is not HTTP/2 on the same port is spliced to the HTTP server (`http1/splice.rs`).
 //!
-//! HTTP/2 by ALPN carries plain HTTP as well (`relay.rs`).
+//! HTTP/2 by ALPN carries plain HTTP as well (`http1/relay.rs`).
 //!
-//! From the outside in: `server.rs`, `admission.rs`, `traffic.rs` and `replies.rs` (the loop over sockets) → `connection.rs` with
-//! `settings.rs`, `request.rs`, `receive.rs`, `send.rs` and `health.rs` (HTTP/2 and gRPC without I/O) → `hpack.rs`,
+//! From the outside in: `server.rs`, `admission.rs`, `socket_io.rs` and `replies.rs` (the loop over sockets) → `connection.rs` with
+//! `settings.rs`, `request.rs`, `receive.rs`, `send.rs` and `keepalive.rs` (HTTP/2 and gRPC without I/O) → `hpack.rs`,
 //! `frame.rs`, `grpc.rs` (formats).
 //! `shared.rs` is all that JavaScript's threads touch. `client_call.rs` speaks the same protocol from the other side.
 //!
@@ -14,7 +14,7 @@
 //! for what one connection may hold.
 
 mod admission;
-mod audited;
+mod audit_events;
 mod base64;
 mod batch;
 mod call_stats;
@@ -24,34 +24,30 @@ mod connection;
 mod context;
 mod counters;
 mod deadlines;
-mod field;
 mod frame;
 mod grpc;
-mod head;
-mod health;
+mod header_field;
 mod hpack;
-mod http_answer;
-mod http_body;
-mod http_head;
+mod http1;
 mod huffman;
 mod inflate;
-mod outgoing;
+mod keepalive;
 mod receive;
-mod relay;
 mod replies;
 mod request;
+mod request_headers;
 mod send;
+mod send_buffer;
 mod server;
 mod settings;
 mod shared;
 pub(crate) mod socket;
-mod splice;
+mod socket_io;
 #[cfg(test)]
 mod tests;
-pub(crate) mod tls;
-mod traced;
-mod traffic;
+mod trace_sampling;
 
+pub use crate::tls::Settings as TlsSettings;
 pub use batch::{REPLY_HEADER_BYTES, reply_kind, seal_reply};
 pub use call_table::MethodKind;
 pub use context::{Limits, Method};
@@ -60,10 +56,10 @@ pub use shared::{
     gateway_submit, pending_reply_bytes, reply_batch, reply_to_call, set_gateway_mailbox,
 };
 pub use socket::{Address, ListenError};
-pub use tls::Settings as TlsSettings;
 
 use crate::audit::{Audit, Lines};
-use crate::byte_queue::BufferTooSmall;
+use crate::queue::byte_queue::BufferTooSmall;
+use crate::tls::{Handshakes, Rules, RulesDoor};
 use context::Context;
 use mio::{Poll, Token, Waker};
 use server::{Server, WAKER_TOKEN};
@@ -73,7 +69,6 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
-use tls::{Handshakes, Rules, RulesDoor};
 
 const HANDSHAKE_THREADS_MAX: usize = 4;
 /// By ALPN.

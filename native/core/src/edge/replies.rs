@@ -4,7 +4,7 @@
 use super::batch::{REPLY_HEADER_BYTES, ReplyRecord, reply_kind};
 use super::call_stats::add_facts;
 use super::server::{Server, mark};
-use super::traffic::{LIVE, Peer};
+use super::socket_io::{LIVE, Peer};
 
 /// Of the bulk of replies one turn takes so many bytes, and as many as make so many clients dirty (each is a system
 /// call): about 2 ms, so that prompt replies and requests do not wait longer for it.

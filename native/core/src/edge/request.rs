@@ -5,13 +5,13 @@ use super::batch::{call_flag, call_kind, put_metadata, tag};
 use super::call_table::MethodKind;
 use super::connection::Connection;
 use super::context::Context;
-use super::field::{Coding, UNKNOWN_METHOD};
 use super::frame::{self, Fatal, Reason};
 use super::grpc::{self, code};
-use super::head::{Head, HeadSink, TokenFrom};
+use super::header_field::{Coding, UNKNOWN_METHOD};
 use super::hpack::Fault;
-use super::relay::Spoken;
-use super::traced::is_traced;
+use super::http1::relay::Spoken;
+use super::request_headers::{Head, HeadSink, TokenFrom};
+use super::trace_sampling::is_traced;
 
 /// Why a request does not become a call.
 enum Refusal {

@@ -10,7 +10,7 @@ use super::connection::{Connection, Encoder};
 use super::context::Context;
 use super::frame::{self, PAYLOAD_BYTES_MAX, Reason, flag, kind};
 use super::grpc::{self, PREFIX_BYTES, code};
-use super::outgoing::Outgoing;
+use super::send_buffer::Outgoing;
 
 /// A status message is cut so that its header block fits one frame.
 const STATUS_TEXT_BYTES_MAX: usize = 12_000;

@@ -7,12 +7,12 @@
 use super::Door;
 use super::batch::call_kind;
 use super::context::Context;
-use super::health::Verdict;
+use super::http1::splice::Side;
+use super::keepalive::Verdict;
 use super::shared::{self, Shared};
 use super::socket::{Listener, Socket};
-use super::splice::Side;
-use super::tls::Handshakes;
-use super::traffic::{BUFFER_BYTES, Client, Peer};
+use super::socket_io::{BUFFER_BYTES, Client, Peer};
+use crate::tls::Handshakes;
 use mio::event::Event;
 use mio::{Events, Poll, Token};
 use std::collections::HashMap;

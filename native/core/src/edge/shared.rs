@@ -2,8 +2,8 @@
 
 use super::batch::{GATEWAY_CALL_BIT, peek};
 use super::counters::Counters;
-use crate::byte_queue::ByteQueue;
-use crate::mailbox::Mailbox;
+use crate::queue::byte_queue::ByteQueue;
+use crate::queue::mailbox::Mailbox;
 use mio::Waker;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};

@@ -1,7 +1,7 @@
 //! Sockets: listening ones, and accepted ones of any kind.
 
-use super::relay::Tunnel;
-use super::tls::TlsStream;
+use super::http1::relay::Tunnel;
+use crate::tls::TlsStream;
 use mio::event::Source;
 use mio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use mio::{Interest, Registry, Token};

@@ -7,7 +7,7 @@ use std::thread::{self, JoinHandle};
 use super::codec::{BLOCK_BYTES, Chain, HardState, SnapshotMark, padded, seal};
 use super::disk::{Access, Disk};
 use super::error::WalError;
-use super::prepare::{
+use super::preallocate::{
     self, OpenSegment, Plan, Spares, make_segment, open_for_writing, write_zeros,
 };
 use super::replay::Replay;
@@ -155,7 +155,7 @@ impl Wal {
         let spawn = |name: &str| thread::Builder::new().name(name.to_owned());
         let for_preparer = shared.clone();
         let preparer = spawn("wal-prepare")
-            .spawn(move || prepare::run(&for_preparer))
+            .spawn(move || preallocate::run(&for_preparer))
             .map_err(WalError::io("start thread for", &dir))?;
         let (for_writer, its_own) = (shared.clone(), Arc::new(Mutex::new(writer)));
         let writer_state = its_own.clone();

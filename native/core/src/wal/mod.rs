@@ -16,7 +16,7 @@ mod codec;
 mod disk;
 mod error;
 mod log;
-mod prepare;
+mod preallocate;
 mod replay;
 mod scan;
 mod segment;

@@ -14,7 +14,7 @@ use super::aligned::AlignedBuffer;
 use super::codec::{BATCH_HEAD_BYTES, BLOCK_BYTES};
 use super::disk::Disk;
 use super::error::WalError;
-use super::prepare::Spares;
+use super::preallocate::Spares;
 use super::stats::Stats;
 
 /// A buffer starts with this size and doubles up to `batch_bytes_max`.

@@ -12,7 +12,7 @@ use super::codec::{
     BATCH_HEAD_BYTES, Chain, Kind, Malformed, RECORD_BYTES_MAX, for_each_record, padded, seal,
 };
 use super::error::WalError;
-use super::prepare::{OpenSegment, Released, write_zeros};
+use super::preallocate::{OpenSegment, Released, write_zeros};
 use super::scan::UsedSegment;
 use super::shared::{Chunk, Shared, Work, lock};
 use super::state::LogState;

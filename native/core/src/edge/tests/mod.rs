@@ -1,9 +1,9 @@
 //! Tests of whole connections without sockets. Here: a connection, and a client that writes frames.
 
-mod bounds;
 mod calls;
+mod fuzz;
 mod hostile;
-mod random;
+mod limits;
 
 use crate::edge::batch::{ReplyRecord, call_kind, peek};
 use crate::edge::call_table::MethodKind;
@@ -273,10 +273,10 @@ pub fn framed(message: &[u8]) -> Vec<u8> {
 struct Fields(Vec<(String, String)>);
 
 impl Sink for Fields {
-    fn classify(&self, _: &[u8], _: &[u8]) -> crate::edge::field::Field {
-        crate::edge::field::Field::Other
+    fn classify(&self, _: &[u8], _: &[u8]) -> crate::edge::header_field::Field {
+        crate::edge::header_field::Field::Other
     }
-    fn field(&mut self, _: crate::edge::field::Field, name: &[u8], value: &[u8]) {
+    fn field(&mut self, _: crate::edge::header_field::Field, name: &[u8], value: &[u8]) {
         let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("UTF-8");
         self.0.push((text(name), text(value)));
     }

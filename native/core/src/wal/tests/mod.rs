@@ -1,7 +1,7 @@
 //! Tests of the whole log on a disk in memory.
 
+mod corruption;
 mod crash;
-mod damage;
 mod log;
 mod mem_disk;
 mod model;

@@ -1,0 +1,21 @@
+//! Conversions for `etcd_core::sys::dns`.
+
+use napi::bindgen_prelude::{Env, Error, Object, Result};
+use napi_derive::napi;
+
+/// Returns a promise of the host's addresses. It waits on a thread of its own, never on libuv's pool.
+#[napi]
+pub fn resolve_host(env: &Env, host: String) -> Result<Object<'_>> {
+    let (deferred, promise) = env.create_deferred()?;
+    let wait = move || match etcd_core::sys::dns::addresses_of(&host) {
+        Ok(addresses) => {
+            let texts: Vec<String> = addresses.iter().map(ToString::to_string).collect();
+            deferred.resolve(move |_| Ok(texts));
+        }
+        Err(error) => deferred.reject(Error::from_reason(format!("lookup {host}: {error}"))),
+    };
+    std::thread::Builder::new()
+        .name("resolve".into())
+        .spawn(wait)?;
+    Ok(promise)
+}

@@ -1,9 +1,0 @@
-//! Conversions for `etcd_core::patient_write`.
-
-use napi_derive::napi;
-
-/// Writes what an open file takes within `wait_ms`; returns how many bytes that were.
-#[napi]
-pub fn write_what_fits(file: i32, bytes: &[u8], wait_ms: i32) -> u32 {
-    etcd_core::patient_write::write_what_fits(file, bytes, wait_ms) as u32
-}

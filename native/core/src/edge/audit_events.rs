@@ -1,0 +1,201 @@
+//! Reports gRPC calls to the audit log.
+//!
+//! A request is summarized when it arrives, and the summary is kept in its call. A call with one request gets its line
+//! when it ends. The messages of a client's stream get theirs with the next response, because JavaScript has resolved
+//! the stream's token to a user by then.
+
+use super::batch::{ReplyRecord, tag};
+use super::call_stats::revision_of;
+use super::call_table::Call;
+use super::connection::Connection;
+use super::context::Context;
+use super::grpc::code;
+use super::request_headers::TokenFrom;
+use super::server::Server;
+use super::socket_io::Peer;
+use crate::audit;
+
+/// Maximum total size of the summaries of calls in flight. Beyond it, lines are written without a summary.
+const SUMMARY_BYTES_TOTAL_MAX: usize = 64 << 20;
+/// A stream's messages are logged without waiting for a response once their summaries reach this size.
+const STREAM_SUMMARY_BYTES_MAX: usize = 4096;
+
+impl Server {
+    /// Loads the data for these replies' lines into the CPU cache. In one loop the cache misses overlap.
+    pub(super) fn fetch_audited(&mut self, mut replies: &[u8]) {
+        if self.context.audit.is_none() {
+            return;
+        }
+        let mut sum = 0;
+        while let Some(record) = ReplyRecord::read(replies) {
+            replies = &replies[record.length..];
+            let Some(call) = self.context.calls.get(record.call_id) else {
+                continue;
+            };
+            sum ^= call.audit_summaries.first().unwrap_or(&0) ^ call.metadata.first().unwrap_or(&0);
+            if let Some(client) = &self.clients[call.connection as usize]
+                && let Peer::Http2(connection) = &client.peer
+            {
+                sum ^= connection.remote.as_bytes().first().unwrap_or(&0);
+            }
+        }
+        std::hint::black_box(sum);
+    }
+}
+
+impl Connection {
+    /// A whole request message has arrived.
+    pub(super) fn audit_message(&self, id: u32, message: &[u8], context: &mut Context) {
+        let Some(lines) = &context.audit else {
+            return;
+        };
+        let call = context.calls.at(id);
+        let before = call.audit_summaries.len();
+        let is_audited = lines
+            .rules()
+            .summarize(call.method, message, &mut call.audit_summaries);
+        let is_stream = call.kind.client_streams();
+        if !is_stream {
+            call.is_audit_done = !is_audited;
+            if context.audit_summary_bytes + call.audit_summaries.len() > SUMMARY_BYTES_TOTAL_MAX {
+                call.audit_summaries = Vec::new();
+            }
+        } else if is_audited {
+            call.audit_summaries.push(b'\n');
+        }
+        context.audit_summary_bytes += call.audit_summaries.len() - before;
+        let may_wait = call.audit_summaries.len() < STREAM_SUMMARY_BYTES_MAX
+            && context.audit_summary_bytes <= SUMMARY_BYTES_TOTAL_MAX
+            && !token_of(&call.metadata).is_empty();
+        if is_stream && !may_wait {
+            self.audit_stream_messages(id, context);
+        }
+    }
+
+    /// Writes the lines of the messages that a client's stream has sent since the last call.
+    pub(super) fn audit_stream_messages(&self, id: u32, context: &mut Context) {
+        let Some(lines) = &mut context.audit else {
+            return;
+        };
+        let call = context.calls.at(id);
+        if !call.kind.client_streams() {
+            return;
+        }
+        for summary in call.audit_summaries.split_inclusive(|&byte| byte == b'\n') {
+            lines.add(&self.audited(call, summary.trim_ascii_end()));
+        }
+        context.audit_summary_bytes -= call.audit_summaries.len();
+        call.audit_summaries.clear();
+        call.audit_summaries.shrink_to(STREAM_SUMMARY_BYTES_MAX);
+    }
+
+    /// A unary call is answered with `response`, or its last part, or any call has ended.
+    pub(super) fn audit_end(&self, id: u32, response: &[u8], code: u8, context: &mut Context) {
+        self.audit_stream_messages(id, context);
+        let Some(lines) = &mut context.audit else {
+            return;
+        };
+        let call = context.calls.at(id);
+        let is_normal_end_of_stream =
+            call.kind.client_streams() && matches!(code, code::OK | code::CANCELED);
+        if std::mem::replace(&mut call.is_audit_done, true)
+            || call.is_plain
+            || is_normal_end_of_stream
+        {
+            return;
+        }
+        // The header of a long response was in its first part.
+        let [.., revision] = call.part_facts;
+        lines.add(&audit::Call {
+            code: Some(code),
+            revision: revision.max(revision_of(response)),
+            took: context.now.saturating_sub(call.received.max(call.began)),
+            ..self.audited(call, &call.audit_summaries)
+        });
+        context.audit_summary_bytes -= call.audit_summaries.len();
+        call.audit_summaries.clear();
+    }
+
+    /// The request whose headers are in `context.head` was rejected before it became a call.
+    pub(super) fn audit_rejection(&self, code: u8, context: &mut Context) {
+        let Some(lines) = &mut context.audit else {
+            return;
+        };
+        let head = &context.head;
+        lines.add(&audit::Call {
+            method: head.method,
+            remote: &self.remote,
+            certificate: &self.common_name,
+            token: if head.token_from == TokenFrom::Nothing {
+                &[]
+            } else {
+                &head.token
+            },
+            summary: &[],
+            code: Some(code),
+            revision: 0,
+            took: 0,
+        });
+    }
+
+    fn audited<'a>(&'a self, call: &'a Call, summary: &'a [u8]) -> audit::Call<'a> {
+        audit::Call {
+            method: call.method,
+            remote: &self.remote,
+            certificate: &self.common_name,
+            token: token_of(&call.metadata),
+            summary,
+            code: None,
+            revision: 0,
+            took: 0,
+        }
+    }
+}
+
+/// The token among a call's metadata; empty without one.
+fn token_of(metadata: &[u8]) -> &[u8] {
+    let mut rest = metadata;
+    while let [found, _, low, high, after @ ..] = rest {
+        let length = usize::from(u16::from_le_bytes([*low, *high]));
+        if *found == tag::TOKEN {
+            return &after[..length];
+        }
+        rest = &after[length..];
+    }
+    &[]
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::audit::{Audit, Lines, Rules};
+    use crate::edge::batch::reply_kind;
+    use crate::edge::tests::Rig;
+
+    #[test]
+    fn a_long_answer_has_its_revision() {
+        let path = std::env::temp_dir().join(format!("audited-{}", std::process::id()));
+        let rules = Rules {
+            methods: vec![Some(("KV/Range".into(), 0))],
+            shapes: vec![vec![]],
+            prefixes: vec![],
+        };
+        let audit = Audit::open(path.clone(), 1 << 20, rules).expect("open");
+        let mut rig = Rig::new(|_| {});
+        rig.context.audit = Some(Lines::new(audit.clone()));
+        rig.unary(1, b"");
+        let id = rig.calls()[0];
+        let (header, record) = ([0x0a, 2, 0x18, 7], [0x12, 2, 0x18, 1]);
+        rig.reply(id, reply_kind::PART, 0, &[header, record].concat(), b"");
+        rig.reply(id, reply_kind::LAST_PART, 0, &record, b"");
+        rig.reply(id, reply_kind::END, 0, b"", b"");
+        rig.context.audit = None;
+        audit.close(std::time::Duration::from_secs(300));
+        assert_eq!(rig.context.audit_summary_bytes, 0);
+        let text = std::fs::read_to_string(&path).expect("read");
+        std::fs::remove_file(&path).expect("remove");
+        assert!(
+            text.contains("\"revision\":7") && text.lines().count() == 1,
+            "{text}"
+        );
+    }
+}

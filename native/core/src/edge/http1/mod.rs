@@ -1,0 +1,12 @@
+//! Forwards plain HTTP requests from the client port to the HTTP server, over HTTP/1.1 on a Unix socket.
+//!
+//! * `head.rs` parses and normalizes request heads, and `body.rs` finds the end of a message body.
+//! * `response.rs` converts responses to the client's HTTP version.
+//! * `splice.rs` proxies one HTTP/1.1 connection.
+//! * `relay.rs` passes non-gRPC requests that arrive over HTTP/2 through the same proxy.
+
+mod body;
+pub(super) mod head;
+pub(super) mod relay;
+mod response;
+pub(super) mod splice;

@@ -1,0 +1,367 @@
+//! Plain HTTP over HTTP/2, as clients choose it by ALPN: the JSON gateway, health checks and metrics.
+//!
+//! Each such request is a call that JavaScript is not told of, so that windows, bounds and ends are those of gRPC's
+//! streams. A client of its own stands for it, who speaks HTTP/1.1 by `splice.rs` and whose socket is memory: `Tunnel`.
+//! Whoever has something for the other side puts the call's ID into `Context::relayed`.
+
+use super::head::{head_end, lines};
+use super::response::field;
+use super::splice::{Security, Side, Splice};
+use crate::edge::admission::DESCRIPTORS_HTTP;
+use crate::edge::call_table::{End, Sending};
+use crate::edge::connection::Connection;
+use crate::edge::context::Context;
+use crate::edge::frame::{self, Reason, flag};
+use crate::edge::grpc::code;
+use crate::edge::request_headers::Head;
+use crate::edge::send::Block;
+use crate::edge::server::Server;
+use crate::edge::socket::Socket;
+use crate::edge::socket_io::{Client, LIVE, Peer};
+use std::io::{self, Read, Write};
+use std::mem;
+
+/// Of an answer so much waits in a tunnel at a time, and what is written at once beyond it.
+const ANSWER_BYTES: usize = 64 << 10;
+
+/// What is spoken over HTTP/2.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Spoken {
+    Grpc,
+    Http,
+    /// A request's content type tells.
+    Both,
+}
+
+/// The socket of a client that stands for a request.
+pub struct Tunnel {
+    call: u32,
+    /// Of the request, for the splice to read.
+    incoming: Vec<u8>,
+    /// Of the answer, as the splice has written it.
+    outgoing: Vec<u8>,
+    /// The answer's head has been taken, and all that comes is its body.
+    is_body: bool,
+    /// Nothing more comes out.
+    pub ended: bool,
+}
+
+/// A part of an answer.
+enum Piece {
+    Head(Vec<u8>),
+    Body(Vec<u8>),
+}
+
+impl Tunnel {
+    fn next_piece(&mut self) -> Option<Piece> {
+        if self.is_body {
+            let body = mem::take(&mut self.outgoing);
+            return (!body.is_empty()).then_some(Piece::Body(body));
+        }
+        let end = head_end(&self.outgoing, 0).ok()?;
+        let head: Vec<u8> = self.outgoing.drain(..end).collect();
+        // Behind one of leave to go on the answer's own follows.
+        self.is_body = status(&head)[0] != b'1';
+        Some(Piece::Head(head))
+    }
+}
+
+impl Read for Tunnel {
+    /// Never at an end: a client that is gone is dropped.
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let count = self.incoming.len().min(into.len());
+        if count == 0 {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
+        into[..count].copy_from_slice(&self.incoming[..count]);
+        self.incoming.drain(..count);
+        Ok(count)
+    }
+}
+
+impl Write for Tunnel {
+    /// All or nothing, so that a head comes whole.
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.outgoing.len() >= ANSWER_BYTES {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
+        self.outgoing.extend_from_slice(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// The three digits of an answer's status.
+fn status(head: &[u8]) -> &[u8] {
+    head.get(9..12).unwrap_or(b"500")
+}
+
+/// The request as HTTP/1.1 has it. What is wrong with it the splice finds out.
+fn request_text(head: &Head, context: &Context, ends: bool) -> Vec<u8> {
+    let method = if head.post {
+        b"POST"
+    } else {
+        head.http_method.as_slice()
+    };
+    let served = context.methods.get(usize::from(head.method));
+    let path = served.map_or(head.path.as_slice(), |method| method.path.as_bytes());
+    let mut text = [method, b" ", path, b" HTTP/1.1\r\n"].concat();
+    if head.hosts == 0 || !head.authority.is_empty() {
+        text.extend([b"host: ", head.authority.as_slice(), b"\r\n"].concat());
+    }
+    text.extend_from_slice(&head.http_fields);
+    if !ends {
+        text.extend_from_slice(b"transfer-encoding: chunked\r\n");
+    }
+    text.extend_from_slice(b"\r\n");
+    text
+}
+
+impl Connection {
+    /// Whether the request whose head has come is one of plain HTTP: etcd looks for gRPC's name in its content type.
+    pub(in crate::edge) fn is_plain(&self, head: &Head) -> bool {
+        let names_grpc = |text: &[u8]| text.windows(16).any(|part| part == b"application/grpc");
+        match self.spoken {
+            Spoken::Grpc => false,
+            Spoken::Http => true,
+            Spoken::Both => !head.grpc && !names_grpc(&head.content_type),
+        }
+    }
+
+    /// Begins a request of plain HTTP.
+    pub(in crate::edge) fn open_plain(&mut self, stream: u32, ends: bool, context: &mut Context) {
+        let (head, limits) = (&context.head, &context.limits);
+        if head.malformed || head.connection_header {
+            return self.reset(stream, Reason::Protocol, context);
+        }
+        if head.too_large() {
+            return self.reset(stream, Reason::FrameSize, context);
+        }
+        if self.streams.len() >= limits.concurrent_streams_max as usize
+            || self.held_bytes >= limits.held_bytes_max
+        {
+            return self.reset(stream, Reason::RefusedStream, context);
+        }
+        let text = request_text(head, context, ends);
+        let Some((id, call)) = context.calls.insert() else {
+            return self.reset(stream, Reason::RefusedStream, context);
+        };
+        call.connection = self.slot;
+        call.stream = stream;
+        call.is_plain = true;
+        call.receive_window = i64::from(context.limits.stream_window);
+        call.metadata = text;
+        call.remote_closed = ends;
+        call.message_complete = ends;
+        self.held_bytes += call.held_bytes();
+        self.streams.insert(stream, id);
+        context.relayed.push(id);
+    }
+
+    /// Bytes of a request's body have come.
+    pub(in crate::edge) fn plain_data(&mut self, id: u32, data: &[u8], context: &mut Context) {
+        let call = context.calls.at(id);
+        call.assembly.extend_from_slice(data);
+        let stream = call.stream;
+        self.assembly_bytes += data.len();
+        if self.assembles_too_much(context) {
+            return self.reset(stream, Reason::EnhanceYourCalm, context);
+        }
+        context.relayed.push(id);
+    }
+
+    /// What has come of a request's body since the last time, in chunks; the last one tells that this was all.
+    fn take_body(&mut self, id: u32, context: &mut Context) -> Vec<u8> {
+        let call = context.calls.at(id);
+        let body = mem::take(&mut call.assembly);
+        self.assembly_bytes -= body.len();
+        let mut chunks = Vec::new();
+        if !body.is_empty() {
+            chunks = [format!("{:x}\r\n", body.len()).as_bytes(), &body, b"\r\n"].concat();
+        }
+        call.receive_credit += body.len() as u32;
+        if call.remote_closed {
+            if !mem::replace(&mut call.message_complete, true) {
+                chunks.extend_from_slice(b"0\r\n\r\n");
+            }
+        } else if call.receive_credit >= context.limits.stream_window / 2 {
+            let credit = mem::take(&mut call.receive_credit);
+            call.receive_window += i64::from(credit);
+            frame::put_window_update(&mut self.out.bytes, call.stream, credit);
+        }
+        chunks
+    }
+
+    fn answer_plain(&mut self, id: u32, piece: &Piece, context: &mut Context) {
+        match piece {
+            Piece::Head(head) => self.put_plain_head(id, head, context),
+            Piece::Body(body) => {
+                context.calls.at(id).pending.extend(body);
+                self.waits(id, body.len(), context);
+            }
+        }
+    }
+
+    fn put_plain_head(&mut self, id: u32, head: &[u8], context: &mut Context) {
+        let call = context.calls.at(id);
+        let mut block = Block::default();
+        self.put_table_size(&mut block);
+        block.literal(&[0x08], status(head));
+        for (name, value) in lines(head).skip(1).filter_map(field) {
+            let name = name.to_ascii_lowercase();
+            if name != b"connection" {
+                block.named(0x00, &name, value);
+            }
+        }
+        call.headers_sent = status(head)[0] != b'1';
+        block.frame(&mut self.out.bytes, call.stream, flag::END_HEADERS);
+        self.health.sent();
+    }
+
+    /// Nothing more comes of an answer; `is_whole` tells whether that was all of it.
+    fn end_plain(&mut self, id: u32, is_whole: bool, context: &mut Context) {
+        let call = context.calls.at(id);
+        if !is_whole || !call.headers_sent {
+            let stream = call.stream;
+            return self.reset(stream, Reason::Internal, context);
+        }
+        let end = End {
+            code: code::OK,
+            text: Vec::new(),
+        };
+        if call.sending == Sending::Idle {
+            self.finish(id, &end, context);
+        } else {
+            call.end = Some(end);
+        }
+    }
+}
+
+impl Server {
+    /// Moves what has come for either side of the relayed requests.
+    pub(in crate::edge) fn relay(&mut self) {
+        for id in mem::take(&mut self.context.relayed) {
+            let is_there = self.context.calls.get(id).is_some();
+            match (self.relays.get(&id).copied(), is_there) {
+                (Some(slot), true) => self.relay_on(slot),
+                (Some(slot), false) => self.drop_client(slot),
+                (None, true) => self.begin_relay(id),
+                // It ended in the turn in which it came.
+                (None, false) => {}
+            }
+        }
+    }
+
+    fn begin_relay(&mut self, id: u32) {
+        if self.descriptors() + DESCRIPTORS_HTTP > self.context.limits.descriptors_max {
+            return self.reset_call(id, Reason::RefusedStream);
+        }
+        let call = self.context.calls.at(id);
+        let client = self.clients[call.connection as usize].as_ref().expect(LIVE);
+        let security = if client.common_name.is_empty() {
+            Security::Secure
+        } else {
+            Security::Named
+        };
+        self.http_bytes += call.metadata.len();
+        let (remote, door) = (client.remote.clone(), client.door);
+        let splice = Splice::relayed(call.metadata.clone(), security, remote.clone());
+        let tunnel = Tunnel {
+            call: id,
+            incoming: Vec::new(),
+            outgoing: Vec::new(),
+            is_body: false,
+            ended: false,
+        };
+        let mut client = Client::new(Socket::Relay(Box::new(tunnel)), remote, door);
+        client.peer = Peer::Http1(Box::new(splice));
+        let slot = self.free_slot();
+        self.clients[slot as usize] = Some(client);
+        self.relays.insert(id, slot);
+        self.relay_on(slot);
+        self.read_again(slot);
+    }
+
+    /// Gives the client that stands for a request what has come of that, and the stream what has come of the answer.
+    pub(in crate::edge) fn relay_on(&mut self, slot: u32) {
+        let Some(client) = self.clients[slot as usize].as_mut() else {
+            return;
+        };
+        let (Socket::Relay(tunnel), Peer::Http1(splice)) = (&mut client.socket, &client.peer)
+        else {
+            return;
+        };
+        let id = tunnel.call;
+        // Without its call it is about to be dropped.
+        let Some(call) = self.context.calls.get(id) else {
+            return;
+        };
+        let owner = call.connection;
+        let has_room = call.pending_bytes() < self.context.limits.writable_bytes;
+        call.notify = !has_room;
+        let mut pieces = Vec::new();
+        if has_room {
+            pieces.extend(std::iter::from_fn(|| tunnel.next_piece()));
+        }
+        let is_over = tunnel.ended && tunnel.outgoing.is_empty();
+        let (is_whole, wants_body) = (splice.is_whole(), tunnel.incoming.is_empty());
+        let Some(Peer::Http2(connection)) = self.clients[owner as usize]
+            .as_mut()
+            .map(|client| &mut client.peer)
+        else {
+            return;
+        };
+        let mut body = Vec::new();
+        if wants_body {
+            body = connection.take_body(id, &mut self.context);
+        }
+        for piece in &pieces {
+            connection.answer_plain(id, piece, &mut self.context);
+        }
+        if is_over {
+            connection.end_plain(id, is_whole, &mut self.context);
+        }
+        self.mark_dirty(owner);
+        if !pieces.is_empty() || !body.is_empty() {
+            self.feed(slot, body);
+        }
+    }
+
+    fn feed(&mut self, slot: u32, body: Vec<u8>) {
+        let client = self.clients[slot as usize].as_mut().expect(LIVE);
+        if let (Socket::Relay(tunnel), Peer::Http1(splice)) = (&mut client.socket, &mut client.peer)
+        {
+            tunnel.incoming.extend(body);
+            splice.ready(Side::Client, false);
+        }
+        self.read_again(slot);
+    }
+
+    /// The client that stood for a request is gone; if its call is there still, nobody answers that any more.
+    pub(in crate::edge) fn relay_ended(&mut self, tunnel: &Tunnel) {
+        self.relays.remove(&tunnel.call);
+        if self.context.calls.get(tunnel.call).is_some() {
+            self.reset_call(tunnel.call, Reason::Internal);
+        }
+    }
+
+    fn reset_call(&mut self, id: u32, reason: Reason) {
+        let call = self.context.calls.at(id);
+        let (owner, stream) = (call.connection, call.stream);
+        if let Some(Client {
+            peer: Peer::Http2(connection),
+            ..
+        }) = self.clients[owner as usize].as_mut()
+        {
+            connection.reset(stream, reason, &mut self.context);
+        }
+        self.mark_dirty(owner);
+    }
+}
+
+#[cfg(test)]
+#[path = "tests/relay.rs"]
+mod tests;

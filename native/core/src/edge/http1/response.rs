@@ -1,0 +1,392 @@
+//! An answer of the HTTP server's on its way to the client, in the client's version of HTTP.
+//!
+//! A body whose length is known passes as it is. A stream comes in chunks whose bounds mean nothing, since the HTTP
+//! server cuts them as its buffers have it; in them stand messages, each behind its length in four bytes, as
+//! `messageHead` in src/api/http/exchange.ts writes it. The client gets each message as one chunk, whose end follows the
+//! message's last byte at once. HTTP/1.0 has no chunks: there the messages follow each other up to the connection's end.
+
+use super::body::{Body, Malformed};
+use super::head::{Request, has_token, head_end, length, lines};
+
+/// An answer, as far as it has come.
+pub struct Answer {
+    /// The request had the method HEAD.
+    is_head: bool,
+    /// The client speaks HTTP/1.0.
+    is_old: bool,
+    /// The connection ends with it.
+    closes: bool,
+    part: Part,
+}
+
+/// What is to come next.
+enum Part {
+    /// The head, of which these bytes are there.
+    Head(Vec<u8>),
+    Body(Body),
+    Stream(Body, Messages),
+    /// The connection is a WebSocket's from here on.
+    Raw,
+}
+
+impl Answer {
+    pub fn new(request: &Request) -> Answer {
+        Answer {
+            is_head: request.is_head,
+            is_old: request.is_old,
+            closes: request.closes,
+            part: Part::Head(Vec::new()),
+        }
+    }
+
+    /// Whether the connection ends with it, as far as is known.
+    pub fn closes(&self) -> bool {
+        self.closes
+    }
+
+    /// The client has got nothing of it yet.
+    pub fn is_unbegun(&self) -> bool {
+        matches!(self.part, Part::Head(_))
+    }
+
+    pub fn is_done(&self) -> bool {
+        match &self.part {
+            Part::Body(body) | Part::Stream(body, _) => body.is_done(),
+            Part::Head(_) | Part::Raw => false,
+        }
+    }
+
+    pub fn is_raw(&self) -> bool {
+        matches!(self.part, Part::Raw)
+    }
+
+    /// How many of the HTTP server's bytes belong to it; what they are to the client goes to `out`.
+    pub fn take(&mut self, bytes: &[u8], out: &mut Vec<u8>) -> Result<usize, Malformed> {
+        let is_old = self.is_old;
+        match &mut self.part {
+            Part::Head(_) => Ok(self.take_head(bytes, out)),
+            Part::Body(body) => body.take(bytes, |data| out.extend_from_slice(data)),
+            Part::Raw => {
+                out.extend_from_slice(bytes);
+                Ok(bytes.len())
+            }
+            Part::Stream(body, messages) => {
+                let count = body.take(bytes, |data| messages.pass(data, is_old, out))?;
+                if body.is_done() {
+                    messages.end(is_old, out)?;
+                }
+                Ok(count)
+            }
+        }
+    }
+
+    fn take_head(&mut self, new: &[u8], out: &mut Vec<u8>) -> usize {
+        let Part::Head(bytes) = &mut self.part else {
+            return 0;
+        };
+        let before = bytes.len();
+        bytes.extend_from_slice(new);
+        let Ok(end) = head_end(bytes, before.saturating_sub(3)) else {
+            return new.len();
+        };
+        let head = std::mem::take(bytes);
+        self.part = after_head(&head[..end], self.is_head);
+        self.put_head(&head[..end], out);
+        end - before
+    }
+
+    /// Writes a head as the client's version of HTTP has it. Of the connection it says what is true of the client's, not
+    /// of the one to the HTTP server.
+    fn put_head(&mut self, head: &[u8], out: &mut Vec<u8>) {
+        if matches!(self.part, Part::Head(_) | Part::Raw) {
+            return out.extend_from_slice(head);
+        }
+        let has_length = matches!(self.part, Part::Body(Body::Length(_)));
+        self.closes |= closes(head) || self.is_old && !has_length;
+        let (version, connection) = match (self.is_old, self.closes) {
+            (false, false) => ("HTTP/1.1", ""),
+            (false, true) => ("HTTP/1.1", "Connection: close\r\n"),
+            (true, false) => ("HTTP/1.0", "Connection: keep-alive\r\n"),
+            (true, true) => ("HTTP/1.0", ""),
+        };
+        out.extend_from_slice(version.as_bytes());
+        let rest = head.get(version.len()..).unwrap_or_default();
+        for line in rest.split_inclusive(|&byte| byte == b'\n') {
+            if line == b"\r\n" {
+                out.extend_from_slice(connection.as_bytes());
+            }
+            let name = field(line).map_or(b"".as_slice(), |(name, _)| name);
+            let is_ours = name.eq_ignore_ascii_case(CONNECTION)
+                || self.is_old && name.eq_ignore_ascii_case(TRANSFER_ENCODING);
+            if !is_ours {
+                out.extend_from_slice(line);
+            }
+        }
+    }
+}
+
+/// Whether a head says that the connection ends after its message.
+fn closes(head: &[u8]) -> bool {
+    lines(head)
+        .filter_map(field)
+        .any(|(name, value)| name.eq_ignore_ascii_case(CONNECTION) && has_token(value, b"close"))
+}
+
+/// What follows an answer's head, which is well-formed.
+fn after_head(head: &[u8], is_head: bool) -> Part {
+    let mut lines = lines(head);
+    let line = lines.next().unwrap_or_default();
+    match line.get(9..12).unwrap_or_default() {
+        b"101" => return Part::Raw,
+        // Another head follows.
+        [b'1', ..] => return Part::Head(Vec::new()),
+        b"204" | b"304" => return Part::Body(Body::Length(0)),
+        _ if is_head => return Part::Body(Body::Length(0)),
+        _ => {}
+    }
+    for (name, value) in lines.filter_map(field) {
+        if name.eq_ignore_ascii_case(TRANSFER_ENCODING) {
+            return Part::Stream(Body::chunked(), Messages::default());
+        }
+        if name.eq_ignore_ascii_case(b"content-length")
+            && let Ok(length) = length(value)
+        {
+            return Part::Body(Body::Length(length));
+        }
+    }
+    Part::Body(Body::UntilEnd)
+}
+
+const CONNECTION: &[u8] = b"connection";
+const TRANSFER_ENCODING: &[u8] = b"transfer-encoding";
+
+/// A header field's name and value.
+pub fn field(line: &[u8]) -> Option<(&[u8], &[u8])> {
+    let colon = line.iter().position(|&byte| byte == b':')?;
+    Some((&line[..colon], line[colon + 1..].trim_ascii()))
+}
+
+/// The messages in a stream's data.
+#[derive(Default)]
+struct Messages {
+    /// What of the next message's length has come.
+    length: Vec<u8>,
+    /// Bytes to come of the message under way.
+    rest: usize,
+}
+
+const LENGTH_BYTES: usize = 4;
+
+impl Messages {
+    fn pass(&mut self, mut data: &[u8], is_old: bool, out: &mut Vec<u8>) {
+        while !data.is_empty() {
+            if self.rest == 0 {
+                let count = data.len().min(LENGTH_BYTES - self.length.len());
+                self.length.extend_from_slice(&data[..count]);
+                data = &data[count..];
+                self.begin(is_old, out);
+                continue;
+            }
+            let count = data.len().min(self.rest);
+            out.extend_from_slice(&data[..count]);
+            data = &data[count..];
+            self.rest -= count;
+            if self.rest == 0 && !is_old {
+                out.extend_from_slice(b"\r\n");
+            }
+        }
+    }
+
+    /// Begins a message whose length has come.
+    fn begin(&mut self, is_old: bool, out: &mut Vec<u8>) {
+        let Ok(length) = <[u8; LENGTH_BYTES]>::try_from(self.length.as_slice()) else {
+            return;
+        };
+        self.length.clear();
+        self.rest = u32::from_be_bytes(length) as usize;
+        // A chunk without data would be the last.
+        if self.rest > 0 && !is_old {
+            out.extend_from_slice(format!("{:x}\r\n", self.rest).as_bytes());
+        }
+    }
+
+    /// Nothing more comes.
+    fn end(&self, is_old: bool, out: &mut Vec<u8>) -> Result<(), Malformed> {
+        if self.rest > 0 || !self.length.is_empty() {
+            return Err(Malformed("the stream ends within a message"));
+        }
+        if !is_old {
+            out.extend_from_slice(b"0\r\n\r\n");
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::edge::http1::head::request;
+
+    const GET: &str = "GET / HTTP/1.1";
+    const OLD_GET: &str = "GET / HTTP/1.0";
+
+    /// A stream of these messages, as the HTTP server sends it in chunks of `chunk_bytes`.
+    pub fn stream(messages: &[&[u8]], chunk_bytes: usize) -> Vec<u8> {
+        let mut data = Vec::new();
+        for message in messages {
+            data.extend_from_slice(&(message.len() as u32).to_be_bytes());
+            data.extend_from_slice(message);
+        }
+        let mut bytes = b"HTTP/1.1 200 OK\r\nA: b\r\nTransfer-Encoding: chunked\r\n\r\n".to_vec();
+        for chunk in data.chunks(chunk_bytes) {
+            bytes.extend_from_slice(format!("{:x}\r\n", chunk.len()).as_bytes());
+            bytes.extend_from_slice(chunk);
+            bytes.extend_from_slice(b"\r\n");
+        }
+        bytes.extend_from_slice(b"0\r\n\r\n");
+        bytes
+    }
+
+    /// The answer to a request with this line.
+    fn answer_to(line: &str, fields: &str) -> Answer {
+        let text = format!("{line}\r\nHost: x\r\n{fields}\r\n");
+        Answer::new(&request(text.as_bytes()).expect("well-formed"))
+    }
+
+    fn whole(answer: &mut Answer, bytes: &[u8]) -> Vec<u8> {
+        let (mut at, mut out) = (0, Vec::new());
+        while at < bytes.len() && !answer.is_done() {
+            at += answer.take(&bytes[at..], &mut out).expect("well-formed");
+        }
+        assert_eq!(at, bytes.len());
+        out
+    }
+
+    #[test]
+    fn a_message_is_one_chunk_however_the_http_server_cuts_it() {
+        let long = vec![b'x'; 300];
+        let messages: [&[u8]; 3] = [b"hello\n", &long, b"!"];
+        let mut chunked = b"HTTP/1.1 200 OK\r\nA: b\r\nTransfer-Encoding: chunked\r\n\r\n".to_vec();
+        for message in messages {
+            chunked.extend_from_slice(format!("{:x}\r\n", message.len()).as_bytes());
+            chunked.extend_from_slice(message);
+            chunked.extend_from_slice(b"\r\n");
+        }
+        chunked.extend_from_slice(b"0\r\n\r\n");
+        let plain = [
+            b"HTTP/1.0 200 OK\r\nA: b\r\n\r\n",
+            messages.concat().as_slice(),
+        ]
+        .concat();
+        for chunk_bytes in [1, 2, 3, 5, 7, 64, 1000] {
+            let bytes = stream(&messages, chunk_bytes);
+            for (line, wanted) in [(GET, &chunked), (OLD_GET, &plain)] {
+                assert_eq!(&whole(&mut answer_to(line, ""), &bytes), wanted);
+                let mut answer = answer_to(line, "");
+                let mut out = Vec::new();
+                for byte in &bytes {
+                    assert!(!answer.is_done());
+                    assert_eq!(answer.take(&[*byte], &mut out), Ok(1));
+                }
+                assert!(answer.is_done());
+                assert_eq!(&out, wanted);
+            }
+        }
+    }
+
+    #[test]
+    fn a_chunk_ends_with_its_message_though_the_http_server_holds_its_own_end_back() {
+        let mut answer = answer_to(GET, "");
+        let mut out = Vec::new();
+        let head = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n";
+        answer.take(head, &mut out).expect("well-formed");
+        out.clear();
+        answer
+            .take(b"6\r\n\0\0\0\x02{}", &mut out)
+            .expect("well-formed");
+        assert_eq!(out, b"2\r\n{}\r\n");
+    }
+
+    #[test]
+    fn a_stream_that_ends_within_a_message_is_malformed() {
+        for cut in [
+            "0\r\n\r\n",
+            "2\r\n\0\0\r\n0\r\n\r\n",
+            "5\r\n\0\0\0\x02{\r\n0\r\n\r\n",
+        ] {
+            let mut answer = answer_to(GET, "");
+            let mut out = Vec::new();
+            let head = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n";
+            answer.take(head, &mut out).expect("well-formed");
+            let taken = answer.take(cut.as_bytes(), &mut out);
+            assert_eq!(taken.is_ok(), cut.starts_with('0'), "{cut:?}");
+        }
+    }
+
+    #[test]
+    fn an_answer_ends_where_its_head_says() {
+        let after = |head: &str, is_head: bool| {
+            let line = if is_head { "HEAD / HTTP/1.1" } else { GET };
+            let mut answer = answer_to(line, "");
+            let mut out = Vec::new();
+            let count = answer.take(head.as_bytes(), &mut out).expect("a head");
+            assert_eq!((count, out.as_slice()), (head.len(), head.as_bytes()));
+            answer.part
+        };
+        let ok = |fields: &str| format!("HTTP/1.1 200 OK\r\n{fields}\r\n\r\n");
+        let length = |part| match part {
+            Part::Body(Body::Length(length)) => Some(length),
+            _ => None,
+        };
+        assert_eq!(length(after(&ok("content-length: 7"), false)), Some(7));
+        assert_eq!(length(after(&ok("Content-Length: 7"), true)), Some(0));
+        assert_eq!(
+            length(after("HTTP/1.1 204 No Content\r\n\r\n", false)),
+            Some(0)
+        );
+        assert!(matches!(
+            after(&ok("A: b"), false),
+            Part::Body(Body::UntilEnd)
+        ));
+        assert!(matches!(
+            after("HTTP/1.1 101 Switching\r\n\r\n", false),
+            Part::Raw
+        ));
+        assert!(matches!(
+            after("HTTP/1.1 100 Continue\r\n\r\n", false),
+            Part::Head(_)
+        ));
+    }
+
+    #[test]
+    fn an_answer_says_of_the_connection_what_the_client_is_to_know() {
+        let known = "Content-Length: 0\r\n";
+        let unknown = "Transfer-Encoding: chunked\r\n";
+        let (close, keep) = ("Connection: close\r\n", "Connection: keep-alive\r\n");
+        for (line, asked, answered, said, closes) in [
+            (GET, "", known, "", false),
+            (GET, close, known, close, true),
+            (GET, close, unknown, close, true),
+            (
+                GET,
+                "",
+                "connection: close\r\nContent-Length: 0\r\n",
+                close,
+                true,
+            ),
+            (OLD_GET, "", known, "", true),
+            (OLD_GET, keep, known, keep, false),
+            // There its end is the body's.
+            (OLD_GET, keep, unknown, "", true),
+        ] {
+            let mut answer = answer_to(line, asked);
+            let mut out = Vec::new();
+            let head = format!("HTTP/1.1 200 OK\r\n{answered}\r\n");
+            answer.take(head.as_bytes(), &mut out).expect("well-formed");
+            let out = String::from_utf8(out).expect("text");
+            assert!(out.ends_with(&format!("{said}\r\n")), "{out:?}");
+            assert_eq!(out.to_lowercase().contains("connection:"), !said.is_empty());
+            assert_eq!(answer.closes(), closes, "{line} {asked} {answered}");
+        }
+    }
+}

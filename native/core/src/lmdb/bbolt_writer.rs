@@ -1,0 +1,343 @@
+//! Makes of an environment's records what they are in a file of etcd's: the tree of the bucket `key`, page by page.
+//! `bbolt_reader.rs` reads such files, and has their layout.
+//!
+//! Pages are filled by the rules of `src/storage/bolt/tree-sizer.ts`, by which the small buckets are written: of the same entries
+//! both make the same pages. A file begins with where its root is, so a pass that only counts comes first.
+
+use super::records::{Pass, Records};
+use super::{CHECKSUM_BYTES, Fault, compression, damaged};
+use std::sync::Arc;
+
+const PAGE_BYTES: usize = 4096;
+const HEADER_BYTES: usize = 16;
+const ELEMENT_BYTES: usize = 16;
+const BRANCH: u16 = 1;
+const LEAF: u16 = 2;
+/// Pages are filled so far.
+const FILL_BYTES: usize = PAGE_BYTES * 9 / 10;
+/// A full leaf has so many entries at least.
+const FULL_ENTRIES_MIN: usize = 2;
+/// And a full branch so many children, the one that it hands on included.
+const FULL_CHILDREN_MIN: usize = 3;
+
+/// What the tree takes in the file.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TreeSize {
+    pub entries: u64,
+    pub pages: u64,
+    /// Of the root, which comes last.
+    pub root_pages: u64,
+    /// Of the only leaf; `None`: there are more.
+    pub leaf_bytes: Option<usize>,
+}
+
+/// A pass over the records that counts the tree's pages, or makes them.
+pub struct EtcdTree {
+    records: Pass,
+    pages: Pages,
+    leaf: Builder,
+    /// The branch that is being filled at each level, the lowest first.
+    branches: Vec<Builder>,
+    size: TreeSize,
+    has_ended: bool,
+}
+
+impl EtcdTree {
+    #[must_use]
+    pub fn count(records: Arc<Records>) -> Self {
+        Self::new(records, None, 0)
+    }
+
+    /// The first page gets this number.
+    #[must_use]
+    pub fn make(records: Arc<Records>, first_page: u64) -> Self {
+        Self::new(records, Some(Vec::new()), first_page)
+    }
+
+    fn new(records: Arc<Records>, made: Option<Vec<u8>>, next: u64) -> Self {
+        Self {
+            records: Pass::new(records),
+            pages: Pages {
+                next,
+                last_count: 0,
+                made,
+                taken: 0,
+            },
+            leaf: Builder::new(LEAF),
+            branches: Vec::new(),
+            size: TreeSize::default(),
+            has_ended: false,
+        }
+    }
+
+    /// Goes on by so many leaves of LMDB's; the size once all are counted.
+    ///
+    /// # Errors
+    /// When a page is damaged.
+    pub fn count_on(&mut self, leaves: usize) -> Result<Option<TreeSize>, Fault> {
+        for _ in 0..leaves {
+            if self.has_ended {
+                break;
+            }
+            self.take_leaf()?;
+        }
+        Ok(self.has_ended.then_some(self.size))
+    }
+
+    /// Fills `into` with the next pages; with less, or nothing, only at the end.
+    ///
+    /// # Errors
+    /// When a page is damaged, or a record is not what was written.
+    pub fn read(&mut self, into: &mut [u8]) -> Result<usize, Fault> {
+        while !self.has_ended && self.pages.waiting().len() < into.len() {
+            self.take_leaf()?;
+        }
+        Ok(self.pages.read(into))
+    }
+
+    fn take_leaf(&mut self) -> Result<(), Fault> {
+        let Self {
+            records,
+            pages,
+            leaf,
+            branches,
+            size,
+            ..
+        } = self;
+        let mut room = Vec::new();
+        let goes_on = records.leaf(&mut |key, stored| {
+            let value = match pages.made {
+                Some(_) => Value::Known(open(key, stored, &mut room)?),
+                None => Value::Counted(plain_length(key, stored)?),
+            };
+            let added = ELEMENT_BYTES + key.len() + value.length();
+            if leaf.count() >= FULL_ENTRIES_MIN && leaf.bytes() + added > FILL_BYTES {
+                close(leaf, 0, branches, pages);
+            }
+            leaf.add(0, key, &value);
+            size.entries += 1;
+            Ok(())
+        })?;
+        if !goes_on {
+            self.end();
+        }
+        Ok(())
+    }
+
+    fn end(&mut self) {
+        self.size.leaf_bytes = self.branches.is_empty().then(|| self.leaf.bytes());
+        close(&mut self.leaf, 0, &mut self.branches, &mut self.pages);
+        let mut level = 0;
+        while self.branches[level].count() > 1 {
+            close_branch(level, &mut self.branches, &mut self.pages);
+            level += 1;
+        }
+        self.size.pages = self.pages.next;
+        self.size.root_pages = self.pages.last_count;
+        self.has_ended = true;
+    }
+}
+
+fn open<'a>(key: &[u8], stored: &'a [u8], room: &'a mut Vec<u8>) -> Result<&'a [u8], Fault> {
+    match compression::open(key, stored, room) {
+        Some(value) => Ok(value),
+        None => damaged(format!(
+            "the record \"{}\" fails its checksum",
+            key.escape_ascii()
+        )),
+    }
+}
+
+fn plain_length(key: &[u8], stored: &[u8]) -> Result<usize, Fault> {
+    let length = if compression::is_compressed(stored) {
+        compression::plain_length(stored)
+    } else {
+        stored.len().checked_sub(CHECKSUM_BYTES)
+    };
+    match length {
+        Some(length) => Ok(length),
+        None => damaged(format!(
+            "the record \"{}\" has no length",
+            key.escape_ascii()
+        )),
+    }
+}
+
+/// Writes a page, which is empty then, and adds it to the branch above, at this level.
+fn close(page: &mut Builder, level: usize, branches: &mut Vec<Builder>, pages: &mut Pages) {
+    let key = page.first_key().to_vec();
+    let number = pages.add(page);
+    if level == branches.len() {
+        branches.push(Builder::new(BRANCH));
+    }
+    let above = &mut branches[level];
+    if above.count() >= FULL_CHILDREN_MIN && above.bytes() > FILL_BYTES {
+        // The last child goes with the new one, so that no branch has it alone.
+        let (last, last_key) = above.take_last();
+        close_branch(level, branches, pages);
+        branches[level].add(last, &last_key, &Value::Known(&[]));
+    }
+    branches[level].add(number, &key, &Value::Known(&[]));
+}
+
+fn close_branch(level: usize, branches: &mut Vec<Builder>, pages: &mut Pages) {
+    let mut branch = std::mem::replace(&mut branches[level], Builder::new(BRANCH));
+    close(&mut branch, level + 1, branches, pages);
+}
+
+/// Pages in the order in which they are complete, children before their parents.
+struct Pages {
+    /// Number of the next one.
+    next: u64,
+    /// Pages of the one that came last.
+    last_count: u64,
+    /// `None`: they are only counted.
+    made: Option<Vec<u8>>,
+    /// So much of them has been read.
+    taken: usize,
+}
+
+impl Pages {
+    fn add(&mut self, page: &mut Builder) -> u64 {
+        let number = self.next;
+        self.last_count = page.bytes().div_ceil(PAGE_BYTES) as u64;
+        self.next += self.last_count;
+        if let Some(made) = &mut self.made {
+            page.write(number, self.last_count, made);
+        }
+        page.clear();
+        number
+    }
+
+    fn waiting(&self) -> &[u8] {
+        self.made.as_ref().map_or(&[], |made| &made[self.taken..])
+    }
+
+    fn read(&mut self, into: &mut [u8]) -> usize {
+        let waiting = self.waiting();
+        let count = waiting.len().min(into.len());
+        into[..count].copy_from_slice(&waiting[..count]);
+        self.taken += count;
+        // What is left is moved, so not for each piece of a long page.
+        if let Some(made) = self
+            .made
+            .as_mut()
+            .filter(|made| 2 * self.taken >= made.len())
+        {
+            made.drain(..self.taken);
+            self.taken = 0;
+        }
+        count
+    }
+}
+
+enum Value<'a> {
+    Known(&'a [u8]),
+    /// Only its length matters.
+    Counted(usize),
+}
+
+impl Value<'_> {
+    fn length(&self) -> usize {
+        match self {
+            Self::Known(value) => value.len(),
+            Self::Counted(length) => *length,
+        }
+    }
+}
+
+struct Element {
+    /// Of a branch: the page below. Of a leaf: flags, of which records have none.
+    first: u64,
+    key_bytes: usize,
+    value_bytes: usize,
+}
+
+/// A page being filled.
+struct Builder {
+    kind: u16,
+    elements: Vec<Element>,
+    /// Keys, each with its value behind it if that is known.
+    data: Vec<u8>,
+    data_bytes: usize,
+}
+
+impl Builder {
+    fn new(kind: u16) -> Self {
+        Self {
+            kind,
+            elements: Vec::new(),
+            data: Vec::new(),
+            data_bytes: 0,
+        }
+    }
+
+    fn count(&self) -> usize {
+        self.elements.len()
+    }
+
+    fn bytes(&self) -> usize {
+        HEADER_BYTES + self.count() * ELEMENT_BYTES + self.data_bytes
+    }
+
+    fn add(&mut self, first: u64, key: &[u8], value: &Value) {
+        self.data.extend_from_slice(key);
+        if let Value::Known(value) = value {
+            self.data.extend_from_slice(value);
+        }
+        self.data_bytes += key.len() + value.length();
+        self.elements.push(Element {
+            first,
+            key_bytes: key.len(),
+            value_bytes: value.length(),
+        });
+    }
+
+    fn first_key(&self) -> &[u8] {
+        let length = self.elements.first().map_or(0, |first| first.key_bytes);
+        &self.data[..length]
+    }
+
+    /// Takes the last child off a branch, with the first key below it.
+    fn take_last(&mut self) -> (u64, Vec<u8>) {
+        let last = self.elements.pop().expect("a full branch has children");
+        self.data_bytes -= last.key_bytes;
+        (last.first, self.data.split_off(self.data_bytes))
+    }
+
+    fn write(&self, number: u64, pages: u64, into: &mut Vec<u8>) {
+        let end = into.len() + pages as usize * PAGE_BYTES;
+        into.reserve(end - into.len());
+        into.extend_from_slice(&number.to_le_bytes());
+        into.extend_from_slice(&self.kind.to_le_bytes());
+        into.extend_from_slice(&(self.count() as u16).to_le_bytes());
+        into.extend_from_slice(&(pages as u32 - 1).to_le_bytes());
+        // From an element to its key.
+        let mut place = self.count() * ELEMENT_BYTES;
+        for element in &self.elements {
+            let (place_bytes, key_bytes) = (
+                (place as u32).to_le_bytes(),
+                (element.key_bytes as u32).to_le_bytes(),
+            );
+            if self.kind == LEAF {
+                into.extend_from_slice(&(element.first as u32).to_le_bytes());
+                into.extend_from_slice(&place_bytes);
+                into.extend_from_slice(&key_bytes);
+                into.extend_from_slice(&(element.value_bytes as u32).to_le_bytes());
+            } else {
+                into.extend_from_slice(&place_bytes);
+                into.extend_from_slice(&key_bytes);
+                into.extend_from_slice(&element.first.to_le_bytes());
+            }
+            place = place + element.key_bytes + element.value_bytes - ELEMENT_BYTES;
+        }
+        into.extend_from_slice(&self.data);
+        into.resize(end, 0);
+    }
+
+    fn clear(&mut self) {
+        self.elements.clear();
+        self.data.clear();
+        self.data_bytes = 0;
+    }
+}

@@ -1,0 +1,280 @@
+//! Long reads of records, on threads of their own: apply's thread names the records of a pinned state and goes on, and
+//! these read them, verify their checksums, and answer.
+//!
+//! There are as many threads as cores, made for the first read; while the system gives none, apply's thread reads. Reads are
+//! begun in the order in which they come, and one that takes long lets others have their turn. What has been done is said in
+//! the mailbox that the read names, as four numbers (doubles): the read's own number, its result, and, of a record that is
+//! damaged or not there, main and sub revision.
+//!
+//! Fetches of single records have threads apart from these, as a client waits for each and they for the disk.
+
+mod hash;
+mod prefetch;
+mod range_stream;
+mod record_refs;
+mod response;
+mod sort;
+
+pub use hash::{Hash, HashRules, Kept};
+pub use prefetch::page_waits;
+pub use range_stream::{Framed, Framing};
+pub use record_refs::Named;
+pub use response::{Answer, Slice};
+pub use sort::Order;
+
+use crate::lmdb::Fetch;
+use crate::queue::mailbox::Mailbox;
+use crate::sys::priority::{self, StarvationMeter};
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Condvar, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// More of them would wait for apply's thread.
+const THREADS_MAX: usize = 8;
+/// Niceness of the reader threads, so that large scans cannot starve puts and point reads.
+const NICENESS: i32 = 10;
+/// How long reads run at normal priority after a reader thread was starved, as it is on a busy host.
+const PROMOTION: Duration = Duration::from_secs(30);
+/// So many reads the disk has at a time.
+const FETCHERS: usize = 8;
+
+/// A record that is not what was written.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Damaged {
+    pub main: u64,
+    pub sub: u64,
+}
+
+/// What came of a thread's turn at a read.
+pub enum Turn {
+    /// All is read; the result is a number for whoever has asked.
+    Ended(f64),
+    /// There is more to read.
+    GoesOn,
+    /// Other threads read the rest.
+    Left,
+}
+
+/// Something to be read.
+pub trait Read: Send {
+    /// Reads some of it.
+    fn read(&self) -> Result<Turn, Damaged>;
+}
+
+struct Task {
+    read: Box<dyn Read>,
+    number: u32,
+    done: Arc<Mailbox>,
+    queued_at: Instant,
+}
+
+struct Threads {
+    name: &'static str,
+    wanted: fn() -> usize,
+    niceness: Option<i32>,
+    count: AtomicUsize,
+    tasks: Mutex<VecDeque<Task>>,
+    come: Condvar,
+}
+
+static READERS: Threads = Threads::new("read", thread_count, Some(NICENESS));
+/// Separate threads, because a thread cannot regain its priority.
+static PROMOTED_READERS: Threads = Threads::new("read-normal", thread_count, None);
+static PROMOTED_UNTIL: Mutex<Option<Instant>> = Mutex::new(None);
+static FETCHING: Threads = Threads::new("fetch", || FETCHERS, None);
+
+/// Has a read done; `done` then gets its number and result.
+pub fn begin(read: Box<dyn Read>, number: u32, done: Arc<Mailbox>) {
+    // Threads inherit their creator's priority, so a low-priority thread must not start these.
+    PROMOTED_READERS.ensure_started();
+    let threads = if is_promoted() {
+        &PROMOTED_READERS
+    } else {
+        &READERS
+    };
+    threads.begin(Task::new(read, number, done));
+}
+
+fn is_promoted() -> bool {
+    lock(&PROMOTED_UNTIL).is_some_and(|until| Instant::now() < until)
+}
+
+/// The same for a fetch.
+pub fn fetch(fetch: Fetch, number: u32, done: Arc<Mailbox>) {
+    let read = Box::new(fetch);
+    FETCHING.begin(Task::new(read, number, done));
+}
+
+fn thread_count() -> usize {
+    /// The system's answer takes longer than many a read.
+    static COUNT: LazyLock<usize> = LazyLock::new(|| {
+        let cores = thread::available_parallelism().map_or(1, usize::from);
+        cores.min(THREADS_MAX)
+    });
+    *COUNT
+}
+
+impl Threads {
+    const fn new(name: &'static str, wanted: fn() -> usize, niceness: Option<i32>) -> Self {
+        Self {
+            name,
+            wanted,
+            niceness,
+            count: AtomicUsize::new(0),
+            tasks: Mutex::new(VecDeque::new()),
+            come: Condvar::new(),
+        }
+    }
+
+    fn begin(&'static self, task: Task) {
+        self.ensure_started();
+        self.add(task);
+        if self.count.load(Relaxed) == 0 {
+            self.run_all();
+        }
+    }
+
+    fn ensure_started(&'static self) {
+        if self.count.load(Relaxed) == 0 {
+            self.count.store(self.start(), Relaxed);
+        }
+    }
+
+    /// Runs tasks at low priority, and moves them to `PROMOTED_READERS` while that starves them.
+    fn work_at_low_priority(&self, niceness: i32) -> ! {
+        priority::lower_priority(niceness);
+        let mut meter = StarvationMeter::default();
+        let mut idle_since = Instant::now();
+        loop {
+            let task = self.next();
+            let runnable_since = task.queued_at.max(idle_since);
+            if is_promoted() && PROMOTED_READERS.count.load(Relaxed) > 0 {
+                PROMOTED_READERS.add(task);
+            } else {
+                task.run(self);
+            }
+            idle_since = Instant::now();
+            if meter.record(idle_since - runnable_since) {
+                *lock(&PROMOTED_UNTIL) = Some(idle_since + PROMOTION);
+            }
+        }
+    }
+
+    /// Returns the number of threads that were started.
+    fn start(&'static self) -> usize {
+        let wanted = (self.wanted)();
+        for number in 1..=wanted {
+            let work = move || {
+                if let Some(niceness) = self.niceness {
+                    self.work_at_low_priority(niceness);
+                }
+                loop {
+                    self.next().run(self);
+                }
+            };
+            let name = format!("{}-{number}", self.name);
+            if thread::Builder::new().name(name).spawn(work).is_err() {
+                return number - 1;
+            }
+        }
+        wanted
+    }
+
+    fn add(&self, task: Task) {
+        lock(&self.tasks).push_back(task);
+        self.come.notify_one();
+    }
+
+    fn run_all(&self) {
+        loop {
+            let task = lock(&self.tasks).pop_front();
+            let Some(task) = task else { return };
+            task.run(self);
+        }
+    }
+
+    fn next(&self) -> Task {
+        let mut tasks = lock(&self.tasks);
+        loop {
+            if let Some(task) = tasks.pop_front() {
+                return task;
+            }
+            tasks = self
+                .come
+                .wait(tasks)
+                .unwrap_or_else(PoisonError::into_inner);
+        }
+    }
+}
+
+impl Task {
+    fn new(read: Box<dyn Read>, number: u32, done: Arc<Mailbox>) -> Task {
+        Task {
+            read,
+            number,
+            done,
+            queued_at: Instant::now(),
+        }
+    }
+
+    fn run(self, threads: &Threads) {
+        let (result, damaged) = match self.read.read() {
+            Ok(Turn::Ended(result)) => (result, Damaged { main: 0, sub: 0 }),
+            Ok(Turn::GoesOn) => return threads.add(self),
+            Ok(Turn::Left) => return,
+            Err(damaged) => (0.0, damaged),
+        };
+        // The state that was read may be let go of as soon as this has been said.
+        drop(self.read);
+        let numbers = [
+            f64::from(self.number),
+            result,
+            damaged.main as f64,
+            damaged.sub as f64,
+        ];
+        self.done
+            .send_always(&numbers.map(f64::to_le_bytes).concat());
+    }
+}
+
+/// A panic aborts the process, so a poisoned lock is never seen.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+    use std::sync::mpsc::{Sender, channel};
+
+    /// Makes no progress at low priority, like a read on a busy host.
+    struct Starving {
+        normal_niceness: i32,
+        ended: Sender<()>,
+    }
+
+    impl Read for Starving {
+        fn read(&self) -> Result<Turn, Damaged> {
+            if priority::niceness() > self.normal_niceness {
+                thread::sleep(Duration::from_millis(50));
+                return Ok(Turn::GoesOn);
+            }
+            self.ended.send(()).expect("the test waits");
+            Ok(Turn::Left)
+        }
+    }
+
+    #[test]
+    fn a_starved_read_continues_at_normal_priority() {
+        let (ended, end) = channel();
+        let read = Starving {
+            normal_niceness: priority::niceness(),
+            ended,
+        };
+        begin(Box::new(read), 0, Mailbox::open(64));
+        end.recv_timeout(Duration::from_secs(300))
+            .expect("the read ends");
+    }
+}

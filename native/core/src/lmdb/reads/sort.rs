@@ -1,0 +1,144 @@
+//! Records of an answer that come in another order than that of their keys: they gather until all are there.
+
+use super::record_refs::Sink;
+use super::response::RESPONSE_BYTES_MAX;
+use crate::protobuf::varint;
+use std::mem;
+use std::ops::Range;
+
+/// By what the records are sorted; equal ones stay in order of key.
+#[derive(Clone, Copy)]
+pub struct Order {
+    /// The number of a field of KeyValue.
+    pub field: u64,
+    pub is_descending: bool,
+    /// So many of them are wanted.
+    pub limit: usize,
+}
+
+/// Some of the records.
+pub struct Gathered {
+    order: Order,
+    bytes: Vec<u8>,
+    records: Vec<Record>,
+    /// Fields of the response: the first ones stand before the records, the others behind them.
+    fields: Vec<Vec<u8>>,
+}
+
+struct Record {
+    place: Range<usize>,
+    /// What it is sorted by: a number, or bytes within the record.
+    number: i64,
+    text: Range<usize>,
+}
+
+impl Gathered {
+    pub fn new(order: Order) -> Self {
+        Self {
+            order,
+            bytes: Vec::new(),
+            records: Vec::new(),
+            fields: Vec::new(),
+        }
+    }
+
+    /// For records of the same answer.
+    pub fn another(&self) -> Self {
+        Self::new(self.order)
+    }
+
+    pub fn length(&self) -> usize {
+        self.bytes.len()
+    }
+
+    /// Adds those that come next.
+    pub fn append(&mut self, next: Self) {
+        let start = self.bytes.len();
+        self.bytes.extend_from_slice(&next.bytes);
+        self.records
+            .extend(next.records.into_iter().map(|record| Record {
+                place: start + record.place.start..start + record.place.end,
+                ..record
+            }));
+        self.fields.extend(next.fields);
+        if self.records.len() / 2 > self.order.limit || self.bytes.len() > RESPONSE_BYTES_MAX {
+            self.sort();
+        }
+    }
+
+    /// Puts them in order, and drops those that are not wanted.
+    pub fn sort(&mut self) {
+        let by = |record: &Record| {
+            let text = &self.bytes[record.place.clone()][record.text.clone()];
+            (record.number, text)
+        };
+        if self.order.is_descending {
+            self.records.sort_by(|a, b| by(b).cmp(&by(a)));
+        } else {
+            self.records.sort_by(|a, b| by(a).cmp(&by(b)));
+        }
+        if self.records.len() > self.order.limit {
+            self.records.truncate(self.order.limit);
+            self.drop_others();
+        }
+    }
+
+    fn drop_others(&mut self) {
+        let all = mem::take(&mut self.bytes);
+        for record in &mut self.records {
+            let start = self.bytes.len();
+            self.bytes.extend_from_slice(&all[record.place.clone()]);
+            record.place = start..self.bytes.len();
+        }
+    }
+
+    /// Gives the whole answer.
+    pub fn give(&mut self, sink: &mut impl Sink) {
+        self.sort();
+        for (i, fields) in self.fields.iter().enumerate() {
+            sink.fields(fields);
+            if i == 0 {
+                for record in &self.records {
+                    sink.record(&self.bytes[record.place.clone()]);
+                }
+            }
+        }
+    }
+}
+
+impl Sink for Gathered {
+    fn record(&mut self, record: &[u8]) {
+        let start = self.bytes.len();
+        self.bytes.extend_from_slice(record);
+        let (number, text) = value_of(record, self.order.field).unwrap_or_default();
+        self.records.push(Record {
+            place: start..self.bytes.len(),
+            number,
+            text,
+        });
+    }
+
+    fn fields(&mut self, bytes: &[u8]) {
+        self.fields.push(bytes.to_vec());
+    }
+}
+
+/// The number in a field, or where its bytes are; `None`: it has not been set.
+fn value_of(record: &[u8], field: u64) -> Option<(i64, Range<usize>)> {
+    let mut rest = record;
+    loop {
+        let tag = varint(&mut rest)?;
+        let number = varint(&mut rest)?;
+        let start = record.len() - rest.len();
+        let length = if tag & 7 == 2 { number as usize } else { 0 };
+        rest = rest.get(length..)?;
+        if tag >> 3 == field {
+            let number = if tag & 7 == 2 {
+                0
+            } else {
+                number.cast_signed()
+            };
+            return Some((number, start..start + length));
+        }
+    }
+}

@@ -1,0 +1,27 @@
+//! Helpers for the operating system and V8.
+//!
+//! * [`bounded_write`]: writes with a time limit, so that a stalled reader of log output cannot block the server.
+//! * [`crash_handler`]: logs the cause of a fatal signal, such as a failed read of the memory-mapped database.
+//! * [`datagram`]: sends datagrams to local sockets, for systemd notifications and the journal.
+//! * [`dir_lock`]: the exclusive lock on a data directory.
+//! * [`dns`]: host name resolution that tolerates DNS outages.
+//! * [`exit`]: immediate process exit, without cleanup handlers.
+//! * [`fd_socket`]: Unix sockets that are reached through a file descriptor instead of a directory entry.
+//! * [`large_files`]: releases large files and mappings incrementally, to avoid stalling other threads.
+//! * [`memory`]: returns unused memory to the operating system.
+//! * [`memory_lock`]: locks the database file in memory.
+//! * `priority`: CPU priority of background threads.
+//! * [`v8_heaps`]: triggers garbage collection in all JavaScript threads.
+
+pub mod bounded_write;
+pub mod crash_handler;
+pub mod datagram;
+pub mod dir_lock;
+pub mod dns;
+pub mod exit;
+pub mod fd_socket;
+pub mod large_files;
+pub mod memory;
+pub mod memory_lock;
+pub(crate) mod priority;
+pub mod v8_heaps;

@@ -1,0 +1,73 @@
+//! Why a handshake failed, in the words of Go's TLS, which operators look for in etcd's log.
+
+use super::stream::Failure;
+use crate::tls::x509::Certificate;
+use rustls::{AlertDescription, Error, InvalidMessage, PeerIncompatible};
+
+/// Why a handshake has failed, and the certificate that was refused. `is_first` as below.
+pub fn reason(failure: Failure, is_first: bool) -> (String, Option<Certificate>) {
+    match failure {
+        Failure::End => ("EOF".into(), None),
+        Failure::Socket(error) => (error.to_string(), None),
+        Failure::Refused(refused) => (refused.why, refused.certificate),
+        Failure::Tls(error) => (words(&error, is_first), None),
+    }
+}
+
+/// The words for an error of rustls. `is_first` says that nothing was understood before it.
+pub fn words(error: &Error, is_first: bool) -> String {
+    match error {
+        Error::AlertReceived(alert) => format!("remote error: tls: {}", alert_words(*alert)),
+        Error::NoCertificatesPresented => "tls: client didn't provide a certificate".into(),
+        Error::InvalidMessage(
+            InvalidMessage::InvalidContentType | InvalidMessage::UnknownProtocolVersion,
+        ) if is_first => "tls: first record does not look like a TLS handshake".into(),
+        Error::NoApplicationProtocol => {
+            "tls: client requested unsupported application protocols".into()
+        }
+        Error::PeerIncompatible(
+            PeerIncompatible::ServerDoesNotSupportTls12Or13
+            | PeerIncompatible::ServerTlsVersionIsDisabledByOurConfig
+            | PeerIncompatible::SupportedVersionsExtensionRequired
+            | PeerIncompatible::Tls12NotOffered
+            | PeerIncompatible::Tls12NotOfferedOrEnabled,
+        ) => "tls: client offered only unsupported versions".into(),
+        Error::PeerIncompatible(
+            PeerIncompatible::NoCipherSuitesInCommon | PeerIncompatible::NoKxGroupsInCommon,
+        ) => "tls: no cipher suite supported by both client and server".into(),
+        other => format!("tls: {other}"),
+    }
+}
+
+/// RFC 8446's alerts as Go names them.
+fn alert_words(alert: AlertDescription) -> String {
+    let known = match alert {
+        AlertDescription::CloseNotify => "close notify",
+        AlertDescription::UnexpectedMessage => "unexpected message",
+        AlertDescription::BadRecordMac => "bad record MAC",
+        AlertDescription::RecordOverflow => "record overflow",
+        AlertDescription::HandshakeFailure => "handshake failure",
+        AlertDescription::BadCertificate => "bad certificate",
+        AlertDescription::UnsupportedCertificate => "unsupported certificate",
+        AlertDescription::CertificateRevoked => "revoked certificate",
+        AlertDescription::CertificateExpired => "expired certificate",
+        AlertDescription::CertificateUnknown => "unknown certificate",
+        AlertDescription::IllegalParameter => "illegal parameter",
+        AlertDescription::UnknownCA => "unknown certificate authority",
+        AlertDescription::AccessDenied => "access denied",
+        AlertDescription::DecodeError => "error decoding message",
+        AlertDescription::DecryptError => "error decrypting message",
+        AlertDescription::ProtocolVersion => "protocol version not supported",
+        AlertDescription::InsufficientSecurity => "insufficient security level",
+        AlertDescription::InternalError => "internal error",
+        AlertDescription::InappropriateFallback => "inappropriate fallback",
+        AlertDescription::UserCanceled => "user canceled",
+        AlertDescription::MissingExtension => "missing extension",
+        AlertDescription::UnsupportedExtension => "unsupported extension",
+        AlertDescription::UnrecognisedName => "unrecognized name",
+        AlertDescription::CertificateRequired => "certificate required",
+        AlertDescription::NoApplicationProtocol => "no application protocol",
+        _ => return format!("alert({})", u8::from(alert)),
+    };
+    known.into()
+}

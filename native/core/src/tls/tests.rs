@@ -1,0 +1,308 @@
+//! A client of rustls' own at the other end of a pair of sockets.
+
+use super::client_hello::{is_whole, knows_slow_groups_alone};
+use super::config::{Rules, Settings};
+use super::stream::{Progress, TlsStream};
+use super::verifier::Verifier;
+use crate::edge::socket::Socket;
+use crate::tls::x509::{Certificate, RevokedSerials};
+use rustls::crypto::{SupportedKxGroup, aws_lc_rs};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
+use rustls::{
+    ClientConfig, ClientConnection, NamedGroup, RootCertStore, StreamOwned, SupportedCipherSuite,
+};
+use std::io::{ErrorKind, Read, Write};
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+const CA: &[u8] = include_bytes!("testdata/ca.pem");
+const SERVER: &[u8] = include_bytes!("testdata/server.pem");
+const SERVER_KEY: &[u8] = include_bytes!("testdata/server.key");
+const CLIENT: &[u8] = include_bytes!("testdata/client.pem");
+const CLIENT_KEY: &[u8] = include_bytes!("testdata/client.key");
+const REVOKED: &[u8] = include_bytes!("testdata/revoked.pem");
+
+fn settings() -> Settings {
+    Settings {
+        certificate: SERVER.into(),
+        key: SERVER_KEY.into(),
+        trusted_cas: Some(CA.into()),
+        revocation_list: None,
+        allowed_hostnames: vec![],
+        allowed_common_names: vec![],
+        allows_tls12: true,
+        allows_tls13: true,
+        cipher_suites: vec![],
+        names_users: true,
+    }
+}
+
+type Client = StreamOwned<ClientConnection, UnixStream>;
+type Groups = Vec<&'static dyn SupportedKxGroup>;
+
+fn client(socket: UnixStream, groups: Groups) -> Client {
+    let mut roots = RootCertStore::empty();
+    let ca = CertificateDer::from_pem_slice(CA).expect("PEM");
+    roots.add(ca).expect("a certificate");
+    let mut provider = aws_lc_rs::default_provider();
+    provider.kx_groups = groups;
+    let config = ClientConfig::builder_with_provider(Arc::new(provider))
+        .with_safe_default_protocol_versions()
+        .expect("versions")
+        .with_root_certificates(roots)
+        .with_client_auth_cert(
+            vec![CertificateDer::from_pem_slice(CLIENT).expect("PEM")],
+            PrivateKeyDer::from_pem_slice(CLIENT_KEY).expect("PEM"),
+        )
+        .expect("a pair");
+    let name = ServerName::try_from("localhost").expect("a name");
+    let connection = ClientConnection::new(Arc::new(config), name).expect("a client");
+    StreamOwned::new(connection, socket)
+}
+
+/// A stream that has shaken hands, and what `run` does at the other end.
+fn connected<T: Send + 'static>(
+    run: impl FnOnce(Client) -> T + Send + 'static,
+) -> (TlsStream, JoinHandle<T>) {
+    connected_by(aws_lc_rs::ALL_KX_GROUPS.to_vec(), run)
+}
+
+/// The same of a client that knows these groups.
+fn connected_by<T: Send + 'static>(
+    groups: Groups,
+    run: impl FnOnce(Client) -> T + Send + 'static,
+) -> (TlsStream, JoinHandle<T>) {
+    let (near, far) = UnixStream::pair().expect("a pair");
+    near.set_nonblocking(true).expect("a socket");
+    let rules = Rules::new(&settings(), &[]).expect("good");
+    let socket = Socket::Unix(mio::net::UnixStream::from_std(near));
+    let mut stream = TlsStream::new(socket, &rules).expect("a stream");
+    let thread = std::thread::spawn(move || {
+        let mut client = client(far, groups);
+        client.write_all(b"hello").expect("served");
+        run(client)
+    });
+    while stream.shake_hands().expect("a handshake") != Progress::Done {
+        std::thread::yield_now();
+    }
+    (stream, thread)
+}
+
+/// The next bytes, once there are some.
+fn read(stream: &mut TlsStream, into: &mut [u8]) -> usize {
+    loop {
+        match stream.read(into) {
+            Ok(count) => return count,
+            Err(error) => assert_eq!(error.kind(), ErrorKind::WouldBlock),
+        }
+        std::thread::yield_now();
+    }
+}
+
+#[test]
+fn what_a_full_socket_leaves_is_offered_again_and_arrives_once() {
+    let sent: Vec<u8> = (0..3_000_000u32)
+        .map(|number| (number % 251) as u8)
+        .collect();
+    let expected = sent.clone();
+    // The client reads nothing before the socket was full once.
+    let (filled, was_filled) = std::sync::mpsc::channel::<()>();
+    let mut filled = Some(filled);
+    let (mut stream, reader) = connected(move |mut client| {
+        let _ = was_filled.recv();
+        let mut received = vec![0; expected.len()];
+        client.read_exact(&mut received).expect("all of it");
+        assert!(received == expected, "it is not what was sent");
+        // A socket that is full takes no last word.
+        client.write_all(b"all").expect("served");
+        client.read(&mut [0; 1]).expect("an end that was told")
+    });
+    let mut buffer = [0; 100];
+    assert_eq!(read(&mut stream, &mut buffer), 5);
+    let (mut written, mut full) = (0, 0);
+    while written < sent.len() {
+        // As the edge, which has more to write each time.
+        let end = sent.len().min(written + 200_000);
+        match stream.write(&sent[written..end]) {
+            Ok(count) => written += count,
+            Err(error) => {
+                assert_eq!(error.kind(), ErrorKind::WouldBlock);
+                full += 1;
+                filled = None;
+                std::thread::yield_now();
+            }
+        }
+    }
+    drop(filled);
+    assert!(full > 0, "the socket was never full");
+    assert_eq!(read(&mut stream, &mut buffer), 3);
+    drop(stream);
+    assert_eq!(reader.join().expect("no panic"), 0);
+}
+
+#[test]
+fn a_short_read_has_emptied_the_socket() {
+    let (mut stream, writer) = connected(|mut client| {
+        for _ in 0..100 {
+            client.write_all(&[7; 10_000]).expect("taken");
+        }
+        client
+    });
+    let mut all = Vec::new();
+    let mut buffer = vec![0; 30_000];
+    while all.len() < 1_000_005 {
+        let count = read(&mut stream, &mut buffer);
+        all.extend_from_slice(&buffer[..count]);
+    }
+    assert_eq!(&all[..5], b"hello");
+    assert!(all[5..].iter().all(|&byte| byte == 7));
+    let client = writer.join().expect("no panic");
+    assert_eq!(
+        stream.read(&mut buffer).expect_err("empty").kind(),
+        ErrorKind::WouldBlock
+    );
+    drop(client);
+    assert_eq!(read(&mut stream, &mut buffer), 0);
+}
+
+#[test]
+fn a_quick_group_is_taken_where_the_client_has_one() {
+    let taken = |groups: Groups| {
+        let (_stream, reader) = connected_by(groups, |client| {
+            let group = client.conn.negotiated_key_exchange_group();
+            group.expect("shaken hands").name()
+        });
+        reader.join().expect("no panic")
+    };
+    assert_eq!(
+        taken(aws_lc_rs::ALL_KX_GROUPS.to_vec()),
+        NamedGroup::X25519MLKEM768
+    );
+    let classical: Groups = vec![aws_lc_rs::kx_group::SECP384R1, aws_lc_rs::kx_group::X25519];
+    assert_eq!(taken(classical), NamedGroup::X25519);
+    let alone: Groups = vec![aws_lc_rs::kx_group::SECP384R1];
+    assert_eq!(taken(alone), NamedGroup::secp384r1);
+}
+
+#[test]
+fn connections_of_tls_1_2_may_be_busy_for_ever() {
+    let provider = settings().provider(aws_lc_rs::ALL_KX_GROUPS.to_vec());
+    let suites = provider.cipher_suites.iter();
+    let limits = Vec::from_iter(suites.filter_map(|suite| match suite {
+        SupportedCipherSuite::Tls12(suite) => Some(suite.common.confidentiality_limit),
+        SupportedCipherSuite::Tls13(_) => None,
+    }));
+    assert_eq!(limits, [u64::MAX; 6]);
+}
+
+#[test]
+fn what_a_client_knows_is_read_from_any_bytes() {
+    let hello = |groups: Groups| {
+        let (near, _far) = UnixStream::pair().expect("a pair");
+        let mut bytes = Vec::new();
+        let mut client = client(near, groups);
+        client.conn.write_tls(&mut bytes).expect("a hello");
+        bytes
+    };
+    assert!(!knows_slow_groups_alone(&hello(
+        aws_lc_rs::ALL_KX_GROUPS.to_vec()
+    )));
+    let slow = hello(vec![aws_lc_rs::kx_group::SECP384R1]);
+    assert!(knows_slow_groups_alone(&slow) && is_whole(&slow));
+    for length in 0..slow.len() {
+        assert!(!is_whole(&slow[..length]));
+        let mut bytes = slow.clone();
+        bytes[length] ^= 0x81;
+        // Any answer will do, but there must be one.
+        let _ = (
+            knows_slow_groups_alone(&slow[..length]),
+            knows_slow_groups_alone(&bytes),
+        );
+    }
+}
+
+pub(super) fn client_certificate() -> Certificate {
+    Certificate::parse(&CertificateDer::from_pem_slice(CLIENT).expect("PEM")).expect("well-formed")
+}
+
+#[test]
+fn parses_certificates_and_lists_and_survives_damage() {
+    let parsed = client_certificate();
+    assert_eq!(parsed.common_name, "client");
+    assert_eq!(parsed.extensions.dns_names, ["localhost", "*.example.com"]);
+    assert_eq!(parsed.verify_hostname("[fd00::1]"), Ok(()));
+    let revoked = RevokedSerials::parse(REVOKED).expect("a list");
+    assert!(revoked.check(std::slice::from_ref(&parsed)).is_err());
+    for place in 0..parsed.der.len() {
+        assert!(Certificate::parse(&parsed.der[..place]).is_err());
+        for bits in [0x01, 0x80, 0x81, parsed.der[place]] {
+            let mut bytes = parsed.der.clone();
+            bytes[place] ^= bits;
+            // Either result is fine, as long as nothing panics.
+            let _ = (Certificate::parse(&bytes), RevokedSerials::parse(&bytes));
+        }
+    }
+}
+
+#[test]
+fn rejects_a_chain_whatever_byte_of_the_leaf_is_changed() {
+    let verifier = Verifier::new(&settings()).expect("good");
+    let now = UnixTime::since_unix_epoch(Duration::from_secs(1_900_000_000));
+    let der = client_certificate().der;
+    assert!(
+        verifier
+            .verify_client_cert(&der.clone().into(), &[], now)
+            .is_ok()
+    );
+    for place in 0..der.len() {
+        let mut bytes = der.clone();
+        bytes[place] ^= 1;
+        assert!(
+            verifier
+                .verify_client_cert(&bytes.into(), &[], now)
+                .is_err(),
+            "byte {place}"
+        );
+    }
+}
+
+#[test]
+fn what_cannot_be_used_is_refused_by_name() {
+    let fault = |change: &dyn Fn(&mut Settings)| {
+        let mut settings = settings();
+        change(&mut settings);
+        Rules::new(&settings, &[]).err().expect("refused")
+    };
+    assert_eq!(
+        fault(&|settings| settings.key = CLIENT_KEY.into()),
+        "tls: private key does not match public key"
+    );
+    assert_eq!(
+        fault(&|settings| settings.certificate = b"none".into()),
+        "tls: failed to find any PEM data in certificate input"
+    );
+    assert_eq!(
+        fault(&|settings| settings.revocation_list = Some(b"none".into())),
+        "x509: malformed crl"
+    );
+}
+
+#[test]
+fn a_certificate_that_was_good_is_looked_at_again_later() {
+    let verifier = Verifier::new(&settings()).expect("good");
+    let certificate = CertificateDer::from_pem_slice(CLIENT).expect("PEM");
+    let mut forged = certificate.to_vec();
+    *forged.last_mut().expect("a signature") ^= 1;
+    let is_good = |certificate: &CertificateDer<'_>, year: u64| {
+        let since_1970 = Duration::from_secs((year - 1970) * 31_557_600);
+        let now = UnixTime::since_unix_epoch(since_1970);
+        verifier.verify_client_cert(certificate, &[], now).is_ok()
+    };
+    assert!(is_good(&certificate, 2030) && is_good(&certificate, 2030));
+    assert!(!is_good(&certificate, 2200));
+    assert!(is_good(&certificate, 2030) && !is_good(&forged.into(), 2030));
+}

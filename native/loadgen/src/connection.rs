@@ -1,0 +1,195 @@
+//! One connection with unary calls: sends requests, tells how each ended.
+
+use crate::grpc_status::StatusReader;
+use crate::http2::{END_HEADERS, END_STREAM, Frame, Wire, kind};
+use crate::request::{Blocks, Requests, grpc_frame};
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+
+/// How much the server may send before it hears from us.
+const RECEIVE_WINDOW: u32 = 1 << 30;
+
+/// Ended without a grpc-status.
+pub const NO_STATUS: u8 = 255;
+/// Reset by the server.
+pub const RESET: u8 = 253;
+
+/// The time that marks a request as ended.
+const ENDED: u64 = u64::MAX;
+const PREFIX_BYTES: usize = 5;
+
+/// A request that has ended.
+pub struct End {
+    /// When it was begun, as told to `send`.
+    pub begin: u64,
+    /// The number in its key or lease.
+    pub key: u64,
+    /// Its grpc-status, or one of the codes above.
+    pub code: u8,
+    /// What was answered, if the connection keeps that.
+    pub answer: Vec<u8>,
+}
+
+pub struct Connection {
+    pub wire: Wire,
+    blocks: Blocks,
+    calls: Calls,
+}
+
+/// Requests under way.
+struct Calls {
+    next_stream: u32,
+    /// By stream ID from `first_begun` on.
+    begun: VecDeque<Begun>,
+    first_begun: u32,
+    in_flight: usize,
+    statuses: StatusReader,
+    keeps_answers: bool,
+}
+
+struct Begun {
+    begin: u64,
+    key: u64,
+    /// The DATA frames of the answer.
+    data: Vec<u8>,
+}
+
+impl Connection {
+    pub fn open(address: SocketAddr) -> Connection {
+        Connection {
+            wire: Wire::open(address, RECEIVE_WINDOW),
+            blocks: Blocks::new(&address.to_string()),
+            calls: Calls {
+                next_stream: 1,
+                begun: VecDeque::new(),
+                first_begun: 1,
+                in_flight: 0,
+                statuses: StatusReader::new(),
+                keeps_answers: false,
+            },
+        }
+    }
+
+    /// One whose requests tell what they were answered.
+    pub fn open_with_answers(address: SocketAddr) -> Connection {
+        let mut connection = Connection::open(address);
+        connection.calls.keeps_answers = true;
+        connection
+    }
+
+    pub fn in_flight(&self) -> usize {
+        self.calls.in_flight
+    }
+
+    /// Queues a request; false when flow control does not allow it now.
+    pub fn send(&mut self, requests: &Requests, key: u64, begin: u64) -> bool {
+        let Some(stream) = self.begin(requests.data_bytes(), key, begin) else {
+            return false;
+        };
+        requests.write(&mut self.wire.out, stream, key);
+        true
+    }
+
+    /// The same with any method and message, on a connection whose calls are all made so.
+    pub fn call(&mut self, path: &str, message: &[u8], key: u64, begin: u64) -> bool {
+        let Some(stream) = self.begin(PREFIX_BYTES + message.len(), key, begin) else {
+            return false;
+        };
+        let block = self.blocks.next(path);
+        self.wire.put(kind::HEADERS, END_HEADERS, stream, &block);
+        self.wire
+            .put(kind::DATA, END_STREAM, stream, &grpc_frame(message));
+        true
+    }
+
+    /// The stream of a new request, if so many bytes may be sent.
+    fn begin(&mut self, data_bytes: usize, key: u64, begin: u64) -> Option<u32> {
+        let bytes = data_bytes as i64;
+        assert!(
+            bytes <= self.wire.stream_window,
+            "a request is larger than a stream's window"
+        );
+        if self.wire.window < bytes {
+            return None;
+        }
+        self.wire.window -= bytes;
+        let calls = &mut self.calls;
+        let stream = calls.next_stream;
+        calls.next_stream += 2;
+        calls.begun.push_back(Begun {
+            begin,
+            key,
+            data: Vec::new(),
+        });
+        calls.in_flight += 1;
+        Some(stream)
+    }
+
+    /// Reads all that has come and adds the requests that have ended.
+    pub fn receive(&mut self, ended: &mut Vec<End>) {
+        let calls = &mut self.calls;
+        self.wire.receive(&mut |_, frame| {
+            if let Some(code) = calls.frame(&frame)
+                && calls.is_open(frame.stream)
+            {
+                ended.push(calls.end(frame.stream, code));
+            }
+        });
+    }
+}
+
+impl Calls {
+    /// The code of the request that the frame ends.
+    fn frame(&mut self, frame: &Frame<'_>) -> Option<u8> {
+        let ends = frame.flags & END_STREAM != 0;
+        match frame.kind {
+            kind::DATA => {
+                if self.keeps_answers && self.is_open(frame.stream) {
+                    let at = self.place(frame.stream);
+                    self.begun[at].data.extend_from_slice(frame.payload);
+                }
+                ends.then_some(NO_STATUS)
+            }
+            kind::HEADERS => {
+                assert!(
+                    frame.flags & END_HEADERS != 0,
+                    "header blocks in pieces are not read"
+                );
+                let code = self.statuses.read(frame.payload);
+                ends.then(|| code.unwrap_or(NO_STATUS))
+            }
+            kind::RST_STREAM => Some(RESET),
+            // A stream's own window never runs out: a request is one frame.
+            _ => None,
+        }
+    }
+
+    /// A server may reset a stream that it has answered.
+    fn is_open(&self, stream: u32) -> bool {
+        stream >= self.first_begun && self.begun[self.place(stream)].begin != ENDED
+    }
+
+    fn place(&self, stream: u32) -> usize {
+        (stream - self.first_begun) as usize / 2
+    }
+
+    /// Ends the request on this stream.
+    fn end(&mut self, stream: u32, code: u8) -> End {
+        let at = self.place(stream);
+        let begun = &mut self.begun[at];
+        let begin = std::mem::replace(&mut begun.begin, ENDED);
+        let (key, mut answer) = (begun.key, std::mem::take(&mut begun.data));
+        answer.drain(..PREFIX_BYTES.min(answer.len()));
+        self.in_flight -= 1;
+        while self.begun.front().is_some_and(|each| each.begin == ENDED) {
+            self.begun.pop_front();
+            self.first_begun += 2;
+        }
+        End {
+            begin,
+            key,
+            code,
+            answer,
+        }
+    }
+}

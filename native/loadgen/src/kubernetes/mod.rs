@@ -1,0 +1,427 @@
+//! The calls of a kube-apiserver for a cluster of so many nodes, in open loop: each is timed from when it was due.
+//!
+//! Obeys lines of standard input, `step NODES STEADY-MS COMPACTING-MS`, and answers each with a line of JSON: lets the
+//! cluster grow to so many nodes and goes on for so long; then the apiserver compacts, as it does every five minutes, and
+//! the other time begins. The load rests between the steps.
+
+mod apiserver;
+mod cluster;
+mod messages;
+mod objects;
+
+use crate::connection::{Connection, End};
+use crate::cpu_time;
+use crate::protobuf::watch_response;
+use crate::streams::{Streams, WIDE};
+use apiserver::Apiserver;
+use cluster::{Cluster, SECOND, Task};
+use mio::{Events, Interest, Poll, Token};
+pub use objects::Resource;
+use std::collections::{HashMap, VecDeque};
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+/// From the begin of a step until its times count.
+const SETTLE: u64 = 3 * SECOND;
+/// What is under way at a step's end may take so long.
+const DRAIN: u64 = 10 * SECOND;
+const POLL: u64 = SECOND / 200;
+/// While the cluster grows.
+const IN_FLIGHT: usize = 400;
+const GRPC_OK: u8 = 0;
+/// Events go to clients without a cache of the apiserver.
+const WATCHED: [Resource; 3] = [Resource::Leases, Resource::Nodes, Resource::Pods];
+/// One connection for each resource, as the apiserver has, and one for compactions.
+const CONNECTIONS: usize = 5;
+
+pub struct Settings {
+    pub address: SocketAddr,
+    pub pid: u32,
+    pub seed: u64,
+    /// The apiserver's --event-ttl, in seconds.
+    pub event_ttl: u64,
+}
+
+/// Runs until standard input ends.
+pub fn run(settings: &Settings) {
+    let mut run = Run::open(settings);
+    for line in std::io::stdin().lines().map_while(Result::ok) {
+        let words: Vec<&str> = line.split(' ').collect();
+        let number = |at: usize| -> u64 { words[at].parse().expect("a number") };
+        assert!(words[0] == "step", "no such command: {line}");
+        let millisecond = SECOND / 1000;
+        println!(
+            "{}",
+            run.step(number(1), number(2) * millisecond, number(3) * millisecond)
+        );
+    }
+}
+
+/// When something was due, and how long it took, in ns.
+type Times = Vec<(u64, u64)>;
+
+/// What a step has seen.
+#[derive(Default)]
+struct Seen {
+    writes: Times,
+    pages: Times,
+    /// From when a change was due until the watch told of it.
+    watched: Times,
+    /// Until a call was sent: what the generator itself, or a full connection, has taken of the time.
+    unsent: Times,
+    failed: u64,
+}
+
+struct Watch {
+    stream: Streams,
+    events: u64,
+    /// Changes of its resource that were answered with success.
+    changes: u64,
+    revision: u64,
+}
+
+struct Run {
+    pid: u32,
+    origin: Instant,
+    /// Time that has passed since, while the cluster stood still.
+    rested: u64,
+    /// Of the cluster, while it rests.
+    resting_at: Option<u64>,
+    cluster: Cluster,
+    apiserver: Apiserver,
+    poll: Poll,
+    connections: Vec<Connection>,
+    /// For each connection: what is due and not yet sent.
+    waiting: Vec<VecDeque<(u64, Task)>>,
+    watches: Vec<Watch>,
+    under_way: HashMap<u64, Task>,
+    sent: u64,
+    seen: Seen,
+}
+
+fn connection_of(task: Task) -> usize {
+    match task {
+        Task::RenewLease { .. } => 0,
+        Task::UpdateNode { .. } => 1,
+        Task::ChangePod { .. } | Task::LearnRevision | Task::ListPage | Task::Count { .. } => 2,
+        Task::PutEvent { .. } | Task::GrantLease => 3,
+        Task::TakeCompactionTurn | Task::Compact { .. } => 4,
+        Task::AskProgress => unreachable!("the watches are asked"),
+    }
+}
+
+fn watch_of(task: Task) -> Option<usize> {
+    match task {
+        Task::RenewLease { .. } | Task::UpdateNode { .. } | Task::ChangePod { .. } => {
+            Some(connection_of(task))
+        }
+        _ => None,
+    }
+}
+
+impl Run {
+    fn open(settings: &Settings) -> Run {
+        let poll = Poll::new().expect("poll");
+        let interest = Interest::READABLE | Interest::WRITABLE;
+        let mut connections: Vec<Connection> = (0..CONNECTIONS)
+            .map(|_| Connection::open_with_answers(settings.address))
+            .collect();
+        let mut watches: Vec<Watch> = WATCHED
+            .map(|resource| {
+                let mut stream = Streams::open(settings.address, messages::WATCH, 1, WIDE);
+                stream.send(0, &messages::watch(resource));
+                Watch {
+                    stream,
+                    events: 0,
+                    changes: 0,
+                    revision: 0,
+                }
+            })
+            .into();
+        let wires = connections.iter_mut().map(|each| &mut each.wire);
+        let all = wires.chain(watches.iter_mut().map(|each| &mut each.stream.wire));
+        for (at, wire) in all.enumerate() {
+            let registry = poll.registry();
+            let registered = registry.register(&mut wire.stream, Token(at), interest);
+            registered.expect("register");
+        }
+        let mut run = Run {
+            pid: settings.pid,
+            origin: Instant::now(),
+            rested: 0,
+            resting_at: Some(0),
+            cluster: Cluster::new(settings.seed),
+            apiserver: Apiserver::new(settings.event_ttl),
+            poll,
+            connections,
+            waiting: vec![VecDeque::new(); CONNECTIONS],
+            watches,
+            under_way: HashMap::new(),
+            sent: 0,
+            seen: Seen::default(),
+        };
+        // An apiserver that starts takes its turn, too, but has nothing to compact yet.
+        run.submit(run.now(), Task::TakeCompactionTurn);
+        run.submit(run.now(), Task::GrantLease);
+        run.drain();
+        assert!(
+            run.is_idle() && run.watches.iter().all(|watch| watch.revision > 0),
+            "the watches were not made"
+        );
+        run
+    }
+
+    fn now(&self) -> u64 {
+        self.origin.elapsed().as_nanos() as u64
+    }
+
+    /// The cluster's time, which stands still while it rests.
+    fn cluster_now(&self) -> u64 {
+        self.resting_at.unwrap_or_else(|| self.now() - self.rested)
+    }
+
+    fn step(&mut self, nodes: u64, steady: u64, compacting: u64) -> String {
+        let begun = self.now();
+        self.grow(nodes);
+        let grown = self.now() - begun;
+        self.seen = Seen::default();
+        self.apiserver.list_anew();
+        self.rested = self.now() - self.cluster_now();
+        self.resting_at = None;
+        let begin = self.now() + SETTLE;
+        self.run_until(begin);
+        let (server, own) = self.cpu_seconds();
+        let compaction = begin + steady;
+        self.run_until(compaction);
+        let cpu = self.cpu_seconds();
+        self.submit(compaction, Task::TakeCompactionTurn);
+        let end = compaction + compacting;
+        self.run_until(end);
+        self.resting_at = Some(self.cluster_now());
+        self.drain();
+        let Seen {
+            writes,
+            pages,
+            watched,
+            unsent,
+            failed,
+        } = &self.seen;
+        let of = |times: &Times| quantiles(times, begin, compaction);
+        format!(
+            "{{\"nodes\":{nodes},\"growSeconds\":{},\"seconds\":{},\"writes\":{},\"pages\":{},\"watched\":{},\"unsent\":{},\
+             \"writesCompacting\":{},\"failed\":{failed},\"unfinished\":{},\"untold\":{},\"serverCpuSeconds\":{},\"ownCpuSeconds\":{}}}",
+            grown as f64 / SECOND as f64,
+            steady as f64 / SECOND as f64,
+            of(writes),
+            of(pages),
+            of(watched),
+            of(unsent),
+            quantiles(writes, compaction, end),
+            self.unfinished(),
+            self.untold(),
+            cpu.0 - server,
+            cpu.1 - own,
+        )
+    }
+
+    /// Of the server and of this program, so far.
+    fn cpu_seconds(&self) -> (f64, f64) {
+        let of = |process: &str| cpu_time::cpu_ticks(process) as f64 / cpu_time::TICKS_PER_SECOND;
+        (of(&self.pid.to_string()), of("self"))
+    }
+
+    /// Writes what there is of new nodes, as fast as it goes.
+    fn grow(&mut self, nodes: u64) {
+        let mut tasks = self.cluster.grow(nodes).into_iter();
+        loop {
+            let room = IN_FLIGHT.saturating_sub(self.under_way.len());
+            let now = self.now();
+            for task in tasks.by_ref().take(room) {
+                self.submit(now, task);
+            }
+            if self.is_idle() {
+                return;
+            }
+            self.turn(now + POLL);
+        }
+    }
+
+    fn run_until(&mut self, end: u64) {
+        while self.now() < end {
+            while let Some((due, task)) = self.cluster.due(self.cluster_now()) {
+                self.submit(due + self.rested, task);
+            }
+            self.turn(end.min(self.cluster.next().saturating_add(self.rested)));
+        }
+    }
+
+    /// Waits for what is under way, but not for ever.
+    fn drain(&mut self) {
+        let end = self.now() + DRAIN;
+        while !self.is_idle() && self.now() < end {
+            self.turn(end);
+        }
+    }
+
+    fn unfinished(&self) -> usize {
+        let waiting = self.waiting.iter().map(VecDeque::len).sum::<usize>();
+        self.under_way.len() + waiting
+    }
+
+    /// Changes that watches have yet to tell of.
+    fn untold(&self) -> u64 {
+        let of = |watch: &Watch| watch.changes.saturating_sub(watch.events);
+        self.watches.iter().map(of).sum()
+    }
+
+    /// All is answered, and the watches have told of it.
+    fn is_idle(&self) -> bool {
+        let has_begun = |watch: &Watch| watch.revision > 0;
+        self.unfinished() == 0 && self.untold() == 0 && self.watches.iter().all(has_begun)
+    }
+
+    fn submit(&mut self, due: u64, task: Task) {
+        if task == Task::AskProgress {
+            for watch in &mut self.watches {
+                watch.stream.send(0, &messages::progress());
+                watch.stream.flush();
+            }
+            return;
+        }
+        if matches!(task, Task::PutEvent { .. }) && self.apiserver.wants_lease(due) {
+            self.submit(due, Task::GrantLease);
+        }
+        let at = connection_of(task);
+        self.waiting[at].push_back((due, task));
+        self.send(at);
+    }
+
+    /// Sends what waits, as far as flow control allows it.
+    fn send(&mut self, at: usize) {
+        while let Some(&(due, task)) = self.waiting[at].front() {
+            let (path, message) = self.apiserver.call(task, due);
+            if !self.connections[at].call(path, &message, self.sent, due) {
+                break;
+            }
+            self.waiting[at].pop_front();
+            self.under_way.insert(self.sent, task);
+            self.sent += 1;
+            let now = self.now();
+            self.seen.unsent.push((due, now.saturating_sub(due)));
+        }
+        self.connections[at].wire.flush();
+    }
+
+    /// Handles what has come, after waiting for it until then at the latest.
+    fn turn(&mut self, latest: u64) {
+        let pause = latest.saturating_sub(self.now()).min(POLL);
+        let mut events = Events::with_capacity(64);
+        if let Err(error) = self
+            .poll
+            .poll(&mut events, Some(Duration::from_nanos(pause)))
+        {
+            assert!(
+                error.kind() == std::io::ErrorKind::Interrupted,
+                "poll: {error}"
+            );
+            return;
+        }
+        let mut ended = Vec::new();
+        for event in &events {
+            let at = event.token().0;
+            if at >= CONNECTIONS {
+                self.read_watch(at - CONNECTIONS);
+                continue;
+            }
+            if event.is_readable() {
+                self.connections[at].receive(&mut ended);
+            }
+            for end in ended.drain(..) {
+                self.answered(end);
+            }
+            self.send(at);
+        }
+    }
+
+    fn answered(&mut self, end: End) {
+        let now = self.now();
+        let task = self.under_way.remove(&end.key).expect("a call");
+        let answered = (end.code == GRPC_OK)
+            .then(|| self.apiserver.answered(task, &end.answer))
+            .flatten();
+        // Nobody goes on with what has failed; the step has failed as well.
+        let Some(answered) = answered else {
+            self.seen.failed += 1;
+            return;
+        };
+        let time = (end.begin, now - end.begin);
+        match task {
+            Task::ListPage => self.seen.pages.push(time),
+            Task::RenewLease { .. }
+            | Task::UpdateNode { .. }
+            | Task::ChangePod { .. }
+            | Task::PutEvent { .. } => self.seen.writes.push(time),
+            _ => {}
+        }
+        if let Some(watch) = watch_of(task) {
+            self.watches[watch].changes += 1;
+        }
+        let due = end.begin.saturating_sub(self.rested);
+        self.cluster
+            .done(task, due, self.cluster_now(), answered.revision);
+        if let Some(next) = answered.next {
+            self.submit(now, next);
+        }
+    }
+
+    fn read_watch(&mut self, at: usize) {
+        let now = self.now();
+        let Watch {
+            stream,
+            events,
+            revision,
+            ..
+        } = &mut self.watches[at];
+        let watched = &mut self.seen.watched;
+        stream.receive(&mut |_, message| {
+            let head = watch_response(message, |_, event| {
+                assert!(
+                    event.mod_revision > *revision,
+                    "an event came again or out of order"
+                );
+                *revision = event.mod_revision;
+                *events += 1;
+                // A deleted object has no value.
+                if let Some(due) = event.value.first_chunk() {
+                    let due = u64::from_be_bytes(*due);
+                    watched.push((due, now.saturating_sub(due)));
+                }
+            });
+            assert!(!head.canceled, "a watch was cancelled");
+            if head.created {
+                *revision = head.revision;
+            }
+        });
+        assert!(stream.ended() == 0, "a watch has ended");
+    }
+}
+
+/// In ms, of what was due within that time.
+fn quantiles(times: &Times, from: u64, to: u64) -> String {
+    let within = times.iter().filter(|(due, _)| (from..to).contains(due));
+    let mut sorted: Vec<u64> = within.map(|&(_, took)| took).collect();
+    sorted.sort_unstable();
+    let at = |share: f64| -> f64 {
+        let place = (sorted.len() as f64 * share).ceil() as usize;
+        sorted
+            .get(place.max(1) - 1)
+            .map_or(0.0, |&took| took as f64 / 1e6)
+    };
+    format!(
+        "{{\"count\":{},\"p50\":{:.3},\"p99\":{:.3},\"max\":{:.3}}}",
+        sorted.len(),
+        at(0.5),
+        at(0.99),
+        at(1.0)
+    )
+}

@@ -1,0 +1,399 @@
+//! The bytes of one request: a HEADERS and a DATA frame, of which only stream ID, key, lease and pod change.
+
+use crate::kubernetes::Resource;
+use crate::transport::has_tls;
+use std::ops::Range;
+use std::sync::OnceLock;
+
+const HEADERS: u8 = 1;
+const DATA: u8 = 0;
+const END_STREAM: u8 = 1;
+const END_HEADERS: u8 = 4;
+const FRAME_HEADER_BYTES: usize = 9;
+pub const KEY_PREFIX: &str = "key/";
+pub const LEASE_KEY_PREFIX: &str = "lease/";
+const KEY_DIGITS: usize = 12;
+/// Puts of a transaction that fills: with values of 1 KiB it is one frame.
+const FILL_PUTS: usize = 10;
+/// Lease IDs count from here: all up to 2^35 are varints of the same length.
+pub const FIRST_LEASE: u64 = 1 << 28;
+const LEASE_BYTES: usize = 5;
+/// No pod has fewer.
+const POD_BYTES: usize = 4000;
+
+/// What is called.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Call {
+    /// A random key.
+    Put,
+    /// A random key, whose value is the first `POD_BYTES` of a pod of its own.
+    PutPod,
+    /// Key n, with lease n.
+    PutLease,
+    /// A transaction of `FILL_PUTS` puts, whose keys follow from the request's number.
+    Fill,
+    /// A linearizable get of a random key that `Fill` has put.
+    Filled,
+    Range {
+        serializable: bool,
+    },
+    /// The first keys, so many at most.
+    List {
+        limit: u64,
+        form: ListForm,
+    },
+    /// How many keys there are.
+    Count,
+    /// Lease n.
+    Grant {
+        ttl: u64,
+    },
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum ListForm {
+    Whole,
+    KeysOnly,
+    /// By RangeStream.
+    Streamed,
+}
+
+impl Call {
+    pub fn of(name: &str, ttl: u64, limit: u64) -> Option<Call> {
+        let list = |form| Some(Call::List { limit, form });
+        match name {
+            "put" => Some(Call::Put),
+            "put-pod" => Some(Call::PutPod),
+            "put-lease" => Some(Call::PutLease),
+            "fill" => Some(Call::Fill),
+            "filled" => Some(Call::Filled),
+            "range" => Some(Call::Range {
+                serializable: false,
+            }),
+            "serializable" => Some(Call::Range { serializable: true }),
+            "list" => list(ListForm::Whole),
+            "list-keys" => list(ListForm::KeysOnly),
+            "list-stream" => list(ListForm::Streamed),
+            "count" => Some(Call::Count),
+            "grant" => Some(Call::Grant { ttl }),
+            _ => None,
+        }
+    }
+
+    fn path(self) -> &'static str {
+        match self {
+            Call::Put | Call::PutPod | Call::PutLease => "/etcdserverpb.KV/Put",
+            Call::List {
+                form: ListForm::Streamed,
+                ..
+            } => "/etcdserverpb.KV/RangeStream",
+            Call::Fill => "/etcdserverpb.KV/Txn",
+            Call::Filled | Call::Range { .. } | Call::List { .. } | Call::Count => {
+                "/etcdserverpb.KV/Range"
+            }
+            Call::Grant { .. } => "/etcdserverpb.Lease/LeaseGrant",
+        }
+    }
+}
+
+/// A request's bytes for stream 0 and key 0.
+struct Frames {
+    bytes: Vec<u8>,
+    data_at: usize,
+    /// Where the number of a key or a lease goes.
+    digits: Vec<Range<usize>>,
+    lease: Option<usize>,
+}
+
+/// Makes the requests of every connection.
+pub struct Requests {
+    /// The first of a connection puts its header fields into the server's table, as gRPC's clients do.
+    first: Frames,
+    next: Frames,
+    call: Call,
+}
+
+impl Requests {
+    /// `prefix` is that of the keys that `Put` puts and `Range` asks for.
+    pub fn new(call: Call, authority: &str, prefix: &str, value_bytes: usize) -> Requests {
+        let message = message(call, prefix, value_bytes);
+        let mut blocks = Blocks::new(authority);
+        Requests {
+            first: Frames::of(&blocks.next(call.path()), &message),
+            next: Frames::of(&blocks.next(call.path()), &message),
+            call,
+        }
+    }
+
+    /// Bytes that count for flow control.
+    pub fn data_bytes(&self) -> usize {
+        self.next.bytes.len() - self.next.data_at - FRAME_HEADER_BYTES
+    }
+
+    /// Appends the request with this key.
+    pub fn write(&self, out: &mut Vec<u8>, stream: u32, key: u64) {
+        let frames = if stream == 1 { &self.first } else { &self.next };
+        let start = out.len();
+        out.extend_from_slice(&frames.bytes);
+        let added = &mut out[start..];
+        for at in [0, frames.data_at] {
+            added[at + 5..at + 9].copy_from_slice(&stream.to_be_bytes());
+        }
+        for digits in &frames.digits {
+            put_digits(&mut added[digits.clone()], key);
+        }
+        if let Some(at) = frames.lease {
+            put_lease(&mut added[at..at + LEASE_BYTES], key);
+        }
+        if self.call == Call::PutPod {
+            let at = added.len() - POD_BYTES;
+            added[at..].copy_from_slice(&Resource::Pods.value(key, stream.into())[..POD_BYTES]);
+        }
+    }
+}
+
+fn put_digits(digits: &mut [u8], number: u64) {
+    let mut rest = number;
+    for digit in digits.iter_mut().rev() {
+        *digit = b'0' + (rest % 10) as u8;
+        rest /= 10;
+    }
+}
+
+/// Writes the ID of a lease over the same place of another.
+fn put_lease(out: &mut [u8], number: u64) {
+    let mut bytes = Vec::with_capacity(LEASE_BYTES);
+    put_varint(&mut bytes, FIRST_LEASE + number);
+    out.copy_from_slice(&bytes);
+}
+
+/// The key with this number.
+pub fn key_of(prefix: &str, number: u64) -> Vec<u8> {
+    let mut key = prefix.as_bytes().to_vec();
+    key.resize(key.len() + KEY_DIGITS, 0);
+    put_digits(&mut key[prefix.len()..], number);
+    key
+}
+
+impl Frames {
+    fn of(block: &[u8], message: &Message) -> Frames {
+        let mut bytes = Vec::new();
+        put_frame(&mut bytes, HEADERS, END_HEADERS, block);
+        let data_at = bytes.len();
+        put_frame(&mut bytes, DATA, END_STREAM, &grpc_frame(&message.bytes));
+        let message_at = bytes.len() - message.bytes.len();
+        Frames {
+            bytes,
+            data_at,
+            digits: message
+                .digits_at
+                .iter()
+                .map(|at| message_at + at..message_at + at + KEY_DIGITS)
+                .collect(),
+            lease: message.lease_at.map(|at| message_at + at),
+        }
+    }
+}
+
+/// The message behind gRPC's prefix.
+pub fn grpc_frame(message: &[u8]) -> Vec<u8> {
+    let mut data = vec![0];
+    data.extend_from_slice(&(message.len() as u32).to_be_bytes());
+    data.extend_from_slice(message);
+    data
+}
+
+fn put_frame(out: &mut Vec<u8>, kind: u8, flags: u8, payload: &[u8]) {
+    out.extend_from_slice(&(payload.len() as u32).to_be_bytes()[1..]);
+    out.extend_from_slice(&[kind, flags, 0, 0, 0, 0]);
+    out.extend_from_slice(payload);
+}
+
+/// A request's message, and where its numbers are.
+#[derive(Default)]
+struct Message {
+    bytes: Vec<u8>,
+    digits_at: Vec<usize>,
+    lease_at: Option<usize>,
+}
+
+impl Message {
+    fn key(&mut self, prefix: &str) {
+        put_bytes(&mut self.bytes, 1, &key_of(prefix, 0));
+        self.digits_at.push(self.bytes.len() - KEY_DIGITS);
+    }
+
+    fn nest(&mut self, field: u8, inner: &Message) {
+        put_bytes(&mut self.bytes, field, &inner.bytes);
+        let start = self.bytes.len() - inner.bytes.len();
+        self.digits_at
+            .extend(inner.digits_at.iter().map(|at| start + at));
+    }
+
+    /// All keys with the prefix.
+    fn all(&mut self, prefix: &str) {
+        put_bytes(&mut self.bytes, 1, prefix.as_bytes());
+        let mut end = prefix.as_bytes().to_vec();
+        *end.last_mut().expect("a prefix") += 1;
+        put_bytes(&mut self.bytes, 2, &end);
+    }
+
+    fn lease(&mut self, field: u8) {
+        self.bytes.push(field << 3);
+        self.lease_at = Some(self.bytes.len());
+        put_varint(&mut self.bytes, FIRST_LEASE);
+    }
+}
+
+fn message(call: Call, prefix: &str, value_bytes: usize) -> Message {
+    let mut message = Message::default();
+    let value: Vec<u8> = (0..value_bytes).map(|i| b'a' + (i % 23) as u8).collect();
+    match call {
+        Call::Put => {
+            message.key(prefix);
+            put_bytes(&mut message.bytes, 2, &value);
+        }
+        Call::PutPod => return self::message(Call::Put, prefix, POD_BYTES),
+        Call::PutLease => {
+            message.key(LEASE_KEY_PREFIX);
+            put_bytes(&mut message.bytes, 2, &value);
+            message.lease(3);
+        }
+        Call::Fill => {
+            for i in 0..FILL_PUTS {
+                let put = self::message(Call::Put, &format!("{prefix}{i}/"), value_bytes);
+                let mut request = Message::default();
+                request.nest(2, &put);
+                message.nest(2, &request);
+            }
+        }
+        Call::Filled => message.key(&format!("{prefix}0/")),
+        Call::Range { serializable } => {
+            message.key(prefix);
+            if serializable {
+                put_number(&mut message.bytes, 7, 1);
+            }
+        }
+        Call::List { limit, form } => {
+            message.all(prefix);
+            put_number(&mut message.bytes, 3, limit);
+            if form == ListForm::KeysOnly {
+                put_number(&mut message.bytes, 8, 1);
+            }
+        }
+        Call::Count => {
+            message.all(prefix);
+            put_number(&mut message.bytes, 9, 1);
+        }
+        Call::Grant { ttl } => {
+            put_number(&mut message.bytes, 1, ttl);
+            message.lease(2);
+        }
+    }
+    message
+}
+
+pub fn put_bytes(out: &mut Vec<u8>, field: u8, bytes: &[u8]) {
+    out.push(field << 3 | 2);
+    put_varint(out, bytes.len() as u64);
+    out.extend_from_slice(bytes);
+}
+
+pub fn put_number(out: &mut Vec<u8>, field: u8, value: u64) {
+    out.push(field << 3);
+    put_varint(out, value);
+}
+
+pub fn put_varint(out: &mut Vec<u8>, mut value: u64) {
+    while value >= 0x80 {
+        out.push(value as u8 | 0x80);
+        value >>= 7;
+    }
+    out.push(value as u8);
+}
+
+static TOKEN: OnceLock<String> = OnceLock::new();
+
+/// All calls from now on are made with this token of a user.
+pub fn use_token(token: &str) {
+    assert!(TOKEN.set(token.to_owned()).is_ok(), "it is set once");
+}
+
+const METHOD_POST: u8 = 0x83;
+/// Behind the static table, the newest entry.
+const FIRST_OWN_INDEX: u8 = 62;
+
+fn scheme() -> u8 {
+    if has_tls() { 0x87 } else { 0x86 }
+}
+
+/// The header blocks of one connection's calls: each field is spelled out once, and named by its place in the server's
+/// table from then on, as gRPC's clients do.
+pub struct Blocks {
+    authority: String,
+    /// Oldest first.
+    kept: Vec<Vec<u8>>,
+    /// The last path, and its block if that is the same for the next call.
+    repeated: Option<(String, Vec<u8>)>,
+}
+
+impl Blocks {
+    pub fn new(authority: &str) -> Blocks {
+        Blocks {
+            authority: authority.to_owned(),
+            kept: Vec::new(),
+            repeated: None,
+        }
+    }
+
+    /// Of the next call; blocks are sent in the order in which they are made.
+    pub fn next(&mut self, path: &str) -> Vec<u8> {
+        if let Some((known, block)) = &self.repeated
+            && known == path
+        {
+            return block.clone();
+        }
+        let mut fields = Vec::new();
+        for (name_index, value) in [
+            (4, path),
+            (1, &self.authority),
+            (31, "application/grpc"),
+            (58, "etcd-ts-load"),
+        ] {
+            let mut field = vec![0x40 | name_index];
+            put_string(&mut field, value);
+            fields.push(field);
+        }
+        let token = TOKEN.get().map(|token| ("token", token.as_str()));
+        for (name, value) in [("te", "trailers")].into_iter().chain(token) {
+            let mut field = vec![0x40];
+            put_string(&mut field, name);
+            put_string(&mut field, value);
+            fields.push(field);
+        }
+        let mut block = vec![METHOD_POST, scheme()];
+        let kept = self.kept.len();
+        for field in fields {
+            match self.kept.iter().rev().position(|kept| *kept == field) {
+                Some(age) => block.push(0x80 | (FIRST_OWN_INDEX + age as u8)),
+                None => {
+                    block.extend_from_slice(&field);
+                    self.kept.push(field);
+                }
+            }
+        }
+        self.repeated = (self.kept.len() == kept).then(|| (path.to_owned(), block.clone()));
+        block
+    }
+}
+
+fn put_string(out: &mut Vec<u8>, text: &str) {
+    match text.len().checked_sub(127) {
+        None => out.push(text.len() as u8),
+        Some(more) => {
+            out.push(127);
+            put_varint(out, more as u64);
+        }
+    }
+    out.extend_from_slice(text.as_bytes());
+}
