@@ -92,12 +92,16 @@ describe("rooms", () => {
 describe("cycles", () => {
   test("the repository has none", () => assert.deepEqual(cycleFindings(tree, importTable), []));
 
-  test("cycles of folders and files are found, those of types alone between files are not", () => {
+  test("finds directory and file cycles, and allows type-only cycles outside src/", () => {
     const a = 'import { b } from "./b.js";';
     const files = cycleFindings(treeOf({ "src/low/a.ts": a, "src/low/b.ts": 'export { a } from "./a.js";' }), table);
     assert.deepEqual(files, ["cycle between files: src/low/a.ts → src/low/b.ts → src/low/a.ts"]);
     const types = treeOf({ "src/low/a.ts": a, "src/low/b.ts": 'import type { A } from "./a.js";' });
-    assert.deepEqual(cycleFindings(types, table), []);
+    assert.equal(cycleFindings(types, table).length, 1);
+    assert.deepEqual(
+      cycleFindings(treeOf({ "test/a.ts": a, "test/b.ts": 'import type { A } from "./a.js";' }), table),
+      [],
+    );
     const folders = treeOf({
       "src/low/a.ts": 'import type { B } from "../high/index.js";',
       "src/high/b.ts": 'import { a } from "../low/index.js";',

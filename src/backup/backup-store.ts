@@ -1,10 +1,6 @@
 /** A backup location as a set of named files, in a directory or an S3 bucket. */
 import type { Environment } from "../platform/base/index.js";
-import { BackupError } from "./backup-error.js";
-import { DirectoryStore } from "./directory-store.js";
-import { EncryptedStore } from "./encrypted-store.js";
 import type { BackupKey } from "./key-file.js";
-import { S3Store } from "./s3-store.js";
 
 export interface BackupStore {
   /** Returns the names of all files, as `directory/file`. A listing is complete, or it rejects. */
@@ -26,18 +22,6 @@ export interface StoreOptions {
   /** S3's server-side encryption, and its KMS key. Default, or empty: the bucket's setting. */
   readonly sse?: "" | "AES256" | "aws:kms" | "aws:kms:dsse";
   readonly sseKmsKeyId?: string;
-}
-
-/** `place` is a directory or s3://bucket/prefix. Does no I/O. Throws BackupError. */
-export function openBackupStore(place: string, options: StoreOptions): BackupStore {
-  return new EncryptedStore(openPlainStore(place, options), options.keys ?? []);
-}
-
-function openPlainStore(place: string, options: StoreOptions): BackupStore {
-  if (place.startsWith("s3://")) return new S3Store(place, options);
-  if (place.includes("://"))
-    throw new BackupError(`${place} is neither a directory nor of the form s3://bucket/prefix`);
-  return new DirectoryStore(place, options.writer ?? "reader");
 }
 
 /** Reads a whole file into memory. */

@@ -7,7 +7,8 @@ import { Readable } from "node:stream";
 import { after, test } from "node:test";
 import { generateIdentity, identityToRecipient } from "age-encryption";
 import { plaintextOf } from "./age-stream.js";
-import { openBackupStore, readWhole, type BackupStore } from "./backup-store.js";
+import { readWhole, type BackupStore } from "./backup-store.js";
+import { openBackupStore } from "./open-store.js";
 import { readKeyFile, type BackupKey } from "./key-file.js";
 import { BackupKeyError } from "./store-errors.js";
 

@@ -22,7 +22,8 @@ export {
   type BackupState,
   type SnapshotStream,
 } from "./backup-job.js";
-export { openBackupStore, type BackupStore, type StoreOptions } from "./backup-store.js";
+export type { BackupStore, StoreOptions } from "./backup-store.js";
+export { openBackupStore } from "./open-store.js";
 export { revisionOf } from "./snapshot-content.js";
 export {
   historyIdBytes,

@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { afterEach, beforeEach, describe, test } from "node:test";
-import { openBackupStore, readWhole, type BackupStore, type StoreOptions } from "./backup-store.js";
+import { readWhole, type BackupStore, type StoreOptions } from "./backup-store.js";
+import { openBackupStore } from "./open-store.js";
 import { Bucket, s3Error, type BucketResponse } from "./bucket.test-support.js";
 import { s3SettingsOf } from "./s3-settings.js";
 

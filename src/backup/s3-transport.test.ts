@@ -8,7 +8,8 @@ import { join } from "node:path";
 import { pipeline, Readable } from "node:stream";
 import { test, type TestContext } from "node:test";
 import { Authority } from "../platform/tls/authority.test-support.js";
-import { openBackupStore, readWhole } from "./backup-store.js";
+import { readWhole } from "./backup-store.js";
+import { openBackupStore } from "./open-store.js";
 import { Bucket } from "./bucket.test-support.js";
 import { proxyFor } from "./proxy-settings.js";
 

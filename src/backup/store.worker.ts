@@ -3,7 +3,7 @@
  * destination, so that it always notices when the member is gone.
  */
 import { closeSync, existsSync, readdirSync, readlinkSync } from "node:fs";
-import { openBackupStore } from "./backup-store.js";
+import { openBackupStore } from "./open-store.js";
 import { failureOf, type FromStoreProcess, type ToStoreProcess } from "./store-messages.js";
 import { StoreService } from "./store-service.js";
 

@@ -1,7 +1,8 @@
 /** Finds the endpoint that answers: all are tried, one soon after the other, again and again. */
 import type { ClientHttp2Session, ClientSessionOptions } from "node:http2";
 import type { TlsDialer } from "./tls-dialer.js";
-import { loadTlsDialer, type TlsOptions } from "./tls-options.js";
+import type { TlsOptions } from "./tls-options.js";
+import { loadTlsDialer } from "./load-tls-dialer.js";
 
 export interface Connected {
   readonly endpoint: string;

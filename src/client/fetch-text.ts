@@ -1,6 +1,7 @@
 /** What an endpoint answers to HTTP, such as its /metrics. */
 import type { IncomingMessage } from "node:http";
-import { loadTlsDialer, type TlsOptions } from "./tls-options.js";
+import type { TlsOptions } from "./tls-options.js";
+import { loadTlsDialer } from "./load-tls-dialer.js";
 
 const silentMs = 5000;
 

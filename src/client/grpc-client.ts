@@ -3,7 +3,8 @@ import { connect, type ClientHttp2Session, type ClientHttp2Stream, type Incoming
 import { errorOf, GrpcCode } from "../proto/errors/index.js";
 import { framed, messagesOf, statusText } from "./grpc-frames.js";
 import type { TlsDialer } from "./tls-dialer.js";
-import { loadTlsDialer, type TlsOptions } from "./tls-options.js";
+import type { TlsOptions } from "./tls-options.js";
+import { loadTlsDialer } from "./load-tls-dialer.js";
 
 interface RequestOptions {
   readonly headers?: Readonly<Record<string, string>>;

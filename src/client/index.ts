@@ -24,6 +24,7 @@ export { fetchText } from "./fetch-text.js";
 export { GrpcClient } from "./grpc-client.js";
 export { LeaseSession, renewals } from "./lease-session.js";
 export { srvEndpoints, type SrvEndpoint } from "./srv.js";
-export { loadTlsDialer, tlsOptionsFault, type TlsOptions } from "./tls-options.js";
+export type { TlsOptions } from "./tls-options.js";
+export { loadTlsDialer, tlsOptionsFault } from "./load-tls-dialer.js";
 export { Watch, type WatchOptions } from "./watch.js";
 export { isNoSuchRecord, lookupSrv } from "./srv-lookup.js";

@@ -24,7 +24,8 @@ export { restoreMember, type RestoreOptions, type SnapshotSource } from "./recov
 export { holdMember, readMemberLog, type MemberLog } from "./offline/stopped-member.js";
 export { boltCopyOf } from "./offline/to-etcd.js";
 export { checkHalvesFit } from "./recovery/halves.js";
-export { EtcdServer, type ServerSurroundings } from "./member/etcd-server.js";
+export { EtcdServer } from "./member/etcd-server.js";
+export type { ServerSurroundings } from "./member/server-surroundings.js";
 export type { ConfChangeDone, ConfChangeOutcome } from "./cluster/conf-changes.js";
 export { MemberCore, type AuthListener } from "./member/member-core.js";
 export {

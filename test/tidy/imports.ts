@@ -115,7 +115,7 @@ function cycleIn(graph: Graph): string | undefined {
   return undefined;
 }
 
-/** A cycle between folders of src/, and one between files whose imports are more than types. */
+/** Finds import cycles between directories of src/ and between files. Outside src/, type-only imports are ignored. */
 export function cycleFindings(tree: Tree, table: Table): string[] {
   const folders: Graph = new Map();
   const files: Graph = new Map();
@@ -124,7 +124,7 @@ export function cycleFindings(tree: Tree, table: Table): string[] {
     for (const { specifier, isType } of importsOf(text)) {
       const target = targetOf(path, specifier);
       if (target === undefined) continue;
-      if (!isType) addEdge(files, path, target);
+      if (!isType || path.startsWith("src/")) addEdge(files, path, target);
       const [from, to] = [folderOf(path, table), folderOf(target, table)];
       if (from !== undefined && to !== undefined && from !== to) addEdge(folders, from, to);
     }

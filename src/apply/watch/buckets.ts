@@ -3,7 +3,7 @@
  * become more one at a time (linear hashing): it takes 4 bytes a watcher, and none waits while all are sorted anew.
  */
 import { Column } from "./column.js";
-import { none, type Watcher } from "./watcher-table.js";
+import { none, type Watcher } from "./watcher.js";
 
 /** What a table hashes by, and the field that it links through. */
 export interface BucketLinks {

@@ -20,7 +20,8 @@ import type { SendTimes } from "./metrics.js";
 import type { MatchVisitor, RangeIndex, RangeIndices } from "./range-index.js";
 import type { SpareBatches } from "./spare-batches.js";
 import type { WatchResponses } from "./watch-responses.js";
-import { none, type Watcher, type WatcherTable } from "./watcher-table.js";
+import type { WatcherTable } from "./watcher-table.js";
+import { none, type Watcher } from "./watcher.js";
 
 /** About 1 ms: so many records, or so many deliveries of them and then the rest of the revision. */
 const slice = { records: 512, bytes: 256 << 10 };

@@ -6,7 +6,8 @@
 import { CatchUp, type CatchUpSurroundings } from "./catch-up.js";
 import type { RangeIndex } from "./range-index.js";
 import type { WatchStream } from "./watch-stream.js";
-import { emptyList, none, WatcherState, type Watcher, type WatcherTable } from "./watcher-table.js";
+import { WatcherState, type WatcherTable } from "./watcher-table.js";
+import { emptyList, none, type Watcher } from "./watcher.js";
 
 /** Bytes that a pass sends in a turn: well below a millisecond. */
 const sendBytesMax = 1 << 20;

@@ -13,7 +13,8 @@ import { copyBytes } from "../requests/response.js";
 import { Column } from "./column.js";
 import type { MatchVisitor, RangeIndex } from "./range-index.js";
 import { Touches } from "./touches.js";
-import { none, type Watcher, type WatcherTable } from "./watcher-table.js";
+import type { WatcherTable } from "./watcher-table.js";
+import { none, type Watcher } from "./watcher.js";
 
 const eventsTag = 0x5a;
 const typeTag = 0x08;

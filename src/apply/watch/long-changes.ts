@@ -8,7 +8,8 @@
 import { emptyRecordView } from "../../storage/backend/index.js";
 import { KeyValueReader, type TxnChanges } from "../../storage/mvcc/index.js";
 import type { MatchVisitor, RangeIndex, RangeIndices } from "./range-index.js";
-import { WatcherState, type Watcher, type WatcherTable } from "./watcher-table.js";
+import { WatcherState, type WatcherTable } from "./watcher-table.js";
+import type { Watcher } from "./watcher.js";
 
 /** So many a part are taken out one by one, in 2 or 3 ms; when there are more, all synced ones wait. */
 const takenMax = 4_096;

@@ -12,7 +12,8 @@ import { fail } from "../../platform/base/index.js";
 import type { EventBatch } from "./event-batch.js";
 import type { WatchResponses } from "./watch-responses.js";
 import type { WatchStream } from "./watch-stream.js";
-import { none, type Watcher, type WatcherTable } from "./watcher-table.js";
+import type { WatcherTable } from "./watcher-table.js";
+import { none, type Watcher } from "./watcher.js";
 import { responseBytesMax } from "../requests/refusals.js";
 
 export interface LongLimits {

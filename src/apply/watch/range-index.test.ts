@@ -4,7 +4,8 @@ import { test } from "node:test";
 import { SeededPrng } from "../../platform/base/index.js";
 import { RangeIndices, type RangeIndex } from "./range-index.js";
 import { WatchStream } from "./watch-stream.js";
-import { WatcherTable, type Watcher } from "./watcher-table.js";
+import { WatcherTable } from "./watcher-table.js";
+import type { Watcher } from "./watcher.js";
 
 /** A range as the test knows it. */
 interface Item {

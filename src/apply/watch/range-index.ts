@@ -9,7 +9,8 @@
  */
 import { latin1Of, type Prng } from "../../platform/base/index.js";
 import { Buckets } from "./buckets.js";
-import { none, type Watcher, type WatcherTable } from "./watcher-table.js";
+import type { WatcherTable } from "./watcher-table.js";
+import { none, type Watcher } from "./watcher.js";
 
 /** Hears of each watcher whose range holds the key. */
 export interface MatchVisitor {

@@ -11,7 +11,8 @@ import { LongChanges } from "./long-changes.js";
 import type { SendTimes } from "./metrics.js";
 import type { MatchVisitor, RangeIndex, RangeIndices } from "./range-index.js";
 import type { WatchResponses } from "./watch-responses.js";
-import { WatcherState, type Watcher, type WatcherTable } from "./watcher-table.js";
+import { WatcherState, type WatcherTable } from "./watcher-table.js";
+import type { Watcher } from "./watcher.js";
 
 /** After about 1 ms of responses and bytes a turn tells of no further change: all are read up from there, in fewer. */
 const turnMax = { deliveries: 1_000, bytes: 512 << 10 };

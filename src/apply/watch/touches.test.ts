@@ -4,7 +4,8 @@ import { test } from "node:test";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { Touches } from "./touches.js";
-import { none, type Watcher, type WatcherTable } from "./watcher-table.js";
+import type { WatcherTable } from "./watcher-table.js";
+import { none, type Watcher } from "./watcher.js";
 
 /** Touches of a table of which nothing else is used. */
 function open(): { touches: Touches; touchOf: (watcher: Watcher) => number } {

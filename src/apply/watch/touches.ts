@@ -3,7 +3,8 @@
  * until what was gathered is sent, or given up. Its deliveries are a list in the batch.
  */
 import { Slab } from "./slab.js";
-import { none, type Watcher, type WatcherTable } from "./watcher-table.js";
+import type { WatcherTable } from "./watcher-table.js";
+import { none, type Watcher } from "./watcher.js";
 
 /** Memory for so many is kept when all are forgotten; a change may have a million. */
 const touchesKept = 1 << 14;

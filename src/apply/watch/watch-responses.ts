@@ -11,7 +11,8 @@ import { sizeVarint, writeVarint, writeVarint64 } from "../../proto/index.js";
 import { headerBytesMax, type HeaderWriter } from "../requests/response.js";
 import type { EventBatch } from "./event-batch.js";
 import type { WatchStream } from "./watch-stream.js";
-import type { WatchId, Watcher, WatcherTable } from "./watcher-table.js";
+import type { WatcherTable } from "./watcher-table.js";
+import type { WatchId, Watcher } from "./watcher.js";
 
 const askBytesMax = 64 << 10;
 const askBytesMin = 4 << 10;

@@ -1,12 +1,19 @@
 /** A stream of watches (one Watch call): its watchers by ID, and what its client has not yet taken. */
-import { Buckets } from "./buckets.js";
-import { emptyList, none, watchIdOf, type WatchId, type Watcher, type WatcherTable } from "./watcher-table.js";
+import { type BucketLinks, Buckets } from "./buckets.js";
+import { emptyList, none, watchIdOf, type WatchId, type Watcher } from "./watcher.js";
+
+/** The part of `WatcherTable` that finds a watcher by its ID. */
+interface WatchIdIndex {
+  readonly byId: BucketLinks;
+  hashOfId(id: WatchId): number;
+  hasId(watcher: Watcher, id: WatchId): boolean;
+}
 
 export class WatchStream {
   readonly callId: number;
   /** Under which the table of watchers knows it. */
   number = 0;
-  readonly #table: WatcherTable;
+  readonly #table: WatchIdIndex;
   /** By their IDs. */
   readonly watchers: Buckets;
   /** Watchers that wait until this stream is read; longest first. */
@@ -24,7 +31,7 @@ export class WatchStream {
   progressAt = 0;
   progressEveryMs = 0;
 
-  constructor(callId: number, table: WatcherTable) {
+  constructor(callId: number, table: WatchIdIndex) {
     this.callId = callId;
     this.#table = table;
     this.watchers = new Buckets(table.byId);

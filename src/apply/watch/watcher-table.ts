@@ -14,10 +14,8 @@ import { hashOfBytes, KeyBytes } from "../../platform/base/index.js";
 import type { BucketLinks } from "./buckets.js";
 import { Slab } from "./slab.js";
 import type { WatchStream } from "./watch-stream.js";
-
-export type Watcher = number;
-/** In place of a watcher, a touch or a group: none. */
-export const none = -1;
+import { type Watcher, none, type WatchId } from "./watcher.js";
+import type { WatcherList } from "./watcher.js";
 
 export const WatcherState = { Indexed: 0, Pending: 1, Held: 2, Compacted: 3 } as const;
 export type WatcherState = (typeof WatcherState)[keyof typeof WatcherState];
@@ -36,20 +34,6 @@ export interface WatcherOptions {
   /** Nothing below this revision is to be sent to it; `isLater`: the store has not come to it yet. */
   readonly minRevision: number;
   readonly isLater: boolean;
-}
-
-/** A watch ID: a number where that holds it exactly. */
-export type WatchId = number | bigint;
-
-export function watchIdOf(id: bigint): WatchId {
-  const number = Number(id);
-  return Number.isSafeInteger(number) ? number : id;
-}
-
-/** Watchers in order, linked through the table. */
-export interface WatcherList {
-  first: Watcher;
-  last: Watcher;
 }
 
 // Fields of a record: int32 each, but for `minRevision`, the double at 2 and 3. The ID is an int64 in two halves.
@@ -337,8 +321,4 @@ function flagsOf(options: WatcherOptions): number {
     if (options[name]) bits |= Flag[name];
   }
   return bits;
-}
-
-export function emptyList(): WatcherList {
-  return { first: none, last: none };
 }

@@ -1,7 +1,7 @@
 /** Checks of the backup and audit options. Their mistakes would otherwise show only when the data is needed. */
 import { join, resolve, sep } from "node:path";
 import { ConfigError, type Config, type OptionValues } from "./config.js";
-import type { ConfigWarning } from "./load.js";
+import type { ConfigWarning } from "./ignored-settings.js";
 import { options, type OptionName } from "./options.js";
 
 /** Options for which an empty value disables a safeguard. It usually comes from a shell variable that is not set. */

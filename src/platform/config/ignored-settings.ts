@@ -1,7 +1,6 @@
 /** Settings that are taken and change nothing, which the log says at start: TLS beside listeners without it, as in etcd. */
 import type { Config } from "./config.js";
 import type { EtcdUrl } from "./go-url.js";
-import type { ConfigWarning } from "./load.js";
 
 /** The lines to log of them. */
 export function ignoredSettings(config: Config): ConfigWarning[] {
@@ -31,4 +30,12 @@ export function ignoredSettings(config: Config): ConfigWarning[] {
 
 function lineIf(isDue: boolean, line: ConfigWarning): ConfigWarning[] {
   return isDue ? [line] : [];
+}
+
+/** A line to log once logging is set up. */
+export interface ConfigWarning {
+  /** warn when it is not given. */
+  readonly level?: "info";
+  readonly message: string;
+  readonly fields: Readonly<Record<string, unknown>>;
 }

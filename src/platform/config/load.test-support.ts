@@ -2,7 +2,8 @@
 import assert from "node:assert/strict";
 import { ConfigError, type Config } from "./config.js";
 import { UsageError } from "./flag-syntax.js";
-import { loadConfig, LoadError, type ConfigWarning } from "./load.js";
+import { loadConfig, LoadError } from "./load.js";
+import type { ConfigWarning } from "./ignored-settings.js";
 
 export type Env = Readonly<Record<string, string>>;
 

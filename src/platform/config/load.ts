@@ -15,14 +15,7 @@ import { ignoredSettings } from "./ignored-settings.js";
 import { parseBoolean, type Option } from "./kinds.js";
 import { OptionValueError } from "./option-value-error.js";
 import { ignoredFlags, options, type OptionName } from "./options.js";
-
-/** A line to log once logging is set up. */
-export interface ConfigWarning {
-  /** warn when it is not given. */
-  readonly level?: "info";
-  readonly message: string;
-  readonly fields: Readonly<Record<string, unknown>>;
-}
+import type { ConfigWarning } from "./ignored-settings.js";
 
 export type Loaded =
   | { readonly kind: "config"; readonly config: Config; readonly warnings: readonly ConfigWarning[] }

@@ -3,7 +3,7 @@ import { isIP } from "node:net";
 import type { Config } from "./config.js";
 import { hasFeature } from "./feature-gates.js";
 import type { EtcdUrl } from "./go-url.js";
-import type { ConfigWarning } from "./load.js";
+import type { ConfigWarning } from "./ignored-settings.js";
 
 /** Undefined: the system chooses. `lines` are to be logged. */
 export function memberAddress(config: Config): {

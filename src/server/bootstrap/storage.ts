@@ -34,7 +34,7 @@ import {
   writePairId,
   type HeldDataDir,
 } from "../disk/data-dir.js";
-import type { ServerSurroundings } from "../member/etcd-server.js";
+import type { ServerSurroundings } from "../member/server-surroundings.js";
 
 /** What the opened parts tell the server. */
 export interface StorageHooks {

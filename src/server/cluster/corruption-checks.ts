@@ -22,16 +22,7 @@ import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Barriers } from "../requests/barriers.js";
 import type { Requests } from "../requests/requests.js";
 import type { ClusterView } from "./cluster-view.js";
-
-/** What this member's store hashes to. */
-export interface MemberHashes {
-  /** Up to the present revision. */
-  hashNow(): Promise<PeerHash>;
-  /** Up to another one (0: the present one), unless that cannot be read. */
-  hashAt(revision: number): Promise<PeerHash | EtcdError>;
-  /** Those that compactions have left, in order of revision. */
-  keptHashes(): Promise<readonly KeyValueHash[]>;
-}
+import type { MemberHashes } from "./member-hashes.js";
 
 export interface CorruptionChecksOptions {
   readonly localId: bigint;

@@ -2,13 +2,7 @@
  * One member on this machine: its data folder, WAL and apply thread, the clock, and the core that runs on them.
  * Thread: main.
  */
-import {
-  AlarmBoard,
-  SeededPrng,
-  type Logger,
-  type ProfileQuestion,
-  type Environment,
-} from "../../platform/base/index.js";
+import { AlarmBoard, SeededPrng, type Logger, type ProfileQuestion } from "../../platform/base/index.js";
 import { hasFeature, type Config } from "../../platform/config/index.js";
 import { openTokens, type Tokens } from "../../state/auth/index.js";
 import { JobPool, Passwords, SnapshotClient } from "../../jobs/index.js";
@@ -33,37 +27,10 @@ import { MemberCore } from "./member-core.js";
 import { Replies } from "../requests/replies.js";
 import { PeerService } from "./peer-service.js";
 import { SnapshotFiles } from "../cluster/snapshot-files.js";
-import type { FatalHandler, MemberSurroundings } from "./member-surroundings.js";
+import type { MemberSurroundings } from "./member-surroundings.js";
 import { openStorage, type OpenedStorage } from "../bootstrap/storage.js";
 import { advanceFirstElection } from "../raft/first-election.js";
-
-/** What the server needs of its surroundings. */
-export interface ServerSurroundings {
-  readonly config: Config;
-  /** Paths of the edge's methods, by method index. */
-  readonly methods: readonly string[];
-  readonly logger: Logger;
-  /** The data folder is this process's own from now on; what needs it may start beside the member. */
-  readonly dataDirHeld: () => void;
-  /** The member cannot go on: log and end the process. */
-  readonly fatal: FatalHandler;
-  /** Variables, of which AWS's say how a backup's store is reached. */
-  readonly environment?: Environment;
-  /** The way to other members. The member closes it. */
-  readonly network: PeerNetwork;
-  /** Memory of an `AlarmBoard`, if somebody reads one. */
-  readonly alarmBoard?: SharedArrayBuffer;
-  /** ETCD_VERIFY=all: costly checks of what must always hold are made. */
-  readonly verifies?: boolean;
-  /** As in `MemberSurroundings`. */
-  readonly leaseCheckpointMs?: number;
-  /** More calls may be taken again, after `blocked` was true. */
-  readonly unblocked: () => void;
-  /** Leader, members, alarms or cluster version have changed. */
-  readonly stateChanged: () => void;
-  /** The member was removed from its cluster, and should stop. */
-  readonly removed: () => void;
-}
+import type { ServerSurroundings } from "./server-surroundings.js";
 
 /** Time between two looks at the free disk space. */
 const spaceIntervalMs = 1000;

@@ -7,7 +7,7 @@ import type { Config } from "../../platform/config/index.js";
 import type { Member } from "../../state/membership/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 import type { ApplyReady } from "../requests/apply-client.js";
-import type { MemberHashes } from "../cluster/corruption-checks.js";
+import type { MemberHashes } from "../cluster/member-hashes.js";
 import type { Backups } from "../backup/backups.js";
 import type { MemberIdentity, ReplayedLog } from "../bootstrap/bootstrap.js";
 import type { DiskSpace } from "../disk/disk-space.js";
@@ -16,6 +16,7 @@ import type { Applier, LogWriter } from "../raft/raft-loop.js";
 import type { MemberSnapshots } from "../raft/snapshot-sender.js";
 import type { CallerTable } from "../requests/callers.js";
 import type { ErrorSink } from "../requests/replies.js";
+import type { FatalHandler } from "./server-surroundings.js";
 
 /** Apply, as a member uses it. */
 export interface MemberApply extends Applier, CallerTable {
@@ -36,9 +37,6 @@ export interface RaftLimits {
   readonly maxInflightMessages: number;
   readonly maxApplyingSize: number;
 }
-
-/** The member cannot go on; the process ends with 1. */
-export type FatalHandler = (message: string, fields: Readonly<Record<string, unknown>>) => void;
 
 /** What a member runs on. */
 export interface MemberSurroundings {

@@ -10,7 +10,7 @@ import type { PeerAnswerDone, PeerHandler, PeerQuestion, PeerTopic, SnapshotByte
 import { emptyConfState } from "../../proto/index.js";
 import { message as raftMessage, MessageType, type Message, type StepResult } from "../../raft/index.js";
 import type { ConfChangeOutcome } from "../cluster/conf-changes.js";
-import type { MemberHashes } from "../cluster/corruption-checks.js";
+import type { MemberHashes } from "../cluster/member-hashes.js";
 import type { MemberSnapshots } from "../raft/snapshot-sender.js";
 import type { MemberIdentity } from "../bootstrap/bootstrap.js";
 import { anonymous, impostor } from "../requests/callers.js";

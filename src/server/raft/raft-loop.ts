@@ -24,7 +24,6 @@ import {
 import { memberIdText } from "../../state/membership/index.js";
 import type { ConfState, HardState, SnapshotMark } from "../../proto/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
-import type { Backups } from "../backup/backups.js";
 import type { DiskSpace } from "../disk/disk-space.js";
 import { isConfChange, type LogTruncation } from "../disk/log-truncation.js";
 import { ownSequenceOf } from "../requests/request-header.js";
@@ -88,7 +87,7 @@ export interface RaftLoopOptions {
   /** Hears of what the log gets. */
   readonly disk?: Pick<DiskSpace, "appended"> | undefined;
   /** Hears of what goes to apply. */
-  readonly backups?: Pick<Backups, "committed"> | undefined;
+  readonly backups?: { committed(batch: EntryBatch): void } | undefined;
   readonly listener: RaftListener;
   readonly logger: Logger;
   readonly nowMs: () => number;

@@ -27,7 +27,7 @@ import { InboxBuffer, Mailbox, mailboxPrefixBytes } from "../../platform/native/
 import type { PeerHash } from "../../peer/index.js";
 import { StoreDamagedError } from "../../storage/backend/index.js";
 import { RevisionStatus, type KeyValueHash } from "../../storage/mvcc/index.js";
-import type { MemberHashes } from "../cluster/corruption-checks.js";
+import type { MemberHashes } from "../cluster/member-hashes.js";
 
 /** Bytes on their way to apply; with them full, main holds back. */
 const toApplyBytesMax = 64 << 20;

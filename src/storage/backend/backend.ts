@@ -9,7 +9,7 @@
  */
 import type { RecordReads } from "../../platform/native/index.js";
 import type { SmallBucket } from "./bucket.js";
-import type { RecordPin } from "./record-pins.js";
+import type { RecordState } from "../../platform/native/index.js";
 
 /** Where a read left a record; valid until the next call of the backend. Reused, never kept. */
 export interface RecordView {
@@ -160,4 +160,13 @@ export interface Backend {
   finishInstall(fresh: Backend, adopt: () => void): Promise<void>;
   /** Flushes what has been ended, drops what has not, and closes. No call may follow. */
   close(): Promise<void>;
+}
+
+/** A state in somebody's use. */
+export interface RecordPin {
+  readonly state: RecordState;
+  /** Records with this main revision, and later ones, may not be in it. */
+  readonly endMain: number;
+  /** To be called once, when no thread reads it any more. */
+  release(): void;
 }

@@ -46,7 +46,7 @@ export { lmdbBackendDefaults, type CommitReport, type LmdbBackendOptions } from 
 export { MemoryBackend } from "./memory-backend.js";
 export type { PinnedFile } from "./pinned-file.js";
 export { PinnedReader, type PinnedCursor, type PinnedRead } from "./pinned-reader.js";
-export type { RecordPin } from "./record-pins.js";
+export type { RecordPin } from "./backend.js";
 export { RebuildError, type Rebuild, type StartRebuild } from "./rebuild.js";
 export { revisionKey, RevisionKeyError, RevisionKeyReader, writeRevisionKey } from "./revision-key.js";
 export { decodeUint64, encodeUint64 } from "./uint64.js";

@@ -9,15 +9,7 @@
 import type { RecordState } from "../../platform/native/index.js";
 import type { LmdbCommitter } from "./lmdb-committer.js";
 import type { LmdbStores } from "./lmdb-stores.js";
-
-/** A state in somebody's use. */
-export interface RecordPin {
-  readonly state: RecordState;
-  /** Records with this main revision, and later ones, may not be in it. */
-  readonly endMain: number;
-  /** To be called once, when no thread reads it any more. */
-  release(): void;
-}
+import type { RecordPin } from "./backend.js";
 
 class Pin implements RecordPin {
   readonly state: RecordState;

@@ -9,7 +9,8 @@
  */
 import { assert } from "../../platform/base/index.js";
 import { Bucket, metaKey, revisionKey, type Backend, type RecordVisitor } from "../backend/index.js";
-import type { KeyValueHash, MvccStoreOptions } from "./contract.js";
+import type { KeyValueHash } from "./contract.js";
+import type { MvccStoreOptions } from "./store-options.js";
 import type { KeyIndex, KeyIndexScan } from "./key-index.js";
 import { KeyHasher } from "./key-hasher.js";
 

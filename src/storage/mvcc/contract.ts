@@ -1,6 +1,5 @@
 /** What goes into the store and comes out of it. */
 import type { Backend, RecordView } from "../backend/index.js";
-import type { IndexCheckpoint } from "./index-checkpoint.js";
 
 /** Whether a revision can be read. */
 export const RevisionStatus = { Ok: 0, Future: 1, Compacted: 2 } as const;
@@ -33,12 +32,6 @@ export interface HistoryOptions {
   readonly keyLeases?: KeyLeases;
   /** CRC-32C continued over `bytes`, as `crc32c(0, …)` starts it. */
   readonly crc32c: (crc: number, bytes: Uint8Array) => number;
-}
-
-export interface MvccStoreOptions extends HistoryOptions {
-  readonly backend: Backend;
-  /** The key index as it once was, loaded; without it the store is built from all records. */
-  readonly checkpoint?: IndexCheckpoint | undefined;
 }
 
 /** Which records a range gives, by their revisions; 0: no bound. */

@@ -3,7 +3,7 @@
  * without what may differ between members that are equal. What comes later than the call does not count.
  */
 import { Bucket, buckets, metaKey, type Backend, type BackendEntry, type SmallBucket } from "../backend/index.js";
-import type { MvccStoreOptions } from "./contract.js";
+import type { MvccStoreOptions } from "./store-options.js";
 import { hashRecords } from "./hash-records.js";
 import { KeyHasher } from "./key-hasher.js";
 

@@ -23,7 +23,7 @@
 import { closeSync, existsSync, fstatSync, openSync, readSync, renameSync, rmSync } from "node:fs";
 import { open, type FileHandle } from "node:fs/promises";
 import type { RecordsDigest } from "../backend/index.js";
-import type { KeyLeases, MvccStoreOptions } from "./contract.js";
+import type { HistoryOptions, KeyLeases } from "./contract.js";
 import { KeyIndexLoader } from "./key-index-image.js";
 import { LifeLog } from "./key-index-lives.js";
 import { KeyIndex } from "./key-index.js";
@@ -41,7 +41,7 @@ const attachedPerPiece = 1_000;
 const unfinishedSuffix = ".new";
 
 type HeadNumbers = readonly [number, number, number, number, number, number];
-type Crc32c = MvccStoreOptions["crc32c"];
+type Crc32c = HistoryOptions["crc32c"];
 
 /** Why a start cannot use a checkpoint. */
 export class CheckpointError extends Error {

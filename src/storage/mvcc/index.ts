@@ -24,7 +24,6 @@ export {
   type KeyLeases,
   type KeyValueHash,
   type LiveUsage,
-  type MvccStoreOptions,
   type RangeQuery,
   type RangeSink,
   type RevisionBounds,
@@ -32,6 +31,7 @@ export {
   type TxnChanges,
   type ValueListener,
 } from "./contract.js";
+export type { MvccStoreOptions } from "./store-options.js";
 export { History } from "./history.js";
 export { historyFaults, type StoredHistory } from "./history-faults.js";
 export { CheckpointError, CheckpointWriter, IndexCheckpoint, removeCheckpoint } from "./index-checkpoint.js";

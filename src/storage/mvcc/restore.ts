@@ -3,7 +3,8 @@
  * finds the revisions that count.
  */
 import { Bucket, checksumsModulus, metaKey, RevisionKeyReader, type RecordVisitor } from "../backend/index.js";
-import type { HistoryOptions, KeyLeases, MvccStoreOptions } from "./contract.js";
+import type { HistoryOptions, KeyLeases } from "./contract.js";
+import type { MvccStoreOptions } from "./store-options.js";
 import { CheckpointError, type IndexCheckpoint } from "./index-checkpoint.js";
 import type { KeyIndex } from "./key-index.js";
 import { KeyValueReader } from "./key-value.js";

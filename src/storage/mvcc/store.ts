@@ -12,12 +12,12 @@ import {
   type HashResult,
   type KeyValueHash,
   type LiveUsage,
-  type MvccStoreOptions,
   type RangeQuery,
   type Revisions,
   type TxnChanges,
   type ValueListener,
 } from "./contract.js";
+import type { MvccStoreOptions } from "./store-options.js";
 import { hashKv } from "./hash-kv.js";
 import { hashStore } from "./hash-store.js";
 import { attachedPieces } from "./index-checkpoint.js";

@@ -2,12 +2,8 @@
  * Commands and their finding, as Go's cobra package does it: names may be shortened, flags stand anywhere, and what
  * goes wrong is said in its words.
  */
-import { isTypoOf, suggestionText, type Environment } from "../../platform/base/index.js";
-import { reportFailure } from "./failure.js";
-import { truth, FlagError, FlagSet, UnknownFlagError, type Flags, type Values } from "./flags.js";
-import { ExitCode, print, printError } from "./output.js";
-import { quoted } from "./text.js";
-import { helpText, usageText } from "./usage.js";
+import { isTypoOf, type Environment } from "../../platform/base/index.js";
+import { truth, FlagSet, type Flags, type Values } from "./flags.js";
 
 /** A command that was found, with its flags read. */
 export interface Call<F extends Flags = Flags> {
@@ -66,6 +62,8 @@ export interface Style {
   /** An error of the command line is printed again behind its explanation, or the bare text of it at the very end. */
   readonly repeatsErrors?: boolean | "bare";
 }
+
+export const helpUse = "help [command]";
 
 const helpFlag = (name: string): Flags => ({ help: truth(`help for ${name}`, false, { short: "h" }) });
 
@@ -174,90 +172,4 @@ export function nextWord(args: readonly string[], set: FlagSet): number {
     else if (arg !== "" && !arg.startsWith("-")) return at;
   }
   return -1;
-}
-
-const helpUse = "help [command]";
-
-function helpCommand(root: Command, group: string): Command {
-  return command({
-    use: helpUse,
-    short: "Help about any command",
-    long: `Help provides help for any command in the application.\nSimply type ${root.name} help [path to command] for full details.`,
-    group,
-    run: ({ args }) => {
-      const { command: found, rest } = root.find(args);
-      if (found !== root || rest.length === 0) return print(helpText(found));
-      // As in cobra, a root has --help only when it is run itself.
-      const usage = usageText(root).replace(/^ +-h, --help .*\n/m, "");
-      printError(`Unknown help topic [${args.map((arg) => `\`${arg}\``).join(" ")}]\n${usage}`);
-    },
-  });
-}
-
-/** Adds `help` to a tool's commands, under a title of its help. */
-export function withHelp(root: Command, group = ""): Command {
-  const help = helpCommand(root, group);
-  help.parent = root;
-  root.commands.push(help);
-  return root;
-}
-
-/** Runs what `args` say. The result is the process's exit code. */
-export async function execute(root: Command, args: readonly string[], environment: Environment): Promise<number> {
-  const { command: found, rest } = root.find(args);
-  const set = found.allFlags();
-  const unknown = unknownCommandText(found, rest[nextWord(rest, set)]);
-  if (unknown !== null) {
-    printError(`Error: ${unknown}\nRun '${found.path} --help' for usage.\n`);
-    if (root.style.repeatsErrors === true) printError(`Error: ${unknown}\n`);
-    return ExitCode.Error;
-  }
-  const cleanups: (() => void)[] = [];
-  try {
-    const positional = found.spec.passesFlagsOn === true ? rest : set.parse(rest);
-    const { help } = set.values({ help: truth("") });
-    if (help || found.spec.run === undefined) print(helpText(found));
-    else {
-      checkChoice(found, positional);
-      checkRequired(found, set);
-      const flags = set.values({ ...found.spec.flags, ...found.spec.persistentFlags });
-      await found.spec.run({ args: positional, line: rest, flags, set, command: found, environment, cleanups });
-    }
-    return 0;
-  } catch (error) {
-    if (error instanceof FlagError) {
-      const hint = error instanceof UnknownFlagError ? suggestionText(found.similarFlags(error.flagName)) : "";
-      printError(`Error: ${error.message}${hint}\n${usageText(found)}\n`);
-      const { repeatsErrors } = root.style;
-      if (repeatsErrors === true) printError(`Error: ${error.message}\n`);
-      if (repeatsErrors === "bare") printError(error.message);
-      return ExitCode.Error;
-    }
-    return reportFailure(error);
-  } finally {
-    for (const cleanUp of cleanups) cleanUp();
-  }
-}
-
-/**
- * Returns null unless `word` is to be rejected as a subcommand of `parent`. Below the root, etcd prints the help and
- * succeeds; that is kept, except where an extension was probably meant.
- */
-function unknownCommandText(parent: Command, word: string | undefined): string | null {
-  if (word === undefined || parent.spec.run !== undefined) return null;
-  const similar = parent.similarCommands(word);
-  if (parent.parent !== undefined && ![parent, ...similar].some(({ isExtension }) => isExtension)) return null;
-  return `unknown command ${quoted(word)} for ${quoted(parent.path)}${suggestionText(similar.map(({ name }) => name))}`;
-}
-
-function checkRequired({ spec }: Command, set: FlagSet): void {
-  const missing = (spec.required ?? []).filter((name) => !set.isChanged(name));
-  if (missing.length === 0) return;
-  throw new FlagError(`required flag(s) ${missing.map((name) => `"${name}"`).join(", ")} not set`);
-}
-
-function checkChoice({ spec, path }: Command, args: readonly string[]): void {
-  if (spec.choices === undefined) return;
-  if (args.length !== 1) throw new FlagError(`accepts 1 arg(s), received ${args.length}`);
-  if (!spec.choices.includes(args[0]!)) throw new FlagError(`invalid argument ${quoted(args[0]!)} for ${quoted(path)}`);
 }

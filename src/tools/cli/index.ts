@@ -9,7 +9,8 @@
  *   throw new CommandError(ExitCode.BadArgs, "get needs a key");        // in run: "Error: …" and the code
  */
 export { painter, type Paint } from "./colour.js";
-export { Command, command, execute, withHelp, type Call } from "./command.js";
+export { Command, command, type Call } from "./command.js";
+export { execute, withHelp } from "./execute.js";
 export { candidates, complete, completionCommand } from "./completion.js";
 export { readEnvironment } from "./environment.js";
 export {

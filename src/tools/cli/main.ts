@@ -1,6 +1,7 @@
 /** The process entry point that etcdctl and etcdutl share. */
 import type { Environment } from "../../platform/base/index.js";
-import { execute, type Command } from "./command.js";
+import type { Command } from "./command.js";
+import { execute } from "./execute.js";
 import { complete } from "./completion.js";
 import { reportFailure } from "./failure.js";
 import { exactArguments } from "./text.js";

@@ -1,0 +1,10 @@
+/** Options for opening the MVCC store. */
+import type { Backend } from "../backend/index.js";
+import type { IndexCheckpoint } from "./index-checkpoint.js";
+import type { HistoryOptions } from "./contract.js";
+
+export interface MvccStoreOptions extends HistoryOptions {
+  readonly backend: Backend;
+  /** The key index as it once was, loaded; without it the store is built from all records. */
+  readonly checkpoint?: IndexCheckpoint | undefined;
+}
