@@ -18,7 +18,7 @@ interface Profile {
   readonly timeDeltas: readonly number[];
 }
 
-export interface FunctionCost {
+interface FunctionCost {
   readonly name: string;
   /** "src/raft/log.ts:12", or "" for the engine's own. */
   readonly place: string;
@@ -26,7 +26,7 @@ export interface FunctionCost {
   readonly share: number;
 }
 
-export interface ThreadProfile {
+interface ThreadProfile {
   readonly thread: string;
   readonly busySeconds: number;
   readonly functions: readonly FunctionCost[];

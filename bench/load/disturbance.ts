@@ -17,7 +17,7 @@ const leadMs = 1500;
 
 const roomyQuota = "--quota-backend-bytes=8589934592";
 
-export interface Figures {
+interface Figures {
   readonly p50Ms: number;
   readonly p99Ms: number;
   readonly maxMs: number;
@@ -25,7 +25,7 @@ export interface Figures {
 }
 
 /** One server with what is measured on it. */
-export interface Subject {
+interface Subject {
   readonly server: Server;
   readonly folder: string;
 }
@@ -49,7 +49,7 @@ export async function beside<P, D>(
 }
 
 /** Command-line options of all these scenarios, beside their own. */
-export const commonOptions = {
+const commonOptions = {
   revisions: { type: "string", default: "1500000" },
   keys: { type: "string", default: "1000000" },
   bytes: { type: "string", default: "100" },

@@ -6,7 +6,7 @@ import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 
 /** Samples of one thread by stage. */
-export interface ThreadStages {
+interface ThreadStages {
   readonly id: number;
   readonly samples: number;
   readonly stages: ReadonlyMap<string, number>;

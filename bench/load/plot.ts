@@ -2,7 +2,7 @@
 import type { Histogram } from "hdr-histogram-js";
 import { percentileMs } from "./statistics.js";
 
-export interface Panel {
+interface Panel {
   readonly title: string;
   readonly ours: Histogram;
   readonly etcd: Histogram;

@@ -7,10 +7,10 @@ import { ServerCluster } from "./server-cluster.js";
 import { rangeKey, type Contestant, type Place, type Subject } from "./subject.js";
 
 /** Which program makes the load. */
-export type Generator = "load" | "h2load" | "autocannon";
+type Generator = "load" | "h2load" | "autocannon";
 
 /** What must be reached, and what is aimed at; all but the last two are multiples of etcd's. */
-export interface Goals {
+interface Goals {
   readonly rate?: { readonly min: number; readonly aim?: number };
   readonly cpu?: { readonly max: number; readonly aim?: number };
   readonly mean?: { readonly max: number; readonly aim?: number };

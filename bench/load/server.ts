@@ -6,7 +6,7 @@ import { Authority } from "../../src/platform/tls/authority.test-support.js";
 import { freePorts, Member, until, type MemberOptions } from "../../test/support/index.js";
 import { Subject, type Contestant, type Target } from "./subject.js";
 
-export interface ServerOptions {
+interface ServerOptions {
   /** It has a port with mutual TLS, too. */
   readonly hasTls?: boolean;
   readonly flags?: readonly string[];

@@ -14,7 +14,7 @@ import { Arena, type Readings } from "./trials/index.js";
 import { outageMs, strikeLeader } from "./trials/failover-trials.js";
 
 /** One place of the grid. */
-export interface Setting {
+interface Setting {
   readonly heartbeatMs: number;
   readonly electionMs: number;
   readonly snapshotCount: number;

@@ -72,7 +72,7 @@ async function runFio(folder: string, seconds: number): Promise<DiskLatency> {
 }
 
 /** How a turn's latency stands to the floor, as medians of the turns' ratios. */
-export interface WalRatios {
+interface WalRatios {
   readonly p50: number;
   readonly p99: number;
 }

@@ -71,7 +71,7 @@ export interface Api {
   close(): Promise<void>;
 }
 
-export interface ApiOptions {
+interface ApiOptions {
   readonly logger: Logger;
   /** What the process was started with. */
   readonly commandLine: readonly string[];

@@ -6,7 +6,7 @@ import { addressText, type Config, type EtcdUrl } from "../platform/config/index
 import type { EdgeAddress, EdgeListener } from "../platform/native/index.js";
 
 /** Unix sockets of the HTTP servers that stand behind the edge. */
-export interface HttpSocketPaths {
+interface HttpSocketPaths {
   readonly clients: string;
   readonly metrics: string;
 }

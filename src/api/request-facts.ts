@@ -6,7 +6,7 @@ import { decodeResponseHeader, WireReader } from "../proto/index.js";
 const factsEnd = 64;
 
 /** What an answer of KV says, found by the numbers of its fields. */
-export interface AnswerFacts {
+interface AnswerFacts {
   /** Field 2 where it is a varint: `deleted`, or whether a Txn succeeded. */
   readonly field2: number;
   /** Field 4 where it is a varint: a Range's count. */

@@ -11,7 +11,7 @@ import { isMalformed, requestText, txnOpBytes } from "../proto/index.js";
 const kv = "/etcdserverpb.KV/";
 
 /** What the log wants to know of calls. */
-export interface RequestLogOptions {
+interface RequestLogOptions {
   readonly logger: Logger;
   /** Lines of level debug are wanted at first: one for each call. */
   readonly logsDebug: boolean;

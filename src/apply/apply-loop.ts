@@ -46,7 +46,7 @@ export interface Outbox {
   send(bytes: Uint8Array, length: number): boolean;
 }
 
-export interface ApplyLoopOptions {
+interface ApplyLoopOptions {
   readonly applier: Applier;
   readonly calls: Calls;
   readonly watches: Watches;

@@ -41,7 +41,7 @@ const leaseTtlMin = 2;
 /** gRPC's own share of a message. */
 const grpcOverheadBytes = 512 << 10;
 
-export interface ApplySurroundings {
+interface ApplySurroundings {
   readonly post: (message: FromApply) => void;
   readonly fromMain: Inbox;
   readonly toMain: Outbox;
@@ -71,7 +71,7 @@ export interface ApplySurroundings {
 }
 
 /** What a backend tells the thread that has opened it. */
-export interface BackendEvents {
+interface BackendEvents {
   /** The disk has failed: nothing more may be applied. Called once. */
   readonly onFatal: (error: Error) => void;
   /** A transaction has ended, or been flushed. */

@@ -94,9 +94,9 @@ const handlers: Readonly<Record<string, Handler>> = {
 };
 
 /** Answers of one turn, sent at its end; a long read sends its own. */
-export type SendReplies = (bytes: Uint8Array, length: number) => void;
+type SendReplies = (bytes: Uint8Array, length: number) => void;
 
-export interface CallsOptions extends StatusSources, ReplyPressureOptions, Pick<FetchesOptions, "pageWaits"> {
+interface CallsOptions extends StatusSources, ReplyPressureOptions, Pick<FetchesOptions, "pageWaits"> {
   readonly backend: Backend;
   readonly replies: ReplyBatchWriter;
   readonly header: HeaderWriter;

@@ -24,13 +24,10 @@
  */
 export {
   ApplyMessageKind,
-  ApplyMessageReader,
   ApplyMessageWriter,
   emptyProgress,
   nobodysCall,
-  progressMessageBytes,
   readProgress,
-  writeProgress,
   type ApplyProgress,
   type CallsHeader,
 } from "./messages/messages.js";
@@ -40,16 +37,13 @@ export type {
   ActiveAlarm,
   AuthState,
   TenantState,
-  Login,
   ApplyInit,
   FromApply,
   ProfileAnswer,
   RebuildRequest,
   InstallMark,
-  Refusal,
-  ToApply,
   ToApplyWorker,
 } from "./messages/control.js";
-export { ApplyThread, type ApplySurroundings, type BackendEvents } from "./apply-thread.js";
+export { ApplyThread } from "./apply-thread.js";
 export { anonymous, callersMax, impostor } from "./requests/judge.js";
 export { Quota, requestCost } from "./write/quota.js";

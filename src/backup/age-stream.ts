@@ -21,7 +21,7 @@ export async function* encrypt(
   }
 }
 
-export interface DecryptOptions {
+interface DecryptOptions {
   /** The file's name, for error messages. */
   readonly name: string;
   readonly keys: readonly BackupKey[];

@@ -83,7 +83,7 @@ export interface BackupState {
   readonly conflict: BackupConflict | null;
 }
 
-export interface BackupOptions {
+interface BackupOptions {
   readonly store: BackupStore;
   readonly source: BackupSource;
   /** Cluster ID in hex. */

@@ -19,7 +19,7 @@ export const hermeticAws: Readonly<Record<string, string>> = {
 for (const name of Object.keys(process.env)) if (name.startsWith("AWS_")) delete process.env[name];
 Object.assign(process.env, hermeticAws, { AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED: "true" });
 
-export interface BucketRequest {
+interface BucketRequest {
   readonly method: string;
   readonly key: string;
   readonly query: URLSearchParams;
@@ -36,7 +36,7 @@ export interface BucketResponse {
   readonly isCut?: boolean;
 }
 
-export interface Upload {
+interface Upload {
   readonly key: string;
   readonly parts: Buffer[];
   readonly initiated: Date;

@@ -129,7 +129,7 @@ export function renamedDirectoriesOf(names: readonly string[]): string[] {
 const newer = (a: Point | null, b: Point): Point => (a !== null && a.index > b.index ? a : b);
 
 /** Returns the newest state for which there is a file, or null if there are no files. */
-export function lastFile({ snapshots, logs }: History): Point | null {
+function lastFile({ snapshots, logs }: History): Point | null {
   return [...logs, ...snapshots].reduce<Point | null>(newer, null);
 }
 
@@ -142,7 +142,7 @@ export const isTailMissing = (history: History): boolean =>
   history.head !== null && history.head.end.index > (lastFile(history)?.index ?? 0);
 
 /** Returns the log files that continue from the entry at `index` without a gap. */
-export function logsAfter({ logs }: Pick<History, "logs">, index: number): StoredLog[] {
+function logsAfter({ logs }: Pick<History, "logs">, index: number): StoredLog[] {
   const found: StoredLog[] = [];
   let last = index;
   for (const log of logs) {
@@ -159,7 +159,7 @@ export const reachOf = (history: History, snapshot: Point): Point =>
   logsAfter(history, snapshot.index).at(-1) ?? snapshot;
 
 /** Every state from `from` to `to` can be restored. */
-export interface RestorableRange {
+interface RestorableRange {
   readonly from: Point;
   readonly to: Point;
   readonly snapshots: number;

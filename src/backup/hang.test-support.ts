@@ -9,7 +9,7 @@ const pollsMax = 30_000;
 export const makeFifo = (path: string): void => void execFileSync("mkfifo", [path]);
 
 /** Polls until `probe` returns a value. `sleep` is bound at import, so this also works with mocked timers. */
-export async function eventually<T>(what: string, probe: () => T | undefined): Promise<T> {
+async function eventually<T>(what: string, probe: () => T | undefined): Promise<T> {
   for (let i = 0; i < pollsMax; i++) {
     const value = probe();
     if (value !== undefined) return value;

@@ -14,7 +14,7 @@ const skippedMax = 64;
 const digestsMax = 32;
 const lostMax = 32;
 
-export interface HistoryHeadOptions {
+interface HistoryHeadOptions {
   readonly store: BackupStore;
   readonly id: string;
   readonly cluster: string;

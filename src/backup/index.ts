@@ -40,7 +40,6 @@ export type { Point } from "./head.js";
 export { IsolatedStore } from "./isolated-store.js";
 export { plaintextOf } from "./age-stream.js";
 export { readKeyFile, type BackupKey } from "./key-file.js";
-export { BackupKeyError } from "./store-errors.js";
 export { Lineage, type Segment } from "./lineage.js";
 export { chooseHistory, restoreState, type RestoreTarget, type StateBuilder } from "./restore.js";
 export { verifyHistory } from "./verify.js";

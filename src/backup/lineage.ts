@@ -17,7 +17,7 @@ import { EntryType, type EntryBatch } from "../platform/base/index.js";
  * - `config`: one configuration change. --force-new-cluster appends these to another leader's term.
  * - `mark`: one entry of which only the term is known.
  */
-export type SegmentKind = "request" | "empty" | "config" | "mark";
+type SegmentKind = "request" | "empty" | "config" | "mark";
 
 /** Consecutive entries of one term. */
 export interface Segment {

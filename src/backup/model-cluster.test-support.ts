@@ -133,7 +133,7 @@ export function snapshotOf(state: ModelState, term: number, records = 0): Uint8A
 export const withDigest = (bytes: Uint8Array): Uint8Array =>
   Buffer.concat([bytes, createHash("sha256").update(bytes).digest()]);
 
-export interface ModelEntry {
+interface ModelEntry {
   readonly batch: EntryBatch;
   readonly state: ModelState;
   readonly timeMs: number;
@@ -141,13 +141,13 @@ export interface ModelEntry {
 }
 
 /** What one member has seen of the log. */
-export interface ModelMember {
+interface ModelMember {
   lineage: Lineage;
   /** Index of the oldest entry in its buffer. */
   bufferedFrom: number;
 }
 
-export interface ModelSettings {
+interface ModelSettings {
   readonly intervalMs: number;
   readonly retentionMs: number;
 }

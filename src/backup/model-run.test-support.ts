@@ -33,7 +33,7 @@ export async function runModel(seed: number): Promise<ModelCounts> {
 }
 
 /** What a run exercised. */
-export interface ModelCounts {
+interface ModelCounts {
   restored: number;
   refused: number;
   deleted: number;

@@ -37,7 +37,7 @@ export interface StateBuilder {
   revision(): Promise<number>;
 }
 
-export interface RestoreOptions {
+interface RestoreOptions {
   readonly store: BackupStore;
   readonly history: History;
   readonly target: RestoreTarget;

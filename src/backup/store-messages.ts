@@ -27,7 +27,7 @@ const errorClasses = {
 } as const;
 
 /** The properties of an error that callers inspect. */
-export interface StoreFailure {
+interface StoreFailure {
   readonly kind: keyof typeof errorClasses;
   readonly message: string;
   readonly code: string | undefined;

@@ -8,7 +8,7 @@ const chunkBytes = 128 << 10;
 /** Maximum pause between two chunks, however long the first one took. */
 const pauseMsMax = 1000;
 
-export type Chunks = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
+type Chunks = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
 
 class Checksum {
   bytes = 0;

@@ -5,7 +5,7 @@ import { readHistories } from "./read-histories.js";
 import { readLog } from "./restore.js";
 import { checkSnapshot } from "./snapshot-check.js";
 
-export interface Verification {
+interface Verification {
   /** The history without its unusable files. */
   readonly intact: History;
   /** Files that are corrupt or missing. */

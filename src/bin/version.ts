@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { packageRoot } from "../platform/base/index.js";
 import { join } from "node:path";
 
-export interface ProductVersion {
+interface ProductVersion {
   readonly name: string;
   readonly version: string;
   /** The commit that was built; "unknown" where the build had no git. */

@@ -38,7 +38,7 @@ interface Patience {
   readonly signal?: AbortSignal | undefined;
 }
 
-export interface CallOptions extends Patience {
+interface CallOptions extends Patience {
   /** It does no harm to ask again after a connection broke. */
   readonly isRepeatable?: boolean;
   /** Whose call this is, if not this client's own user's. */
@@ -47,7 +47,7 @@ export interface CallOptions extends Patience {
   readonly isAlone?: boolean;
 }
 
-export interface OpenOptions extends Patience {
+interface OpenOptions extends Patience {
   readonly headers?: Readonly<Record<string, string>>;
 }
 
@@ -67,7 +67,7 @@ function msUntil(deadline: number): number {
 }
 
 /** The time is up, whatever was waited for. */
-export class DeadlineError extends EtcdError {
+class DeadlineError extends EtcdError {
   constructor(cause: string) {
     const reason = `latest balancer error: connection error: desc = "transport: Error while dialing: ${cause}"`;
     super(GrpcCode.DeadlineExceeded, cause === "" ? "context deadline exceeded" : reason);

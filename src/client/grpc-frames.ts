@@ -1,7 +1,7 @@
 /** gRPC's messages within an HTTP/2 stream: each with its length before it. */
 import { errorOf, GrpcCode, type EtcdError } from "../proto/errors/index.js";
 
-export const prefixBytes = 5;
+const prefixBytes = 5;
 /** Longer than any message of etcd's. */
 const messageBytesMax = 512 << 20;
 

@@ -12,10 +12,8 @@
 export { copyDatabase } from "./database-copy.js";
 export {
   clientText,
-  DeadlineError,
   EtcdClient,
   rpcText,
-  type CallOptions,
   type EtcdClientOptions,
   type Failure,
   type GrpcStream,
@@ -26,5 +24,5 @@ export { LeaseSession, renewals } from "./lease-session.js";
 export { srvEndpoints, type SrvEndpoint } from "./srv.js";
 export type { TlsOptions } from "./tls-options.js";
 export { loadTlsDialer, tlsOptionsFault } from "./load-tls-dialer.js";
-export { Watch, type WatchOptions } from "./watch.js";
+export { Watch } from "./watch.js";
 export { isNoSuchRecord, lookupSrv } from "./srv-lookup.js";

@@ -16,7 +16,7 @@ const firstAnswerMs = 5000;
 /** As far as Node's timers reach: a lease that lives longer is renewed as if it lived for so long. */
 const lifeMsMax = 2 ** 31 - 1;
 
-export interface RenewalOptions {
+interface RenewalOptions {
   /** For one answer, which is waited for as long as it takes. */
   readonly isOnce?: boolean;
   /** How long the lease lives if nobody renews it. */

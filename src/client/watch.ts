@@ -4,7 +4,7 @@ import { decodeWatchResponse, encodeWatchRequest } from "../proto/index.js";
 import type { WatchCreateRequestInit, WatchResponse } from "../proto/index.js";
 import type { EtcdClient, GrpcStream } from "./etcd-client.js";
 
-export interface WatchOptions {
+interface WatchOptions {
   /** The watch ends when the cluster has no leader. True. */
   readonly needsLeader?: boolean;
   /** Whose watch this is, if not the client's own user's. */

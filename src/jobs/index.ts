@@ -16,9 +16,9 @@
  *   await jobs.close();
  */
 export type { BackupInit, BackupQuestion, FromBackup, ToBackup } from "./backup-messages.js";
-export { JobPool, type JobPoolOptions } from "./job-pool.js";
+export { JobPool } from "./job-pool.js";
 export { OutgoingSnapshot } from "./outgoing-snapshot.js";
 export { Passwords } from "./passwords.js";
 export { rebuildOver } from "./rebuild-client.js";
 export type { RebuildInit } from "./rebuild-messages.js";
-export { SnapshotClient, type SnapshotClientOptions } from "./snapshot-client.js";
+export { SnapshotClient } from "./snapshot-client.js";

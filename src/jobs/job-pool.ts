@@ -46,7 +46,7 @@ const files: Readonly<Partial<Record<string, string>>> = {
   fits: "jobs/password.worker.js",
 };
 
-export interface JobPoolOptions {
+interface JobPoolOptions {
   readonly logger: Logger;
   /** A job has died with a part of the store in hand: the process must end. */
   readonly fatal: (message: string, fields: Readonly<Record<string, unknown>>) => void;

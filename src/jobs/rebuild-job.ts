@@ -34,9 +34,9 @@ const restShare = 2;
 const restMsMax = 100;
 
 /** Moments at which a crash must leave a whole environment; in order. A build has no "copied". */
-export type RebuildPoint = "started" | "copied" | "flushed" | "replaced" | "ended";
+type RebuildPoint = "started" | "copied" | "flushed" | "replaced" | "ended";
 
-export interface RebuildSurroundings {
+interface RebuildSurroundings {
   readonly post: (message: FromRebuild) => void;
   /** Resolves after so long; 0: after what else waits on this thread. */
   readonly sleep: (milliseconds: number) => Promise<void>;

@@ -14,7 +14,7 @@ import { snapshotSeconds } from "./metrics.js";
 /** Snapshots for clients under way at a time; each holds a read transaction and at most two windows. */
 const transfersMax = 4;
 
-export interface SnapshotClientOptions {
+interface SnapshotClientOptions {
   readonly dbPath: string;
   /** Commits what has been applied. */
   readonly flush: () => Promise<void>;

@@ -7,7 +7,7 @@ import type { PeerHandler } from "./network.js";
 import { idOf, pathOf } from "./peer-client.js";
 
 /** Returns whether the process at one of these peer URLs confirms the claim. */
-export type ConfirmAt = (peerUrls: readonly string[], claim: string) => Promise<boolean>;
+type ConfirmAt = (peerUrls: readonly string[], claim: string) => Promise<boolean>;
 
 /** Anyone can make this member send a confirmation request, so their number is limited. */
 const confirmationsMax = 16;

@@ -84,7 +84,7 @@ export class EncodedEntries {
 }
 
 /** An entry that was read as a message of its own. */
-export interface ReadEntry {
+interface ReadEntry {
   readonly Type?: number | undefined;
   readonly Term?: number | undefined;
   readonly Index?: number | undefined;

@@ -23,7 +23,7 @@ import type { PeerAnswerDone, PeerQuestion, PeerTopic } from "./questions.js";
 import { RemotePeer } from "./remote-peer.js";
 import type { StreamKind } from "./stream-codec.js";
 
-export interface HttpNetworkOptions {
+interface HttpNetworkOptions {
   /** This member's own, as it advertises them. */
   readonly peerUrls: readonly string[];
   /** See `AskOptions`. */

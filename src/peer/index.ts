@@ -9,14 +9,12 @@
  *   core.begin();
  *   await network.close();                   // and no longer
  */
-export { HttpNetwork, type HttpNetworkOptions } from "./http-network.js";
 export { listenToPeers, PeerListenError } from "./listen.js";
 export { NoNetwork } from "./no-network.js";
 export type { PeerHandler, PeerNetwork, SnapshotBytes } from "./network.js";
 export type {
   ClusterMembers,
   LeaseStatus,
-  MemberVersions,
   PeerAnswer,
   PeerAnswerDone,
   PeerHash,

@@ -7,7 +7,7 @@ import { HttpNetwork } from "./http-network.js";
 import type { PeerAddress } from "./peer-address.js";
 
 /** What the options say of it; URLs as src/platform/config has them. */
-export interface PeerOptions {
+interface PeerOptions {
   readonly listenPeerUrls: readonly PeerUrl[];
   readonly initialAdvertisePeerUrls: readonly PeerUrl[];
   readonly raftReadTimeout: number;
@@ -22,7 +22,7 @@ interface PeerUrl {
   readonly text: string;
 }
 
-export interface PeerSurroundings {
+interface PeerSurroundings {
   readonly logger: Logger;
   readonly registry: Registry;
   readonly tls: TlsFiles | null;

@@ -55,7 +55,7 @@ export interface PeerStreams {
   heardOf(from: bigint, peerUrls: readonly string[]): void;
 }
 
-export interface PeerServerOptions {
+interface PeerServerOptions {
   readonly streams: PeerStreams;
   readonly logger: Logger;
   readonly metrics: PeerMetrics;

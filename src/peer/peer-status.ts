@@ -3,7 +3,7 @@ import type { Logger } from "../platform/base/index.js";
 import { memberIdText } from "../state/membership/index.js";
 import type { PeerMetrics } from "./metrics.js";
 
-export interface PeerStatusOptions {
+interface PeerStatusOptions {
   readonly localId: bigint;
   readonly id: bigint;
   readonly logger: Logger;

@@ -27,7 +27,7 @@ export class RemovedError extends Error {
   override readonly message = "the member has been permanently removed from the cluster";
 }
 
-export interface PipelineOptions {
+interface PipelineOptions {
   readonly local: LocalMember;
   readonly id: bigint;
   readonly urls: PeerUrls;

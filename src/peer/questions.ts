@@ -6,7 +6,7 @@ import type { EtcdError } from "../proto/errors/index.js";
 import type { Member } from "../state/membership/index.js";
 
 /** GET /version. */
-export interface MemberVersions {
+interface MemberVersions {
   /** "3.7.5". */
   readonly server: string;
   /** "3.7.0"; "not_decided" before there is one. */

@@ -19,7 +19,7 @@ import { StreamKind, streamNames } from "./stream-codec.js";
 import { StreamReader } from "./stream-reader.js";
 import { StreamWriter } from "./stream-writer.js";
 
-export interface RemotePeerOptions {
+interface RemotePeerOptions {
   readonly local: LocalMember;
   readonly id: bigint;
   readonly peerUrls: readonly string[];

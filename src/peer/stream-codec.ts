@@ -96,7 +96,7 @@ export class StreamEncoder {
 }
 
 /** Who is at the two ends; a msgapp stream does not say it again. */
-export interface StreamEnds {
+interface StreamEnds {
   readonly from: bigint;
   readonly to: bigint;
 }

@@ -16,7 +16,7 @@ import { StreamDecoder, streamNames, type StreamKind } from "./stream-codec.js";
 const retryMs = 100;
 const refusalBytesMax = 1 << 12;
 
-export interface StreamReaderOptions {
+interface StreamReaderOptions {
   readonly kind: StreamKind;
   readonly local: LocalMember;
   readonly id: bigint;

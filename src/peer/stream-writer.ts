@@ -12,7 +12,7 @@ import { StreamEncoder, type StreamKind } from "./stream-codec.js";
 
 const waitingBytesMax = 32 << 20;
 
-export interface StreamWriterHooks {
+interface StreamWriterHooks {
   readonly established: () => void;
   /** The connection is gone. `unsent`: messages were lost with it. */
   readonly lost: (unsent: boolean) => void;

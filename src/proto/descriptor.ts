@@ -63,7 +63,7 @@ export interface MethodDescriptor {
 }
 
 /** A field in the generated tables: number, name, type, and what is not the usual. */
-export type FieldRow = readonly [
+type FieldRow = readonly [
   number: number,
   name: string,
   type: FieldType,

@@ -33,7 +33,7 @@ const successField = TxnRequestDescriptor.byName.get("success")!.number;
 const failureField = TxnRequestDescriptor.byName.get("failure")!.number;
 
 /** One field as it was sent: where its bytes are, or its number. */
-export interface Sent {
+interface Sent {
   readonly field: FieldDescriptor;
   readonly start: number;
   readonly end: number;

@@ -78,7 +78,7 @@ export function changeConf(confState: ConfState, change: ConfChangeV2): ChangedC
 }
 
 /** Whether `change` is the one that ends a joint configuration. */
-export function leavesJoint(change: ConfChangeV2): boolean {
+function leavesJoint(change: ConfChangeV2): boolean {
   return change.transition === ConfChangeTransition.Auto && change.changes.length === 0;
 }
 

@@ -31,7 +31,7 @@ export { RaftConfigError, RaftStateError, type InitialState, type RawNodeConfig 
 export { entryCount } from "./entry-size.js";
 export { localAppendThread, localApplyThread, message, messageName, MessageType, type Message } from "./message.js";
 export { Progress, ProgressState, progressStateNames } from "./progress.js";
-export { jointIndex, jointVote, majorityIndex, majorityVote, VoteResult, type Ballot } from "./quorum.js";
+export { jointIndex, jointVote, majorityIndex, majorityVote, VoteResult } from "./quorum.js";
 export { type StepResult } from "./raft.js";
 export { RawNode, type Ready, type Status } from "./raw-node.js";
 export { Tracker } from "./tracker.js";

@@ -8,7 +8,7 @@ import type { EntryBatch } from "../platform/base/index.js";
 import { assert, fail } from "../platform/base/index.js";
 
 /** A read that waits. */
-export interface PendingRead {
+interface PendingRead {
   /** Who asked: this member, or a follower that gets a ReadIndexResp. */
   readonly from: bigint;
   /** One entry whose data is the asker's context. */

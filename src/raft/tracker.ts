@@ -9,7 +9,7 @@ import { jointIndex, jointVote, majorityIndex, type Ballot, type VoteResult } fr
 import { compareIds } from "./types.js";
 import { type ConfState, emptyConfState } from "../proto/index.js";
 
-export interface TrackerLimits {
+interface TrackerLimits {
   readonly inflightMessagesMax: number;
   readonly inflightBytesMax: number;
 }

@@ -20,20 +20,14 @@ export { refuseOverwrittenLegacy } from "./disk/legacy-layout.js";
 export { locateDatabase, memberPaths, type DataFolders, type MemberPaths } from "./disk/member-paths.js";
 export { RestoreError } from "./disk/new-folder.js";
 export { prepareDataDir } from "./bootstrap/prepare-data-dir.js";
-export { restoreMember, type RestoreOptions, type SnapshotSource } from "./recovery/restore.js";
-export { holdMember, readMemberLog, type MemberLog } from "./offline/stopped-member.js";
+export { restoreMember, type SnapshotSource } from "./recovery/restore.js";
+export { holdMember, readMemberLog } from "./offline/stopped-member.js";
 export { boltCopyOf } from "./offline/to-etcd.js";
 export { checkHalvesFit } from "./recovery/halves.js";
 export { EtcdServer } from "./member/etcd-server.js";
-export type { ServerSurroundings } from "./member/server-surroundings.js";
 export type { ConfChangeDone, ConfChangeOutcome } from "./cluster/conf-changes.js";
 export { MemberCore, type AuthListener } from "./member/member-core.js";
-export {
-  type MemberApply,
-  type MemberState,
-  type MemberSurroundings,
-  type RaftLimits,
-} from "./member/member-surroundings.js";
+export { type MemberApply, type RaftLimits } from "./member/member-surroundings.js";
 export { addServerMetrics } from "./member/metrics.js";
 export { Permission } from "../apply/index.js";
 export { anonymous, type Callers, impostor } from "./requests/callers.js";
@@ -42,4 +36,4 @@ export { PeerService, type PeerServiceOptions } from "./member/peer-service.js";
 export { Defragmentations, type DefragmentListener } from "./maintenance/defragmentations.js";
 export { Replies, type ErrorSink } from "./requests/replies.js";
 export type { LeaseListener } from "./leases/lease-keeper.js";
-export { requestTimeoutMs, type Requests } from "./requests/requests.js";
+export { requestTimeoutMs } from "./requests/requests.js";

@@ -102,7 +102,7 @@ export class Side {
 }
 
 /** How two are started and compared. */
-export interface BothOptions {
+interface BothOptions {
   readonly etcd: CacheResult;
   /** Stands in the text of every failure. */
   readonly seed: number;

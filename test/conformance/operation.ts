@@ -86,7 +86,7 @@ export interface WatchOperation {
  * Watches on one stream that stays: its answer, by watch, is what the open ones have been told since the last such
  * operation. A restart ends them.
  */
-export interface LiveWatchesOperation {
+interface LiveWatchesOperation {
   readonly kind: "live";
   readonly rpc: "etcdserverpb.Watch/Watch";
   /** WatchCreateRequests: these take the place of the open ones; none: those go on. */
@@ -94,7 +94,7 @@ export interface LiveWatchesOperation {
 }
 
 /** Both members are killed with -9 and started again on their data. */
-export interface RestartOperation {
+interface RestartOperation {
   readonly kind: "restart";
 }
 

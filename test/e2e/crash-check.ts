@@ -103,7 +103,7 @@ const checkReads = async (client: GrpcClient, expected: readonly Expected[]): Pr
 };
 
 /** What one check did. */
-export interface CheckResult {
+interface CheckResult {
   readonly acknowledged: number;
   readonly revisions: number;
   /** Unacknowledged writes that were kept, and those that were not. */

@@ -69,7 +69,7 @@ const encodeWrite = (changes: readonly Change[]): { path: string; body: Buffer; 
 };
 
 /** What to run. */
-export interface LoadOptions {
+interface LoadOptions {
   readonly port: number;
   readonly seed: number;
   readonly round: number;

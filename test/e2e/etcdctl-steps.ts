@@ -33,7 +33,7 @@ get --prefix k
 txn_is_no_op
 `;
 
-export const formats = ["simple", "json", "fields", "table", "protobuf"] as const;
+const formats = ["simple", "json", "fields", "table", "protobuf"] as const;
 
 /**
  * Examples of a guide as they stand there, but for those that go on until they are stopped, ask for passwords, need a
@@ -47,7 +47,7 @@ export const examplesOf = (guide: string): Step[] =>
     .map((line) => line.match(/("[^"]*"|'[^']*'|[^\s"'])+/g) ?? [])
     .map((args) => ({ args: args.map((word) => word.replace(/["']/g, "")) }));
 
-export const inFormats = (line: string): Step[] => formats.map((format) => words(`${line} -w ${format}`));
+const inFormats = (line: string): Step[] => formats.map((format) => words(`${line} -w ${format}`));
 
 export const sections: Readonly<Record<string, readonly Step[]>> = {
   "put and get": [

@@ -10,7 +10,7 @@ const againMax = 5;
 /** Minimum time between progress reports. The runner stops a test file that is silent for too long. */
 const progressMsMin = 120_000;
 
-export interface GoTests {
+interface GoTests {
   /** The program with its arguments, or what starts it. */
   readonly command: readonly [string, ...string[]];
   /** A pattern of their names; all when not given. */

@@ -7,12 +7,12 @@ import { join } from "node:path";
 import { goProgram, packageRoot } from "../support/index.js";
 
 /** The judge's answer: Go's output, or its error text with plain spaces. */
-export type Verdict =
+type Verdict =
   | { readonly accepted: true; readonly bytes: Buffer }
   | { readonly accepted: false; readonly text: string };
 
 /** 'p': parse and write again; 'j': JSON body to message; 'e': message to JSON. */
-export type Operation = "p" | "j" | "e";
+type Operation = "p" | "j" | "e";
 
 /** A running judge. Questions may be asked without waiting for answers; these come in order. */
 export class Oracle {

@@ -19,7 +19,7 @@ import {
 } from "../../src/platform/native/index.js";
 import { GrpcClient } from "../support/index.js";
 
-export const servedPaths = [
+const servedPaths = [
   "/etcdserverpb.KV/Range",
   "/etcdserverpb.KV/Put",
   "/etcdserverpb.KV/DeleteRange",
@@ -32,7 +32,7 @@ export const servedPaths = [
 ] as const;
 
 /** etcd's receive limit: --max-request-bytes and 512 KiB. */
-export const messageBytesMax = 1_572_864 + 524_288;
+const messageBytesMax = 1_572_864 + 524_288;
 
 interface Parts {
   readonly edge: Edge;
@@ -42,7 +42,7 @@ interface Parts {
   readonly alarmBoard: AlarmBoard;
 }
 
-export interface FakeMainOptions {
+interface FakeMainOptions {
   readonly socketPath: string;
   readonly etcdPort: number;
   readonly state: ServerState;

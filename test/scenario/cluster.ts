@@ -40,7 +40,7 @@ interface Applied {
   readonly confState: ConfState;
 }
 
-export interface ClusterOptions {
+interface ClusterOptions {
   readonly voters: readonly bigint[];
   readonly learners?: readonly bigint[];
   readonly config?: Partial<RawNodeConfig>;

@@ -8,7 +8,7 @@ import { decodeConfChange } from "./conf-change-text.js";
 import { type ConfState, emptyConfState } from "../../src/proto/index.js";
 
 /** What `add-nodes` may set. */
-export interface MemberOptions {
+interface MemberOptions {
   readonly config: Partial<RawNodeConfig>;
   /** Where the member starts; index 0 for an empty one. */
   readonly start: Snapshot;

@@ -14,7 +14,7 @@ export interface Directive {
   readonly expected: string;
 }
 
-export interface Argument {
+interface Argument {
   readonly key: string;
   readonly values: readonly string[];
 }

@@ -13,7 +13,7 @@ import { mailboxPrefixBytes } from "../../src/platform/native/index.js";
 import type { MemberApply } from "../../src/server/index.js";
 import type { SimulatedMailbox } from "./mailbox.js";
 
-export interface ApplySideHooks {
+interface ApplySideHooks {
   readonly handed: (batch: EntryBatch, callIds: Uint32Array) => void;
   readonly progress: () => void;
   readonly leases: (view: DataView, start: number) => void;

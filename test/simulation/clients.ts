@@ -67,7 +67,7 @@ interface Answer {
   readonly seen: readonly Kv[];
 }
 
-export interface ClientCounts {
+interface ClientCounts {
   answered: number;
   refused: number;
   unknown: number;

@@ -16,7 +16,7 @@ import {
 } from "./scenario.js";
 
 /** How long a run's faults go on, and how much its clients do. */
-export interface Length {
+interface Length {
   readonly durationMs: number;
   readonly operations: number;
   /** Mean time between faults. */

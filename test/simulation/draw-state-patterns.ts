@@ -7,7 +7,7 @@ import type { Chance } from "./chance.js";
 import { fairWeather } from "./network.js";
 import { leader, type Fault, type LeaseLife, type Operation, type Scenario, type WatchLife } from "./scenario.js";
 
-export type StatePattern = "heirs" | "slowLeader" | "fatWatchers";
+type StatePattern = "heirs" | "slowLeader" | "fatWatchers";
 
 /** By then somebody leads nearly always. */
 const leadsMs = 3200;

@@ -45,7 +45,7 @@ export const happenings = [
   "setting for tenants removed",
   "write refused by a quota",
 ] as const;
-export type Happening = (typeof happenings)[number];
+type Happening = (typeof happenings)[number];
 
 export class Happened {
   readonly #counts = new Map<Happening, number>();

@@ -45,7 +45,7 @@ function written(values: ReadonlyMap<string, string>, writes: readonly KeyValue[
 }
 
 /** One copy of the data. */
-export const kvModel: Model<State, KvCall> = {
+const kvModel: Model<State, KvCall> = {
   initial: { revision: 1, values: new Map() },
 
   step(state, { guard, writes, answer }) {

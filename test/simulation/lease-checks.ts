@@ -43,7 +43,7 @@ interface Checkpoint extends Span {
 }
 
 /** Who answered a renewal: a leader, and in which term; when the client asked. */
-export interface Renewed {
+interface Renewed {
   readonly name: string;
   readonly term: number;
   readonly askedMs: number;

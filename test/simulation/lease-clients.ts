@@ -29,7 +29,7 @@ const askEveryMs = 700;
 const bytesOf = (text: string): Uint8Array => new Uint8Array(Buffer.from(text, "latin1"));
 
 /** How many calls have come to what. */
-export interface LeaseCounts {
+interface LeaseCounts {
   leases: number;
   compactions: number;
 }

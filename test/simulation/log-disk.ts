@@ -51,7 +51,7 @@ type Found =
   | { readonly kind: "damaged"; readonly reason: string };
 
 /** What opening the log finds. */
-export interface Recovered {
+interface Recovered {
   readonly metadata: Uint8Array;
   readonly state: LogState;
   /** A torn batch was cut. */

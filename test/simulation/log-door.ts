@@ -36,9 +36,9 @@ export const installPoints = ["snapshotStored", "beforeBuild", "afterBuild", "be
 export type FaultPoint = (typeof writePoints)[number] | (typeof installPoints)[number];
 
 /** What a fault of the disk has done. */
-export type DiskHappening = "disk hung" | "sync slow" | "sync failed" | "write misdirected" | "torn write cut";
+type DiskHappening = "disk hung" | "sync slow" | "sync failed" | "write misdirected" | "torn write cut";
 
-export interface LogDoorSurroundings {
+interface LogDoorSurroundings {
   readonly disk: LogDisk;
   readonly manner: DiskManner;
   readonly timeline: Timeline;

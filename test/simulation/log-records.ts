@@ -9,15 +9,15 @@ const entriesHeadBytes = 16;
 const flagInstall = 1;
 const two32 = 2 ** 32;
 
-export const RecordKind = { HardState: 4, SnapshotMark: 5, Entries: 6 } as const;
+const RecordKind = { HardState: 4, SnapshotMark: 5, Entries: 6 } as const;
 
-export interface HardState {
+interface HardState {
   readonly term: number;
   readonly vote: bigint;
   readonly commit: number;
 }
 
-export interface Mark {
+interface Mark {
   readonly index: number;
   readonly term: number;
   readonly install: boolean;
@@ -25,7 +25,7 @@ export interface Mark {
 }
 
 /** One entries record; `bytes` is the whole record. */
-export interface EntriesRecord {
+interface EntriesRecord {
   readonly firstIndex: number;
   readonly lastIndex: number;
   readonly term: number;
@@ -85,7 +85,7 @@ function readRecord(bytes: Uint8Array): LogRecord {
 }
 
 /** The record with the entries `first` to `last` alone. */
-export function sliceEntries(record: EntriesRecord, first: number, last: number): EntriesRecord {
+function sliceEntries(record: EntriesRecord, first: number, last: number): EntriesRecord {
   if (first === record.firstIndex && last === record.lastIndex) return record;
   const view = viewOf(record.bytes);
   const total = view.getUint32(headerBytes + 8, true);

@@ -17,7 +17,7 @@ const restartMs = 500;
 const removedDelayMs = 1000;
 
 /** What a process takes for time. */
-export class MemberClock {
+class MemberClock {
   /** How fast it runs. */
   rate = 1;
   /** Added to the wall clock; may be negative. */

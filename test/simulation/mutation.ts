@@ -1,6 +1,6 @@
 /** What a deliberate break of a rule is: mutations.ts, mutations-state.ts and mutations-watches.ts name them all. */
 
-export interface Edit {
+interface Edit {
   /** Below src/ (or, with its whole path, below test/simulation/), without extension. */
   readonly file: string;
   /** Occurs exactly once in the compiled file. */

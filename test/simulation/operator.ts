@@ -9,7 +9,7 @@ import type { MemberProcess } from "./process.js";
 import type { Fault } from "./scenario.js";
 import type { World } from "./world.js";
 
-export type Change = Extract<
+type Change = Extract<
   Fault,
   { kind: "addMember" | "removeMember" | "updateMember" | "promoteMember" | "moveLeader" | "rejoin" }
 >;

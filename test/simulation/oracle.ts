@@ -78,7 +78,7 @@ export interface OracleEvent {
 }
 
 /** A lease, as the log has made it. */
-export interface OracleLease {
+interface OracleLease {
   /** Seconds. */
   readonly ttl: number;
   /** Of the entry that granted it. */

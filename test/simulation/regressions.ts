@@ -9,7 +9,7 @@ import { runScenario } from "./run-scenario.js";
 import type { Scenario } from "./scenario.js";
 
 /** A scenario that once failed. */
-export interface KeptScenario {
+interface KeptScenario {
   /** What it showed. */
   readonly name: string;
   /** How it failed. */

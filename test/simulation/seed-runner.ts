@@ -4,7 +4,7 @@ import { availableParallelism } from "node:os";
 import { fileURLToPath } from "node:url";
 import type { SeedResult, SeedTask } from "./seed-worker.js";
 
-export interface SeedRun {
+interface SeedRun {
   readonly firstSeed: number;
   readonly count: number;
   readonly isLong: boolean;
@@ -16,7 +16,7 @@ export interface SeedRun {
   readonly onResult?: (summary: SeedSummary) => void;
 }
 
-export interface SeedFailure {
+interface SeedFailure {
   readonly seed: number;
   readonly kind: string;
   readonly message: string;

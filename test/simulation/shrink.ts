@@ -32,9 +32,9 @@ const plainer = [
 ] as const;
 
 /** Whether a scenario still fails in the way that is looked into. */
-export type StillFails = (scenario: Scenario) => Promise<boolean>;
+type StillFails = (scenario: Scenario) => Promise<boolean>;
 
-export interface ShrinkLimits {
+interface ShrinkLimits {
   /** Runs that may be spent. */
   readonly runsMax: number;
   readonly progress?: (scenario: Scenario, runs: number) => void;

@@ -14,7 +14,7 @@ const wayMs = 0.3;
 const nothing = new Uint8Array(0);
 
 /** What a unary call comes to: a reply, or nothing within its time; `refused`: it has certainly not been done. */
-export type Answered = { readonly reply: Reply } | { readonly reply: null; readonly refused: boolean };
+type Answered = { readonly reply: Reply } | { readonly reply: null; readonly refused: boolean };
 
 export interface UnaryCall extends Pick<ServerCall, "kind" | "field" | "message"> {
   readonly timeoutMs: number;
@@ -50,13 +50,13 @@ export function callUnary(world: World, member: SimulatedMember, call: UnaryCall
   timeline.after(call.timeoutMs, () => end({ reply: null, refused: false }));
 }
 
-export interface StreamHandlers {
+interface StreamHandlers {
   readonly message: (bytes: Uint8Array) => void;
   /** The one end, unless the client closes it; null: the connection is gone. */
   readonly ended: (reply: Reply | null) => void;
 }
 
-export interface StreamOptions {
+interface StreamOptions {
   readonly kind: ServerStream["kind"];
   /** It sends `hasleader`. */
   readonly needsLeader?: boolean;

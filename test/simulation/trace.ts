@@ -2,7 +2,7 @@
 import type { Message } from "../../src/raft/index.js";
 import type { SimulatedMember } from "./member.js";
 
-export type NoteKind =
+type NoteKind =
   | "start"
   | "crash"
   | "exit"

@@ -115,7 +115,7 @@ export class ClusterMember {
   }
 }
 
-export interface ClusterOptions {
+interface ClusterOptions {
   /** Lies between the members; it is closed with the cluster. */
   readonly network?: Network;
   /** How members reach each other; the flags have the certificates. */

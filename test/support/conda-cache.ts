@@ -10,7 +10,7 @@ import { cacheRoot } from "./etcd-cache.js";
 const installMsMax = 900_000;
 
 /** The directory with the package's programs, or why the tests that need them cannot run. */
-export type CondaResult =
+type CondaResult =
   | { readonly kind: "ready"; readonly bin: string }
   | { readonly kind: "skipped"; readonly reason: string };
 

@@ -8,12 +8,12 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { temporaryFolder } from "./member.js";
 
-export interface SrvRecord {
+interface SrvRecord {
   readonly host: string;
   readonly port: number;
 }
 
-export interface DnsRecords {
+interface DnsRecords {
   readonly srv: Readonly<Record<string, readonly SrvRecord[]>>;
   /** IPv4 addresses by name. */
   readonly addresses: Readonly<Record<string, string>>;

@@ -5,7 +5,6 @@
 export {
   alertsProgram,
   apiserverTests,
-  cacheRoot,
   etcdBinaries,
   etcdctlGuide,
   etcdTestFixtures,
@@ -16,7 +15,7 @@ export {
   type CacheResult,
   type EtcdBinaries,
 } from "./etcd-cache.js";
-export { extendedTest, requireExtendedTier, runsTier, test } from "../../src/platform/base/test-tier.test-support.js";
+export { extendedTest, test } from "../../src/platform/base/test-tier.test-support.js";
 export { etcdTest, testWithBoth } from "./etcd-test.js";
 export { callAt, callOn, putWithLease } from "./call.js";
 export { Cluster, ClusterMember, steady } from "./cluster.js";
@@ -26,7 +25,7 @@ export { FaultyNetwork } from "./faulty-network.js";
 export { frame, GrpcClient, unframe, type GrpcReply, type RawCall } from "./grpc.js";
 export { GrpcStream } from "./grpc-stream.js";
 export { HttpClient, type HttpReply, type HttpRequest } from "./http.js";
-export { LineStream, type LineRequest } from "./line-stream.js";
+export { LineStream } from "./line-stream.js";
 export {
   freePorts,
   longRequests,
@@ -34,7 +33,6 @@ export {
   optionsAlike,
   ourCommand,
   temporaryFolder,
-  type Exit,
   type MemberOptions,
 } from "./member.js";
 export { metricBecomes, readMetric } from "./metric.js";
@@ -50,13 +48,12 @@ export {
   requestBlock,
   setting,
   uint32,
-  type RawFrame,
 } from "./raw-http2.js";
 export { installWithoutOptional } from "./plain-install.js";
 export { nodeFolder, nodeVersions } from "./node-cache.js";
 export { npmEnvironment } from "./npm-environment.js";
 export { ownMemory, sleepCount, socketCount } from "./process-figures.js";
-export { pythonWith, type PythonResult } from "./python-cache.js";
+export { pythonWith } from "./python-cache.js";
 export { chooseSeed, newSeed, Prng } from "./prng.js";
 export {
   base64,

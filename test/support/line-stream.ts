@@ -3,7 +3,7 @@ import { type ClientRequest, type IncomingMessage, request } from "node:http";
 import { hangMs } from "./until.js";
 
 /** How it is asked for. */
-export interface LineRequest {
+interface LineRequest {
   readonly port: number;
   readonly path: string;
   readonly headers?: Readonly<Record<string, string>>;

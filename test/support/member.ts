@@ -14,7 +14,7 @@ import { packageRoot } from "./package-root.js";
 import { hangMs } from "./until.js";
 
 /** How a process ended: one of the two is null. */
-export interface Exit {
+interface Exit {
   readonly code: number | null;
   readonly signal: NodeJS.Signals | null;
 }

@@ -15,7 +15,7 @@ const run = promisify(execFile);
 const installMsMax = 600_000;
 
 /** Either the interpreter, or why the tests that need it cannot run here. */
-export type PythonResult =
+type PythonResult =
   | { readonly kind: "ready"; readonly python: string }
   | { readonly kind: "skipped"; readonly reason: string };
 

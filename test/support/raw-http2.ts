@@ -33,7 +33,7 @@ export const errorCodes: Readonly<Record<number, string>> = {
   11: "ENHANCE_YOUR_CALM",
 };
 
-export interface RawFrame {
+interface RawFrame {
   readonly kind: number;
   readonly flags: number;
   readonly stream: number;

@@ -23,7 +23,7 @@ export interface SystemCall {
 }
 
 /** Calls in the order of their beginning. */
-export const parseTrace = (text: string): SystemCall[] => {
+const parseTrace = (text: string): SystemCall[] => {
   const calls: SystemCall[] = [];
   const open = new Map<string, SystemCall>();
   for (const [at, line] of text.split("\n").entries()) {

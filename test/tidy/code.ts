@@ -9,7 +9,7 @@ export function codeOnly(text: string): string {
   return text.replace(hidden, (token) => token.replace(/[^\n]/g, " "));
 }
 
-export interface Import {
+interface Import {
   /** As written. */
   readonly specifier: string;
   /** Erased when compiled: `import type` and `export type`. */

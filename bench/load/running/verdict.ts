@@ -42,7 +42,7 @@ export function budgetsOf(readings: readonly MemberReading[], putP99Ms: number):
   ];
 }
 
-export type Limit = "disk" | "network" | "CPU" | "load generator" | "other work on the members' machines";
+type Limit = "disk" | "network" | "CPU" | "load generator" | "other work on the members' machines";
 
 /** The parts of something, and the largest one. */
 export interface Finding {

@@ -46,7 +46,7 @@ async function restart(member: ClusterMember): Promise<void> {
 }
 
 /** What to do to a leader, and how long puts come before and after it. */
-export interface Blow {
+interface Blow {
   readonly signal: NodeJS.Signals;
   readonly beforeMs: number;
   readonly afterMs: number;

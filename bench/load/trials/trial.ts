@@ -18,7 +18,7 @@ import type { Subject, Target } from "../subject.js";
 export type Readings = Readonly<Record<string, number>>;
 
 /** A goal of the project, from medians. */
-export interface TrialGoal {
+interface TrialGoal {
   readonly goal: string;
   readonly value: number;
   readonly min?: number;

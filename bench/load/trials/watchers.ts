@@ -3,7 +3,7 @@ import { Commanded } from "./commanded.js";
 import type { Arena, LoadArguments } from "./trial.js";
 
 /** What the watchers were told until now. */
-export interface Told {
+interface Told {
   readonly events: number;
   /** Of the watcher that was told least. */
   readonly fewest: number;
@@ -15,7 +15,7 @@ export interface Told {
   readonly lateUs: { readonly min: number; readonly p50: number; readonly p99: number; readonly max: number };
 }
 
-export interface TimedPuts {
+interface TimedPuts {
   /** Until all had the event, of each put. */
   readonly us: readonly number[];
   readonly cpuSeconds: number;
@@ -23,7 +23,7 @@ export interface TimedPuts {
   readonly wrong: number;
 }
 
-export class Watchers {
+class Watchers {
   readonly #program: Commanded;
   readonly #name: string;
   openedMs = 0;

@@ -27,7 +27,7 @@ export function readBytesMax(messageBytesMax: number): number {
 }
 
 /** A contender's key, and the lease that it goes with. */
-export interface Contender {
+interface Contender {
   readonly prefix: Uint8Array;
   readonly key: Uint8Array;
   readonly lease: bigint;

@@ -10,7 +10,7 @@ import type { CallContext } from "./call-context.js";
 import type { HeldCall, HeldCalls } from "./held-calls.js";
 import type { Identities } from "./identities.js";
 
-export interface CallAuthorizerOptions {
+interface CallAuthorizerOptions {
   readonly core: MemberCore;
   readonly call: CallContext;
   readonly identities: Identities;

@@ -19,7 +19,7 @@ export interface Throttle {
 /** The throttle for a call that has already waited for its rate limit. */
 export const unthrottled: Throttle = { admit: () => true };
 
-export interface CallThrottleOptions {
+interface CallThrottleOptions {
   readonly server: EtcdServer;
   readonly call: CallContext;
   readonly held: HeldCalls;

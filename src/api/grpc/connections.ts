@@ -7,7 +7,7 @@ import { CallFlag, MetadataTag, type CallBatchReader } from "../../platform/nati
 import { logRejected } from "../../platform/tls/index.js";
 
 /** The origin of a connection's calls. */
-export interface Origin {
+interface Origin {
   /** "ip:port"; empty for calls of the JSON gateway. */
   readonly address: string;
   /**

@@ -30,7 +30,7 @@ import { Router } from "./router.js";
 const batchesPerWakeMax = 4;
 
 /** The source of call batches. In production this is the edge. */
-export interface CallSource {
+interface CallSource {
   /**
    * Copies whole records into `into` and returns their length in bytes. Returns 0 if there are none, and -n if the
    * first record needs n bytes and does not fit.
@@ -38,7 +38,7 @@ export interface CallSource {
   drain(into: Uint8Array): number;
 }
 
-export interface DispatcherOptions extends CallObserverOptions {
+interface DispatcherOptions extends CallObserverOptions {
   /** Called with a token and its user when the token is first seen. Null if nothing needs that. */
   readonly noteUser: NoteUser | null;
   /** Counts requests delayed or rejected by --prefix-rates, --user-rates or a tenant's rate limit. */

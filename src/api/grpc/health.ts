@@ -24,7 +24,7 @@ const statusChanged = "grpc service status changed";
 /** Streams that hear of a change before others have their turn on the thread. */
 const toldAtATime = 1000;
 
-export interface HealthOptions {
+interface HealthOptions {
   /** The gate StopGRPCServiceOnDefrag. */
   readonly stopsOnDefragment: boolean;
   readonly logger: Logger;
@@ -39,7 +39,7 @@ interface Watch {
 }
 
 /** The member, as far as this needs it. */
-export interface HealthOwner {
+interface HealthOwner {
   readonly replies: Replies;
   readonly defragmentations: Defragmentations;
 }

@@ -29,7 +29,7 @@ const recentMax = 1024;
 /** Hears whose a token is. */
 export type NoteUser = (token: Uint8Array, user: string) => void;
 
-export interface IdentitiesOptions {
+interface IdentitiesOptions {
   readonly callers: Callers;
   readonly tokens: Tokens;
   readonly connections: Connections;

@@ -3,9 +3,6 @@
  * Thread: main. Invariants: those of `dispatcher.ts` and `validate-kv.ts`.
  */
 export { refusalOf } from "./admission.js";
-export { Dispatcher } from "./dispatcher.js";
-export { LeaderStreams, type LeaderStreamsOptions } from "./leader-streams.js";
-export { LeaseService, type LeaseServiceOwner } from "./lease-service.js";
-export { methodKind, servedMethods } from "./methods.js";
-export { GrpcMetrics } from "./metrics.js";
+export { LeaderStreams } from "./leader-streams.js";
+export { LeaseService } from "./lease-service.js";
 export { KvValidator } from "./validate-kv.js";

@@ -5,7 +5,7 @@
  */
 const looksMax = 3;
 
-export interface LeaderStreamsOptions {
+interface LeaderStreamsOptions {
   readonly electionTimeoutMs: number;
   readonly hasLeader: () => boolean;
   /** Ends the stream with `no leader`. */

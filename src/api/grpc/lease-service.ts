@@ -59,7 +59,7 @@ export function renewedLease(
 }
 
 /** The member whose leases these are: EtcdServer, or a simulated one. */
-export interface LeaseServiceOwner {
+interface LeaseServiceOwner {
   readonly core: MemberCore;
   readonly replies: ErrorSink;
 }

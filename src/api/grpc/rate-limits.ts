@@ -28,12 +28,12 @@ export interface LimitedRequest {
 }
 
 /** Calls that wait for the same moment. */
-export interface Turn {
+interface Turn {
   readonly due: HeldCall[];
   readonly refused: HeldCall[];
 }
 
-export interface RateLimitsOptions {
+interface RateLimitsOptions {
   /** Labels: `limit` and `outcome`. */
   readonly counter: Metric<Value>;
   readonly now: () => number;

@@ -82,7 +82,7 @@ interface CallOwner {
 /** Starts the current call. Only key-value handlers consult the throttle. */
 type Handler = (throttle: Throttle) => void;
 
-export interface RouterOptions {
+interface RouterOptions {
   readonly server: EtcdServer;
   readonly call: CallContext;
   readonly authorizer: CallAuthorizer;

@@ -39,7 +39,7 @@ export interface Call {
 }
 
 /** A call that waits for its end. */
-export interface PendingCall {
+interface PendingCall {
   readonly id: number;
   /** The reply's message; rejects with EtcdError. */
   readonly reply: Promise<Uint8Array>;
@@ -91,7 +91,7 @@ export interface CallCounter {
   ended(method: number, code: GrpcCode, seconds: number): void;
 }
 
-export interface CallClientOptions {
+interface CallClientOptions {
   readonly callsMax: number;
   readonly counter?: CallCounter;
   /** Hears of each call that is neither the member's own nor part of another one. */

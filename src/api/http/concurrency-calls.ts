@@ -53,7 +53,7 @@ const unaryMethods: Readonly<Record<string, (client: ConcurrencyClient, message:
       encodeResignResponse(await resign(client, decodeResignRequest(message))),
   };
 
-export interface ConcurrencyCallsOptions {
+interface ConcurrencyCallsOptions {
   readonly client: CallClient;
   /** Paths of the RPCs that main serves, by their method index. */
   readonly served: readonly string[];

@@ -43,7 +43,7 @@ interface ReadRequest {
   readonly timeoutMs: number | undefined;
 }
 
-export interface GatewayOptions {
+interface GatewayOptions {
   /** Paths of the RPCs that main serves, by their method index. */
   readonly served: readonly string[];
   readonly messageBytesMax: number;

@@ -6,7 +6,7 @@ import { type HttpRequest, type HttpResponse, methodNotAllowed, plainError, text
 import { storageCheck, type HealthChecksOptions } from "./health-checks.js";
 import { healthFailures, healthSuccess } from "./metrics.js";
 
-export interface HealthOptions extends HealthChecksOptions {
+interface HealthOptions extends HealthChecksOptions {
   readonly requestTimeoutMs: number;
 }
 

@@ -38,7 +38,7 @@ export interface HttpWorkerData {
   readonly alarmBoard: SharedArrayBuffer;
 }
 
-export interface Profiling {
+interface Profiling {
   /** What the process was started with. */
   readonly commandLine: readonly string[];
   /** What is allocated is sampled from the start. */

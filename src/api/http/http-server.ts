@@ -12,7 +12,7 @@ import type { UnsentBytes } from "./unsent-bytes.js";
 import { UwsListener } from "./uws-listener.js";
 import type { Uws } from "./uws.js";
 
-export interface HttpServerOptions {
+interface HttpServerOptions {
   /** Undefined: Node's own HTTP takes its place. */
   readonly uws: Uws | undefined;
   readonly handlers: HttpHandlers;

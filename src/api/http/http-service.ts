@@ -40,7 +40,7 @@ const textsTimeoutMs = 10_000;
 const anyKey = Uint8Array.of(0);
 
 /** How the service reaches main. */
-export interface HttpServiceWires {
+interface HttpServiceWires {
   readonly submit: Submit;
   readonly send: (message: FromHttpWorker) => void;
   /** Sends reply records, `bytes[0, length)`, to whoever made the calls. */

@@ -11,7 +11,7 @@ import type { GatewayCounts } from "./gateway-counts.js";
 import type { ConcurrencyMessage, FromHttpWorker, HttpWorkerData, ToHttpWorker } from "./http-messages.js";
 import type { ServerState } from "./server-state.js";
 
-export interface HttpThreadOptions {
+interface HttpThreadOptions {
   readonly data: HttpWorkerData;
   /** The texts of all threads' metrics but the HTTP thread's, which has counted this many calls. */
   readonly metricsTexts: (counts: GatewayCounts) => Promise<readonly string[]>;

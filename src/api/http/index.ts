@@ -8,7 +8,7 @@
 export type { GatewayCounts } from "./gateway-counts.js";
 export { endlessGatewayPaths, gatewayRoutes } from "./gateway-routes.js";
 export type { ConcurrencyCall, ConcurrencyMessage, HttpWorkerData } from "./http-messages.js";
-export { HttpThread, type HttpThreadOptions } from "./http-thread.js";
+export { HttpThread } from "./http-thread.js";
 export { decodeJson } from "./json-decode.js";
 export { encodeJson } from "./json-encode.js";
 export { type ServerState, unknownState } from "./server-state.js";

@@ -10,7 +10,7 @@ import { type FieldDescriptor, type MessageDescriptor, WireReader } from "../../
 const pieceLengthMax = 1 << 22;
 
 /** A message that is not as our own server writes it. */
-export class EncodeJsonError extends Error {
+class EncodeJsonError extends Error {
   override readonly name = "EncodeJsonError";
 }
 

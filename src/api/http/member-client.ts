@@ -39,9 +39,9 @@ const paths = {
 } as const;
 
 /** In whose name calls are made. */
-export type Caller = Pick<Call, "flags" | "metadata" | "connectionId">;
+type Caller = Pick<Call, "flags" | "metadata" | "connectionId">;
 
-export interface MemberClientOptions {
+interface MemberClientOptions {
   /** Method indices by path. */
   readonly methods: ReadonlyMap<string, number>;
   readonly caller: Caller;

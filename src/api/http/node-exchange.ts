@@ -35,7 +35,7 @@ export function headOf(request: IncomingMessage): HttpRequest {
 }
 
 /** What exchanges share. */
-export interface NodeExchangeShared {
+interface NodeExchangeShared {
   /** Those whose client takes the answer as it likes. */
   readonly slow: Set<SlowAnswer>;
   readonly unsent: UnsentBytes;

@@ -12,7 +12,7 @@ import type { UwsResponse } from "./uws.js";
 /** With a chunk's frame this fits into uWebSockets.js's cork buffer, which has 16 KiB. */
 const partBytesMax = 15 << 10;
 
-export interface PacedStreamOptions {
+interface PacedStreamOptions {
   /** So much has been written to the response in this turn. */
   readonly headBytes: number;
   /** The response is not there any more. */

@@ -17,7 +17,7 @@ const secondsDefault = 30;
 /** A profile takes memory for as long as it lasts. */
 const secondsMax = 600;
 
-export interface PprofOptions {
+interface PprofOptions {
   /** Asks every thread; null: a profile is being made already. */
   readonly profiles: (question: ProfileQuestion) => Promise<readonly ThreadProfile[] | null>;
   readonly commandLine: readonly string[];

@@ -10,9 +10,9 @@ export interface Frame {
 }
 
 /** What a value is: "cpu" in "nanoseconds". */
-export type ValueType = readonly [type: string, unit: string];
+type ValueType = readonly [type: string, unit: string];
 
-export interface ProfileAbout {
+interface ProfileAbout {
   readonly values: readonly ValueType[];
   /** One sample stands for so much of the last value. */
   readonly period?: number;

@@ -2,7 +2,7 @@
 import { InboxBuffer, mailboxPrefixBytes } from "../../platform/native/index.js";
 
 /** What this needs of a Mailbox. */
-export interface Inbox {
+interface Inbox {
   receive(into: Uint8Array): number;
 }
 

@@ -22,7 +22,7 @@ import { asksForWebSocket, webSocketRefusal } from "./web-socket.js";
 
 const unusedName = "CommonName of client sending a request against gateway will be ignored and not used as expected";
 
-export interface RouterOptions {
+interface RouterOptions {
   readonly gateway: Gateway | undefined;
   /** /health and /metrics, and what stands beside them. */
   readonly handlers: ReadonlyMap<string, Handler>;

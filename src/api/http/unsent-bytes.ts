@@ -11,7 +11,7 @@ export interface SlowAnswer {
   cutOff(): void;
 }
 
-export interface UnsentBytesOptions {
+interface UnsentBytesOptions {
   readonly bytesMax: number;
   /** While more than half of that is kept, this must be taken within the time. */
   readonly stallBytesMin: number;

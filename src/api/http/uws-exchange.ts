@@ -39,7 +39,7 @@ const wholeBytesMax = 8 << 10;
 const otherHeadBytes = 128;
 
 /** What exchanges share. */
-export interface ExchangeShared {
+interface ExchangeShared {
   /** Those whose client still sends, or takes the answer as it likes: whether it has all of it, nobody tells. */
   readonly slow: Set<UwsExchange>;
   readonly unsent: UnsentBytes;

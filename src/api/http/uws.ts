@@ -38,7 +38,7 @@ export interface UwsResponse {
 }
 
 /** Goes from an upgrade to the socket, and is looked at by nobody. */
-export type UwsSocketContext = object;
+type UwsSocketContext = object;
 
 export interface UwsWebSocket<Data> {
   getUserData(): Data;

@@ -25,7 +25,7 @@ export interface SocketData {
   exchange?: SocketExchange;
 }
 
-export interface WebSocketOptions {
+interface WebSocketOptions {
   readonly handle: (request: HttpRequest) => Promise<HttpResponse | undefined>;
   /** Longest message, and longest request. */
   readonly bodyBytesMax: number;

@@ -11,7 +11,7 @@ import { MetadataTag, type CallBatchReader } from "../../platform/native/index.j
 import { SpanKind, type Span } from "./span-exporter.js";
 
 /** Where spans go. */
-export interface SpanSink {
+interface SpanSink {
   add(span: Span): void;
 }
 
@@ -25,7 +25,7 @@ interface TracedCall {
 }
 
 /** What is known when it is answered. */
-export interface TracedEnd {
+interface TracedEnd {
   /** "/etcdserverpb.KV/Put" */
   readonly path: string;
   /** "ip:port" */

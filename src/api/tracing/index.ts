@@ -8,6 +8,6 @@
  *   tracer.committed(callIds);         // its entry goes to apply
  *   tracer.end(callId, facts);         // it is answered
  */
-export { CallTracer, type TracedEnd } from "./call-tracer.js";
+export { CallTracer } from "./call-tracer.js";
 export { exporterSettings } from "./exporter-settings.js";
-export { SpanExporter, type Span } from "./span-exporter.js";
+export { SpanExporter } from "./span-exporter.js";

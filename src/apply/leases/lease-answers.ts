@@ -17,7 +17,7 @@ const fieldBytesMax = 11;
 const keysAtOnce = 512;
 const minusOne = { low: 0xffff_ffff, high: 0xffff_ffff } as const;
 
-export interface LeaseAnswersOptions {
+interface LeaseAnswersOptions {
   readonly store: MvccStore;
   readonly leases: LeaseTable;
   readonly replies: ReplyBatchWriter;

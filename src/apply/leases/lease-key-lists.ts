@@ -17,7 +17,7 @@ const sliceBytes = 256 << 10;
 const callsMax = 1000;
 const keysTag = 0x2a;
 
-export interface LeaseKeyListsOptions {
+interface LeaseKeyListsOptions {
   readonly leases: LeaseTable;
   /** Sends a batch of its own. */
   readonly send: (bytes: Uint8Array, length: number) => void;

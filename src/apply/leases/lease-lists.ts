@@ -23,7 +23,7 @@ const partBytesMax = 512 << 10;
 /** Calls that wait for lists. */
 const callsMax = 10_000;
 
-export interface LeaseListsOptions {
+interface LeaseListsOptions {
   readonly store: MvccStore;
   /** For refusals, in the turn in which a call came. */
   readonly replies: ReplyBatchWriter;
@@ -36,7 +36,7 @@ export interface LeaseListsOptions {
 }
 
 /** Who has asked, and main's term then. */
-export interface ListCall {
+interface ListCall {
   readonly callId: number;
   readonly raftTerm: number;
 }

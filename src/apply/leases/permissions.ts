@@ -12,7 +12,7 @@ import { JudgedCallReader, JudgedOp, Permission } from "./judged-calls.js";
 /** About 1 ms. */
 const sliceKeys = 2000;
 
-export interface PermissionsOptions {
+interface PermissionsOptions {
   readonly judge: Judge;
   readonly leases: LeaseTable;
   readonly post: (event: FromApply) => void;

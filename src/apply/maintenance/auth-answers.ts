@@ -29,7 +29,7 @@ import { headerBytesMax, type HeaderWriter } from "../requests/response.js";
 
 export type AuthQuestion = "authenticate" | "authStatus" | "userGet" | "userList" | "roleGet" | "roleList";
 
-export interface AuthAnswersOptions {
+interface AuthAnswersOptions {
   readonly auth: AuthStore;
   readonly judge: Judge;
   readonly store: MvccStore;

@@ -16,7 +16,7 @@ const restShare = 2;
 const pauseShare = 20;
 
 /** When a checkpoint is worth its writing. */
-export interface CheckpointLimits {
+interface CheckpointLimits {
   /** With fewer records than this a start reads them as fast. */
   readonly recordsMin: number;
   /** So many new revisions since the last one, or a compaction, which makes it useless. */
@@ -27,7 +27,7 @@ export interface CheckpointLimits {
 
 export const checkpointLimits: CheckpointLimits = { recordsMin: 50_000, revisionsMin: 50_000, pauseMsMin: 60_000 };
 
-export interface CheckpointerOptions extends CheckpointLimits {
+interface CheckpointerOptions extends CheckpointLimits {
   readonly path: string;
   readonly store: MvccStore;
   readonly backend: Backend;

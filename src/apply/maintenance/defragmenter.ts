@@ -22,7 +22,7 @@ export interface DefragmentOptions {
   readonly path: string;
 }
 
-export interface DefragmenterOptions extends DefragmentOptions {
+interface DefragmenterOptions extends DefragmentOptions {
   readonly compactor: Pick<Compactor, "withoutCompaction">;
   /** Of this and the installation of snapshots. */
   readonly rebuilds: OneAtATime;

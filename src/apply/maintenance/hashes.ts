@@ -21,7 +21,7 @@ interface AskedHash {
   readonly revision: bigint;
 }
 
-export interface HashesOptions {
+interface HashesOptions {
   readonly store: MvccStore;
   readonly compactor: Compactor;
   readonly replies: ReplyBatchWriter;

@@ -14,7 +14,7 @@ export interface OpenedStore {
 
 type Mvcc = Pick<MvccStoreOptions, "yield" | "crc32c">;
 
-export interface OpenStoreOptions {
+interface OpenStoreOptions {
   readonly backend: Backend;
   readonly mvcc: Mvcc;
   readonly leaseTtlMin: number;

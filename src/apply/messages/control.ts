@@ -97,7 +97,7 @@ export interface Login {
 }
 
 /** Why a call or a ConfChange entry was refused: one of the errors/ classes by its text and code. */
-export interface Refusal {
+interface Refusal {
   readonly code: number;
   readonly message: string;
 }

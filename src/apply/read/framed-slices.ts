@@ -24,7 +24,7 @@ interface Slice {
 }
 
 /** What a slice has added to a message. */
-export interface Taken {
+interface Taken {
   readonly records: number;
   /** Where its last record begins and ends. */
   readonly lastStart: number;

@@ -21,7 +21,7 @@ import type { ReplyPressure } from "./reply-pressure.js";
 const listsMax = 4;
 const slicesMax = 4;
 
-export interface ListsOptions extends NamedSliceOptions {
+interface ListsOptions extends NamedSliceOptions {
   readonly auth: AuthStore;
   readonly header: HeaderWriter;
   readonly pressure: ReplyPressure;

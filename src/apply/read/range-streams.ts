@@ -46,7 +46,7 @@ const keysCountedPerRead = 32;
 const streamsMax = 10_000;
 const requestBytesMax = 64 << 20;
 
-export interface RangeStreamsOptions extends FramedSlicesOptions {
+interface RangeStreamsOptions extends FramedSlicesOptions {
   readonly auth: AuthStore;
   readonly header: HeaderWriter;
   readonly replies: ReplyBatchWriter;

@@ -75,7 +75,7 @@ export function opOfField(field: number): ApplyOp | undefined {
 }
 
 /** Kinds of requests in etcd's label `type`. */
-export type RequestType = ApplyOp | "ReadonlyTxn";
+type RequestType = ApplyOp | "ReadonlyTxn";
 
 /**
  * Counts for etcd_mvcc_*_total, kept as plain numbers. What etcd reads on the way counts as a range, too: a compare, the
@@ -94,7 +94,7 @@ export function newKvCounts(): KvCounts {
 }
 
 /** What lives under the prefixes that have quotas. */
-export interface TenantUsage {
+interface TenantUsage {
   readonly quotas: {
     readonly all: readonly {
       readonly quota: PrefixQuota;
@@ -106,7 +106,7 @@ export interface TenantUsage {
 }
 
 /** What the metrics are read from. */
-export interface MeasuredState {
+interface MeasuredState {
   readonly tenants: TenantUsage;
   readonly store: MvccStore;
   readonly backend: Backend;

@@ -3,7 +3,7 @@ import type { Registry } from "../../platform/metrics/index.js";
 import type { Clock } from "../../platform/base/index.js";
 
 /** What they are read from. */
-export interface MeasuredWatches {
+interface MeasuredWatches {
   readonly streams: number;
   readonly watchers: number;
   readonly slowWatchers: number;
@@ -27,7 +27,7 @@ export function attachWatchMetrics(registry: Registry, watches: MeasuredWatches)
 }
 
 /** What has been sent since the start. */
-export interface SentCounts {
+interface SentCounts {
   readonly responsesSent: number;
   readonly eventsSent: number;
 }

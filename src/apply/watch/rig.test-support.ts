@@ -22,7 +22,7 @@ import { HeaderWriter } from "../requests/response.js";
 import type { LongLimits } from "./long-response.js";
 import { Watches } from "./watches.js";
 
-export const bytesOf = (text: string): Uint8Array => Buffer.from(text, "latin1");
+const bytesOf = (text: string): Uint8Array => Buffer.from(text, "latin1");
 export const textOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString("latin1");
 
 /** "key@revision" of each event, deletes with a minus. */
@@ -59,7 +59,7 @@ export class Client {
   }
 }
 
-export interface WatchRigOptions {
+interface WatchRigOptions {
   readonly fragmentBytesMax?: number;
   readonly progressIntervalMs?: number;
   readonly longLimits?: LongLimits;

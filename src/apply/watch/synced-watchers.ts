@@ -19,7 +19,7 @@ const turnMax = { deliveries: 1_000, bytes: 512 << 10 };
 /** Likewise within one change, whose watchers then go one by one, which costs more. */
 const changeMax = { deliveries: 20_000, bytes: 16 << 20 };
 
-export interface SyncedSurroundings {
+interface SyncedSurroundings {
   readonly store: MvccStore;
   readonly watchers: WatcherTable;
   readonly indices: RangeIndices;

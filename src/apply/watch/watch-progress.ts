@@ -8,7 +8,7 @@ import type { WatchStream } from "./watch-stream.js";
 
 const coarseMs = 20;
 
-export interface WatchProgressOptions {
+interface WatchProgressOptions {
   /** --watch-progress-notify-interval. */
   readonly intervalMs: number;
   readonly clock: Clock;

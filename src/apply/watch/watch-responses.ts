@@ -33,7 +33,7 @@ const cancelReasonTag = 0x32;
 const fragmentTag = 0x38;
 
 /** A response without events. */
-export interface ControlResponse {
+interface ControlResponse {
   /** 0: the header has none. */
   readonly revision: number;
   readonly watchId: WatchId;
@@ -44,7 +44,7 @@ export interface ControlResponse {
 }
 
 /** Of a response with events that is made in parts. */
-export interface ResponsePart {
+interface ResponsePart {
   readonly watcher: Watcher;
   readonly revision: number;
   readonly fragment: boolean;

@@ -21,7 +21,7 @@ export const WatcherState = { Indexed: 0, Pending: 1, Held: 2, Compacted: 3 } as
 export type WatcherState = (typeof WatcherState)[keyof typeof WatcherState];
 
 /** What a client wants to watch. */
-export interface WatcherOptions {
+interface WatcherOptions {
   readonly id: WatchId;
   readonly start: Uint8Array;
   /** Key behind the range; null: the range has no end; undefined: it is the key `start` alone. */

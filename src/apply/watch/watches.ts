@@ -43,7 +43,7 @@ const controlBytesMax = 1 << 20;
 const flushBytes = 960 << 10;
 
 /** What `Watches` is given. */
-export interface WatchesOptions {
+interface WatchesOptions {
   readonly store: MvccStore;
   readonly backend: Backend;
   readonly judge: Judge;

@@ -45,17 +45,17 @@ import { writeSlice } from "../requests/slice.js";
 const storingVersion = { major: 3, minor: 6, patch: 0 } as const;
 
 /** A committed entry cannot be applied by this server; the member must stop. */
-export class ApplyError extends Error {
+class ApplyError extends Error {
   override readonly name = "ApplyError";
 }
 
 /** Does what the log's compactions ask for (upkeep/'s Compactor). */
-export interface Compactions {
+interface Compactions {
   /** Schedules the CompactionRequest `bytes[start, end)`, and answers `callId` in time; why it is refused, or null. */
   apply(bytes: Uint8Array, start: number, end: number, callId: number, raftTerm: number): EtcdErrorClass | null;
 }
 
-export interface ApplierOptions {
+interface ApplierOptions {
   readonly store: MvccStore;
   readonly backend: Backend;
   readonly membership: MembershipStore;

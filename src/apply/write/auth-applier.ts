@@ -28,7 +28,7 @@ import type { FromApply, Login } from "../messages/control.js";
 import type { Judge } from "../requests/judge.js";
 import { headerBytesMax, type HeaderWriter } from "../requests/response.js";
 
-export interface AuthApplierOptions {
+interface AuthApplierOptions {
   readonly auth: AuthStore;
   readonly judge: Judge;
   readonly store: MvccStore;

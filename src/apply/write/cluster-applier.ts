@@ -24,7 +24,7 @@ import type { ApplyMetrics } from "../requests/metrics.js";
 import type { HeaderWriter } from "../requests/response.js";
 import type { TenantStore } from "./tenant-store.js";
 
-export interface ClusterApplierOptions {
+interface ClusterApplierOptions {
   readonly store: MvccStore;
   readonly membership: MembershipStore;
   readonly alarms: AlarmStore;

@@ -14,7 +14,7 @@ import { type KvCounts, newKvCounts } from "../requests/metrics.js";
 const putPreviousTag = 0x12;
 
 /** What a put must know of leases. */
-export interface LeaseLookup {
+interface LeaseLookup {
   /** Whether the lease whose int64 ID has these two halves exists. */
   has(low: number, high: number): boolean;
 }

@@ -19,7 +19,7 @@ import type { KvCounts } from "../requests/metrics.js";
 /** An answer up to this size is copied into the batch of its turn. */
 const copiedReplyBytesMax = 64 << 10;
 
-export interface LongWritesOptions extends KvWriterOptions {
+interface LongWritesOptions extends KvWriterOptions {
   readonly replies: ReplyBatchWriter;
   /** Sends a batch of its own: a long answer is not copied into `replies`. */
   readonly send: (bytes: Uint8Array, length: number) => void;

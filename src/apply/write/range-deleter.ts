@@ -18,7 +18,7 @@ const gapBytes = 64;
 const keysPassedMax = 16;
 
 /** Writes a response's header at `at`; returns where it ends. */
-export type WriteHeader = (revision: number, bytes: Uint8Array, at: number) => number;
+type WriteHeader = (revision: number, bytes: Uint8Array, at: number) => number;
 
 const Phase = { Previous: 0, Delete: 1, Done: 2 } as const;
 type Phase = (typeof Phase)[keyof typeof Phase];

@@ -37,12 +37,12 @@ const perSecondMax = 1_000_000_000;
 type Members = ReadonlyMap<bigint, unknown>;
 
 /** The entry that changes something, and who belongs to the cluster then. */
-export interface ChangeContext {
+interface ChangeContext {
   readonly index: number;
   readonly members: Members;
 }
 
-export interface TenantStoreOptions {
+interface TenantStoreOptions {
   readonly backend: Backend;
   readonly store: MvccStore;
   readonly auth: AuthStore;

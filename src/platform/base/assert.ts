@@ -9,7 +9,7 @@
  */
 
 /** What an assertion shows of the state that broke it. */
-export type WrongValues = Readonly<Record<string, number | bigint | boolean | string | null | undefined>>;
+type WrongValues = Readonly<Record<string, number | bigint | boolean | string | null | undefined>>;
 
 /**
  * An invariant of this program does not hold; the process must not go on. The values stand in the message, "log gap

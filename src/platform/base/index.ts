@@ -21,7 +21,7 @@ export {
   packageRoot,
 } from "./addon-file.js";
 export { AlarmBoard } from "./alarm-board.js";
-export { assert, AssertionError, fail, type WrongValues } from "./assert.js";
+export { assert, AssertionError, fail } from "./assert.js";
 export { ByteSlab } from "./byte-slab.js";
 export { copyOf } from "./copy-of.js";
 export { EntryBatch, EntryType } from "./entry-batch.js";
@@ -35,14 +35,7 @@ export { hasPrefix, prefixEnd, PrefixMap, type PrefixEntry } from "./key-prefix.
 export { latin1Of } from "./latin1-of.js";
 export { LogSampler } from "./log-sampler.js";
 export { bytesText, clockText, durationText, nowMs, type Clock } from "./log-text.js";
-export {
-  createLogger,
-  isLogLevel,
-  LogOutputError,
-  type LogLevel,
-  type LoggerOptions,
-  type RootLogger,
-} from "./pino-logger.js";
+export { createLogger, isLogLevel, LogOutputError, type LogLevel, type RootLogger } from "./pino-logger.js";
 export { tidyBackups, type Rotation } from "./rotating-file.js";
 export { silentLogger, type LogFields, type Logger } from "./logger.js";
 export { SeededPrng, type Prng } from "./prng.js";

@@ -15,7 +15,7 @@ export interface LinePlace {
 }
 
 /** Runs of lines that follow each other in bundle and source alike. */
-export interface LineTable {
+interface LineTable {
   readonly files: readonly string[];
   /** Three numbers a run, by rising first ones: its first line in the bundle, a place in `files`, its line there. */
   readonly runs: readonly number[];

@@ -11,7 +11,7 @@ import type { Option } from "./kinds.js";
 import { OptionValueError } from "./option-value-error.js";
 import { options, type OptionName } from "./options.js";
 
-export interface ConfigFile {
+interface ConfigFile {
   readonly given: Map<OptionName, unknown>;
   /** The top-level keys, and those of them that have no value. */
   readonly keys: readonly string[];

@@ -16,13 +16,13 @@ const gateDefaults = {
   FastLeaseKeepAlive: true,
   PriorityRequest: false,
 } as const;
-export type GateName = keyof typeof gateDefaults;
+type GateName = keyof typeof gateDefaults;
 
 /** Gates that are no longer on trial; all others are ALPHA. */
 const betaGates: ReadonlySet<string> = new Set(["AllBeta", "FastLeaseKeepAlive", "TxnModeWriteWithSharedBuffer"]);
 
 /** One gate as metrics tell of it. */
-export interface FeatureGate {
+interface FeatureGate {
   readonly name: GateName;
   readonly stage: "ALPHA" | "BETA";
   readonly isOn: boolean;

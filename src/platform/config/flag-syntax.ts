@@ -10,7 +10,7 @@ export class UsageError extends Error {
 }
 
 /** One flag as given; `value` is undefined for a boolean without one. */
-export interface GivenFlag {
+interface GivenFlag {
   readonly name: string;
   readonly value: string | undefined;
 }

@@ -29,7 +29,7 @@ export function parseUrls(value: string): readonly EtcdUrl[] {
 }
 
 /** Reads one URL. Throws OptionValueError. */
-export function parseUrl(value: string): EtcdUrl {
+function parseUrl(value: string): EtcdUrl {
   const { scheme: name, authority, path, text } = takeApart(value);
   const scheme = schemes.find((known) => known === name);
   if (scheme === undefined) throw new OptionValueError(`URL scheme must be http, https, unix, or unixs: ${value}`);

@@ -18,7 +18,7 @@ export {
   unsupportedCipherSuitesMessage,
 } from "./cipher-suites.js";
 export { ConfigError, makeConfig, printConfig, type Config } from "./config.js";
-export { featureGateStates, gateLines, hasFeature, type FeatureGate, type GateName } from "./feature-gates.js";
+export { featureGateStates, gateLines, hasFeature } from "./feature-gates.js";
 export { helpText, usageText } from "./help.js";
 export { addressText, parseUrls, type EtcdUrl } from "./go-url.js";
 export { parseDurationMs, printDuration } from "./kinds.js";
@@ -26,6 +26,6 @@ export { logRotation, readRotation } from "./log-rotation.js";
 export { memberAddress } from "./member-address.js";
 export { requestRates, type RequestRate } from "./request-rates.js";
 export { UsageError } from "./flag-syntax.js";
-export { loadConfig, LoadError, type Loaded } from "./load.js";
+export { loadConfig, LoadError } from "./load.js";
 export type { ConfigWarning } from "./ignored-settings.js";
 export { options, type OptionName } from "./options.js";

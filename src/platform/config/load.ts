@@ -17,7 +17,7 @@ import { OptionValueError } from "./option-value-error.js";
 import { ignoredFlags, options, type OptionName } from "./options.js";
 import type { ConfigWarning } from "./ignored-settings.js";
 
-export type Loaded =
+type Loaded =
   | { readonly kind: "config"; readonly config: Config; readonly warnings: readonly ConfigWarning[] }
   | { readonly kind: "version" }
   | { readonly kind: "help" };

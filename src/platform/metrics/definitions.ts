@@ -3,7 +3,7 @@
  * A metric is made by its name, so that no module can misspell one.
  */
 
-export type MetricKind = "counter" | "gauge" | "histogram";
+type MetricKind = "counter" | "gauge" | "histogram";
 
 export interface MetricDefinition {
   readonly kind: MetricKind;

@@ -4,7 +4,7 @@
 import type { Registry } from "./registry.js";
 
 /** What tells a method from others. */
-export interface GrpcMethod {
+interface GrpcMethod {
   /** "etcdserverpb.KV" */
   readonly service: string;
   readonly name: string;
@@ -13,7 +13,7 @@ export interface GrpcMethod {
 }
 
 /** Where each method's counts stand, from the method's place on; see `edgeCounters` in src/platform/native/. */
-export interface GrpcCounts {
+interface GrpcCounts {
   readonly perMethod: number;
   readonly started: number;
   readonly messagesReceived: number;

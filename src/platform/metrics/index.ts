@@ -10,17 +10,10 @@
  *   registry.onCollect(() => size.set(backend.sizes().total));     // what is counted elsewhere is read when asked for
  *   mergeTexts([registry.text(), await apply.metrics()]);
  */
-export {
-  bucketSets,
-  definitions,
-  type MetricDefinition,
-  type MetricKind,
-  type MetricName,
-  type NameOf,
-} from "./definitions.js";
+export { bucketSets, definitions, type MetricName } from "./definitions.js";
 export { GrpcSeries } from "./grpc-series.js";
 export { addProcessMetrics, openFilesMax, ProcessMetrics } from "./process-metrics.js";
-export { Histogram, type Labels, mergeTexts, Metric, Registry, Value } from "./registry.js";
+export { Histogram, mergeTexts, Metric, Registry, Value } from "./registry.js";
 
 import { Registry } from "./registry.js";
 

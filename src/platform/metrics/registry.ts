@@ -12,7 +12,7 @@ import { assert, fail } from "../base/index.js";
 import { definitions, type MetricDefinition, type MetricName, type NameOf } from "./definitions.js";
 
 /** Values of a metric's labels. */
-export type Labels = Readonly<Record<string, string>>;
+type Labels = Readonly<Record<string, string>>;
 
 /** One number that moves: a series of a counter or gauge. */
 export class Value {

@@ -5,7 +5,7 @@
 import { addon } from "./addon.js";
 
 /** What the server said; without a status, the connection ended before it came. */
-export interface ClientAnswer {
+interface ClientAnswer {
   readonly status: string | null;
   readonly statusText: string;
   /** Each message behind its prefix. */

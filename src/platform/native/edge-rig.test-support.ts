@@ -3,7 +3,6 @@
  * Thread: main.
  */
 import http2 from "node:http2";
-import type { AddressInfo } from "node:net";
 import { CallBatchReader, CallKind, MetadataTag } from "./call-batch.js";
 import { MethodKind, replyBatch, startEdge, type Edge, type EdgeOptions } from "./edge.js";
 import { InboxBuffer } from "./inbox-buffer.js";
@@ -23,7 +22,7 @@ export const watchPath = "/etcdserverpb.Watch/Watch";
 export const snapshotPath = "/etcdserverpb.Maintenance/Snapshot";
 
 /** One call record, copied out of its batch. */
-export interface Seen {
+interface Seen {
   kind: CallKind;
   callId: number;
   method: number;
@@ -148,7 +147,7 @@ export function unframed(bytes: Buffer): Buffer[] {
 }
 
 /** How a call ended, as the client saw it. */
-export interface Outcome {
+interface Outcome {
   http: number | undefined;
   /** The first header block was also the last. */
   trailersOnly: boolean;
@@ -220,11 +219,4 @@ export function outcome(stream: http2.ClientHttp2Stream): Promise<Outcome> {
       });
     });
   });
-}
-
-/** The port of a listening node server. */
-export function portOf(server: { address(): AddressInfo | string | null }): number {
-  const address = server.address();
-  if (address === null || typeof address === "string") throw new Error("not a TCP server");
-  return address.port;
 }

@@ -14,7 +14,7 @@ import type { EdgeAudit } from "./audit.js";
 export const MethodKind = { Unary: 0, ClientStream: 1, ServerStream: 2, Bidi: 3 } as const;
 export type MethodKind = (typeof MethodKind)[keyof typeof MethodKind];
 
-export interface EdgeMethod {
+interface EdgeMethod {
   /** "/etcdserverpb.KV/Put" */
   readonly path: string;
   readonly kind: MethodKind;

@@ -19,7 +19,7 @@ const native = addon as {
 };
 
 /** Compresses records before LMDB gets them, and makes dictionaries of what goes by. */
-export interface RecordPacker {
+interface RecordPacker {
   /**
    * Compresses with this dictionary from now on, the `number`th of the environment. With number 0 there is none, and
    * records stay plain. False: it is no dictionary.
@@ -42,7 +42,7 @@ export function beginEnvironmentCheck(path: string): void {
 }
 
 /** Where the records of a file of etcd's are, as its meta page and the bucket `key` tell. */
-export interface RecordSource {
+interface RecordSource {
   readonly path: string;
   readonly pageBytes: number;
   /** Pages that the file has. */
@@ -81,7 +81,7 @@ export function environmentFault(path: string): string | null {
 }
 
 /** The last entry of Raft's log that an environment holds. */
-export interface EnvironmentPosition {
+interface EnvironmentPosition {
   readonly index: number;
   readonly term: number;
 }

@@ -13,7 +13,7 @@ const bytesMin = 1 << 15;
 export const inboxBytesUsual = 1 << 18;
 
 /** Copies whole records into `into` and returns their bytes; −n: the first has n bytes and does not fit. */
-export type Receive = (into: Uint8Array) => number;
+type Receive = (into: Uint8Array) => number;
 
 export class InboxBuffer {
   #bytes = new Uint8Array(bytesMin);

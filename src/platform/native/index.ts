@@ -31,7 +31,7 @@ export {
   cancelRecord,
   gatewayCallBit,
 } from "./call-batch.js";
-export { clientCall, type ClientAnswer } from "./client-call.js";
+export { clientCall } from "./client-call.js";
 export { crc32c } from "./crc.js";
 export { notifyServiceManager, sendDatagram } from "./datagram.js";
 export { DirLock } from "./dir-lock.js";
@@ -50,7 +50,6 @@ export {
   type ClientVersionCount,
   type EdgeAddress,
   type EdgeListener,
-  type EdgeMethod,
   type EdgeOptions,
   type TlsRules,
 } from "./edge.js";
@@ -67,12 +66,11 @@ export {
   stampEntries,
   type LoadedRecords,
   type RecordLoad,
-  type RecordPacker,
 } from "./environment.js";
 export { exitNow } from "./exit-now.js";
 export { endByNameOnFaults } from "./fault-end.js";
 export { holdSocket } from "./held-socket.js";
-export { InboxBuffer, inboxBytesUsual, type Receive } from "./inbox-buffer.js";
+export { InboxBuffer, inboxBytesUsual } from "./inbox-buffer.js";
 export { emptyMaps, leavingFile, removeLargeFile, writeThrough } from "./large-files.js";
 export { Mailbox, mailboxPrefixBytes } from "./mailbox.js";
 export { collectGarbage, releaseMemory } from "./memory.js";
@@ -102,7 +100,6 @@ export {
   TlsSockets,
   type TlsDestination,
   type TlsDialConfig,
-  type TlsNews,
   type TlsRejected,
 } from "./tls-sockets.js";
 export {
@@ -122,7 +119,6 @@ export {
   WalError,
   WalExistsError,
   WalInvalidError,
-  WalIoError,
   WalLockedError,
   walErrorOf,
 } from "./wal-errors.js";

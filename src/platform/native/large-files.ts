@@ -7,7 +7,7 @@ import { rm } from "node:fs/promises";
 import { addon } from "./addon.js";
 
 /** As declared in native/addon/src/large_files.rs. */
-export interface LeavingFile {
+interface LeavingFile {
   /** Another thread frees its blocks, once it has no name and nobody else has it open. */
   free(): void;
 }

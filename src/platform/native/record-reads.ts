@@ -14,14 +14,14 @@ import { InboxBuffer } from "./inbox-buffer.js";
 import { Mailbox, mailboxPrefixBytes } from "./mailbox.js";
 
 /** Where a hash goes on from, and which records it is of. */
-export interface HashBounds {
+interface HashBounds {
   readonly crc: number;
   readonly compactRevision: number;
   readonly endRevision: number;
 }
 
 /** What the records' tree takes in a file of etcd's. */
-export interface EtcdTreeSize {
+interface EtcdTreeSize {
   readonly entries: number;
   readonly pages: number;
   /** Of the root, which comes last. */
@@ -31,7 +31,7 @@ export interface EtcdTreeSize {
 }
 
 /** The pages of that tree, counted or made. Throws when something stored is damaged. */
-export interface EtcdTree {
+interface EtcdTree {
   /** Goes on counting for about a millisecond; null: there is more. */
   count(): EtcdTreeSize | null;
   /** Fills `into` with the next pages; with less, or nothing, only at the end. Returns the bytes written. */
@@ -64,7 +64,7 @@ export interface RecordFile {
 }
 
 /** Which records a hash keeps: the arrays of a set of revisions; without any, all. */
-export interface KeptRevisions {
+interface KeptRevisions {
   /** Copies the next slots. */
   append(mains: Float64Array, subs: Uint32Array): void;
 }

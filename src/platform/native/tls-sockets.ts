@@ -7,7 +7,7 @@ import { addon } from "./addon.js";
 import { listenError, type TlsRules } from "./edge.js";
 
 /** A client that has been let in. */
-export interface TlsAccepted {
+interface TlsAccepted {
   readonly fd: number;
   /** The listener by which it has come: 0 for the first one that was opened. */
   readonly listener: number;
@@ -28,7 +28,7 @@ export interface TlsRejected {
 }
 
 /** What has happened since the last time. */
-export interface TlsNews {
+interface TlsNews {
   readonly accepted: readonly TlsAccepted[];
   readonly rejected: readonly TlsRejected[];
   /** Connections that were dialled, and could not be made or have broken: end them at once, or they seem to end by themselves. */

@@ -8,7 +8,7 @@ export class WalError extends Error {
 }
 
 /** The operating system refused a file operation. */
-export class WalIoError extends WalError {
+class WalIoError extends WalError {
   override readonly name = "WalIoError";
   /** The disk, or this user's share of it, is full. */
   readonly noSpace: boolean;

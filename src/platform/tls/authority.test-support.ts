@@ -12,7 +12,7 @@ export interface Pair {
   readonly keyFile: string;
 }
 
-export interface PairOptions {
+interface PairOptions {
   readonly commonName?: string;
   readonly hosts?: readonly string[];
   readonly from?: Date;

@@ -6,7 +6,7 @@ import type { Logger } from "../base/index.js";
 import { TlsError } from "./tls-error.js";
 import { makeCertificate } from "./x509.js";
 
-export interface AutoTlsOptions {
+interface AutoTlsOptions {
   readonly dataDir: string;
   readonly side: "client" | "peer" | "proxy";
   /** What is listened on, as the certificate names it. */

@@ -18,9 +18,9 @@ export { logRejected } from "./rejected.js";
 export { anonymousDialRules, dialRules, listenRules } from "./rules.js";
 export type { TlsSettings } from "./settings.js";
 export { TlsError } from "./tls-error.js";
-export { CertificateExpiry, TlsFiles, type TlsMaterial } from "./tls-files.js";
+export { CertificateExpiry, TlsFiles } from "./tls-files.js";
 
-export interface TlsSurroundings {
+interface TlsSurroundings {
   readonly logger: Logger;
   readonly expiry: CertificateExpiry;
 }

@@ -40,7 +40,7 @@ const loggedFilesMax = 10;
 
 const idle: BackupState = { restorableMs: null, snapshotMs: null, failure: null, conflict: null };
 
-export interface BackupsOptions {
+interface BackupsOptions {
   readonly config: Pick<Config, "backupTo" | "backupInterval" | "backupRetention">;
   readonly environment: Environment;
   readonly destination?: DestinationOptions;

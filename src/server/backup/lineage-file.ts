@@ -11,7 +11,7 @@ import { decodeCheckedJson, encodeCheckedJson, Lineage, type Segment } from "../
 import type { EntryBatch, Logger } from "../../platform/base/index.js";
 import type { ReplayedLog } from "../bootstrap/bootstrap.js";
 
-export interface LineageFileOptions {
+interface LineageFileOptions {
   readonly path: string;
   /** Unique to one WAL. A file that was written for another WAL describes another log. */
   readonly walMetadata: Uint8Array;

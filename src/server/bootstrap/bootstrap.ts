@@ -36,7 +36,7 @@ export interface NewMember extends MemberIdentity {
 }
 
 /** Reads --initial-cluster: `name=url,name=url`, a name may repeat. Throws BootstrapError. */
-export function parseInitialCluster(text: string, token: string): readonly Member[] {
+function parseInitialCluster(text: string, token: string): readonly Member[] {
   const urlsByName = new Map<string, string[]>();
   for (const pair of text.split(",")) {
     const at = pair.indexOf("=");
@@ -134,7 +134,7 @@ export function confChangeEntries(
 }
 
 /** What the WAL's metadata holds: the pair ID, then etcd's Metadata. */
-export interface LogMetadata {
+interface LogMetadata {
   readonly identity: MemberIdentity;
   /** Names this log in the folder of the database that belongs to it. */
   readonly pairId: Uint8Array;

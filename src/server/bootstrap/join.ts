@@ -25,7 +25,7 @@ import { StartupNames } from "./peer-url-match.js";
 import { hasStarted, rejoin } from "../recovery/rejoin.js";
 import { clusterFromDns } from "./srv.js";
 
-export interface Joining {
+interface Joining {
   readonly config: Config;
   readonly network: PeerNetwork;
   readonly logger: Logger;

@@ -5,7 +5,7 @@ import { checkAccess, holdDataDir, needsBootstrap, recoverDataDir, type HeldData
 import { refuseMemberDir, refuseUnfinished } from "../disk/directory-contents.js";
 import { memberPaths, type DataFolders } from "../disk/member-paths.js";
 
-export interface PreparedDataDir {
+interface PreparedDataDir {
   readonly held: HeldDataDir;
   /** Whether the directory holds no member yet. */
   readonly isNew: boolean;

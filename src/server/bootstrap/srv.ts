@@ -5,7 +5,7 @@ import type { Config } from "../../platform/config/index.js";
 import { BootstrapError } from "./bootstrap.js";
 import type { StartupNames } from "./peer-url-match.js";
 
-export interface SrvDiscovery {
+interface SrvDiscovery {
   readonly config: Config;
   readonly logger: Logger;
   readonly names: StartupNames;

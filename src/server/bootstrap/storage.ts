@@ -37,7 +37,7 @@ import {
 import type { ServerSurroundings } from "../member/server-surroundings.js";
 
 /** What the opened parts tell the server. */
-export interface StorageHooks {
+interface StorageHooks {
   durable(token: number): void;
   progress(): void;
   leases(view: DataView, start: number): void;

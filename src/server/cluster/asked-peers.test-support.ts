@@ -2,7 +2,7 @@
 import type { Member } from "../../state/membership/index.js";
 import type { PeerAnswer, PeerAnswerDone, PeerNetwork, PeerQuestion, PeerTopic } from "../../peer/index.js";
 
-export interface AskedQuestion {
+interface AskedQuestion {
   readonly of: Member;
   readonly question: PeerQuestion;
   readonly answer: (answer: PeerAnswer) => void;

@@ -24,7 +24,7 @@ const intervalMs = 4000;
 /** While somebody's version is not known and the cluster has none yet. */
 const lowest: Version = { major: 3, minor: 0, patch: 0 };
 
-export interface ClusterVersionsOptions {
+interface ClusterVersionsOptions {
   readonly localId: bigint;
   readonly view: ClusterView;
   readonly network: Pick<PeerNetwork, "ask">;

@@ -31,7 +31,7 @@ import { requestTimeoutMs, type Requests } from "../requests/requests.js";
 
 const askForVoteEveryMs = 1000;
 
-export interface ClusterOptions {
+interface ClusterOptions {
   readonly config: Config;
   readonly identity: MemberIdentity;
   readonly logger: Logger;

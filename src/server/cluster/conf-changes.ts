@@ -34,7 +34,7 @@ export type GiveUp = () => void;
 /** raftpb.ConfChangeType's names, by number. */
 const typeNames = ["ConfChangeAddNode", "ConfChangeRemoveNode", "ConfChangeUpdateNode", "ConfChangeAddLearnerNode"];
 
-export interface ConfChangesOptions {
+interface ConfChangesOptions {
   readonly ids: RequestIdGenerator;
   readonly localId: bigint;
   readonly raft: Pick<RaftLoop, "leader"> & {

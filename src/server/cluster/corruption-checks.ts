@@ -24,7 +24,7 @@ import type { Requests } from "../requests/requests.js";
 import type { ClusterView } from "./cluster-view.js";
 import type { MemberHashes } from "./member-hashes.js";
 
-export interface CorruptionChecksOptions {
+interface CorruptionChecksOptions {
   readonly localId: bigint;
   readonly view: ClusterView;
   readonly network: Pick<PeerNetwork, "ask">;

@@ -30,7 +30,7 @@ import type { ClusterView } from "./cluster-view.js";
 /** DowngradeRequest.DowngradeAction. */
 const action = { validate: 0, enable: 1, cancel: 2 } as const;
 
-export interface DowngradesOptions {
+interface DowngradesOptions {
   readonly view: ClusterView;
   readonly barriers: Barriers;
   readonly timeoutMs: number;
@@ -40,7 +40,7 @@ export interface DowngradesOptions {
 }
 
 /** The cluster's version as the response gives it ("3.7"), or why not. */
-export type DowngradeDone = (answer: { readonly version: string } | { readonly error: EtcdError }) => void;
+type DowngradeDone = (answer: { readonly version: string } | { readonly error: EtcdError }) => void;
 
 /** A proposal that waits to be applied. */
 interface Proposed {

@@ -31,7 +31,7 @@ import { longestConnected } from "./connections.js";
  */
 const farewellTicks = 2;
 
-export interface LeaderTransferOptions {
+interface LeaderTransferOptions {
   readonly localId: bigint;
   readonly view: ClusterView;
   readonly network: Pick<PeerNetwork, "activeSince">;

@@ -16,7 +16,7 @@ const alarmActivate = 1;
 const alarmDeactivate = 2;
 const alarmNoSpace = 1;
 
-export interface PublisherOptions {
+interface PublisherOptions {
   readonly config: Config;
   readonly identity: MemberIdentity;
   readonly logger: Logger;

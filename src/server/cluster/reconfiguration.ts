@@ -40,7 +40,7 @@ const readyShare = 0.9;
 
 const nothingToGiveUp: GiveUp = () => {};
 
-export interface ReconfigurationOptions {
+interface ReconfigurationOptions {
   readonly localId: bigint;
   /** --strict-reconfig-check. */
   readonly strict: boolean;

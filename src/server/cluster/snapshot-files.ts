@@ -33,7 +33,7 @@ import type { MemberSnapshots, OpenSnapshot } from "../raft/snapshot-sender.js";
 /** Files on their way in at a time; each sender has one for this member. */
 const receivingMax = 4;
 
-export interface SnapshotFilesOptions {
+interface SnapshotFilesOptions {
   /** member/snap. */
   readonly directory: string;
   readonly client: Pick<SnapshotClient, "openFile">;

@@ -18,7 +18,7 @@ import type { ErrorSink } from "../requests/replies.js";
 import type { Requests } from "../requests/requests.js";
 import type { ClusterView } from "./cluster-view.js";
 
-export interface TenantSettingsOptions {
+interface TenantSettingsOptions {
   readonly view: Pick<ClusterView, "members" | "others">;
   readonly network: Pick<PeerNetwork, "ask" | "requireTenants">;
   readonly raft: { readonly node: { readonly firstIndex: number }; cutUpTo(index: number): void };

@@ -9,7 +9,7 @@ import { Wal } from "../../storage/wal/index.js";
 import { DataDirError } from "./data-access.js";
 import type { MemberPaths } from "./member-paths.js";
 
-export interface DirectoryContents {
+interface DirectoryContents {
   /** Format of the database file; null if there is none. */
   readonly database: FileFormat | null;
   /** Whether the WAL directory has segments of etcd-ts. */

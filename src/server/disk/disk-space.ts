@@ -16,7 +16,7 @@ const looksPerReserve = 12;
 /** Entries are counted together up to so many bytes. */
 const groupBytes = 64 << 10;
 
-export interface DiskSpaceOptions {
+interface DiskSpaceOptions {
   /** Asks the volume on which the database is. */
   readonly ask: () => Promise<VolumeSpace>;
   /** The newest entry that the database has on the disk. */

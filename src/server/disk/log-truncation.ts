@@ -18,7 +18,7 @@ const loneEntriesMax = 1000;
 const loneBytesMax = 2 << 20;
 
 /** What to cut. */
-export interface Cut {
+interface Cut {
   /** null: only memory is cut. */
   readonly mark: { readonly index: number; readonly term: number; readonly confState: ConfState } | null;
   /** Entries up to here leave memory. */
@@ -32,7 +32,7 @@ export interface Followers {
   readonly neededIndex: number;
 }
 
-export interface LogTruncationOptions {
+interface LogTruncationOptions {
   readonly snapshotCount: number;
   readonly catchupEntries: number;
   /** The log in memory is cut before it grows beyond this, however few its entries. */

@@ -45,7 +45,7 @@ const freshFor = 0.5;
 /** Checkpoints in one entry, of which a tick writes one at most (etcd: 1,000). */
 const checkpointsMax = 1_000;
 
-export interface LeaseKeeperOptions {
+interface LeaseKeeperOptions {
   readonly config: Pick<Config, "heartbeatInterval" | "electionTimeout">;
   /** Between two checkpoints of a lease; Infinity: none are written. */
   readonly checkpointIntervalMs: number;
@@ -89,7 +89,7 @@ interface Checkpoint {
 }
 
 /** LeaseTimeToLive; the lease's ID as two halves. */
-export interface TimeToLiveCall {
+interface TimeToLiveCall {
   readonly callId: number;
   readonly low: number;
   readonly high: number;

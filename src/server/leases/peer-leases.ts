@@ -12,7 +12,7 @@ import type { LeaseKeeper, LeaseListener, LeaseTimes } from "./lease-keeper.js";
 
 const waitingMax = 10_000;
 
-export interface PeerLeasesOptions {
+interface PeerLeasesOptions {
   readonly leases: LeaseKeeper;
   readonly raft: Pick<RaftLoop, "commitIndex" | "isLeader">;
   readonly requests: Pick<Requests, "calls">;

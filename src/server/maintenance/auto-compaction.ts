@@ -19,7 +19,7 @@ const notesPerInterval = 10;
 const revisionIntervalMs = 5 * 60_000;
 
 /** What it goes by. */
-export interface CompactionState {
+interface CompactionState {
   readonly revision: number;
   readonly compactRevision: number;
   readonly isLeader: boolean;
@@ -27,7 +27,7 @@ export interface CompactionState {
   readonly isCorrupt: boolean;
 }
 
-export interface AutoCompactionOptions {
+interface AutoCompactionOptions {
   readonly rule: AutoCompactionRule;
   readonly requests: Pick<Requests, "propose" | "flush">;
   /** How long a proposal may take. */

@@ -12,7 +12,7 @@ import { requestTimeoutMs } from "../requests/requests.js";
 /** Extra time while a defragmentation, which pauses commits to replace the file, or a snapshot installation runs. */
 const graceMs = { defragmenting: 60_000, installing: 600_000 };
 
-export interface CommitMonitorOptions {
+interface CommitMonitorOptions {
   readonly config: Pick<Config, "heartbeatInterval" | "electionTimeout" | "backendBatchInterval">;
   readonly raft: Pick<RaftLoop, "commitIndex" | "isInstalling" | "allDurable" | "durableToken">;
   readonly progress: { readonly flushedIndex: number };

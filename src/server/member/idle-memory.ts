@@ -19,7 +19,7 @@ const collectionIntervalsMin = 15;
 /** Intervals from the second release after work until memory is given back for the last time. */
 const restIntervals = 12;
 
-export interface IdleMemoryOptions {
+interface IdleMemoryOptions {
   readonly intervalMs: number;
   /** Processor time that the process has used, in ms. */
   readonly cpuMs: () => number;

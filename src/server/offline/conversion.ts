@@ -13,7 +13,7 @@ import { holdMember, refuseUnsettled } from "./stopped-member.js";
 import { stageForEtcd } from "./to-etcd.js";
 
 /** The server whose format a data directory has. */
-export type DataFormat = "etcd" | "etcd-ts";
+type DataFormat = "etcd" | "etcd-ts";
 
 export interface Conversion {
   readonly from: DataFolders;
@@ -22,7 +22,7 @@ export interface Conversion {
 }
 
 /** The result of a conversion in place. */
-export interface ConvertedInPlace extends Converted {
+interface ConvertedInPlace extends Converted {
   /** Name of the subdirectories of the snap and WAL directories that hold the original files. */
   readonly keptAs: string;
 }

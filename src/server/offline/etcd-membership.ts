@@ -5,7 +5,7 @@ import { ConfChangeType, decodeRaftConfChange, type ConfState } from "../../prot
 import { entriesBehind, type EtcdLogHead } from "../../storage/etcd-log/index.js";
 
 /** A committed or uncommitted configuration change. */
-export interface LoggedChange {
+interface LoggedChange {
   readonly index: number;
   readonly type: number;
   readonly nodeId: bigint;

@@ -42,7 +42,7 @@ export function refuseUnsettled({ dataDir, bootstrapMark, mendingMark }: MemberP
     );
 }
 
-export interface MemberLog {
+interface MemberLog {
   readonly identity: MemberIdentity;
   readonly log: ReplayedLog;
   /** The torn write that was truncated from the end of the WAL. */

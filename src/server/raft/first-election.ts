@@ -15,7 +15,7 @@ const looksMax = 100;
 /** What is left of the timeout. */
 const ticksLeft = 2;
 
-export interface FirstElectionOptions {
+interface FirstElectionOptions {
   readonly core: MemberCore;
   readonly network: Pick<PeerNetwork, "activeSince">;
   readonly config: Pick<Config, "electionTimeout" | "heartbeatInterval" | "initialElectionTickAdvance">;

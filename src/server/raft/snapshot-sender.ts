@@ -33,7 +33,7 @@ export interface MemberSnapshots {
   drop(index: number): Promise<void>;
 }
 
-export interface SnapshotSenderOptions {
+interface SnapshotSenderOptions {
   readonly snapshots: Pick<MemberSnapshots, "open">;
   readonly network: Pick<PeerNetwork, "sendSnapshot">;
   /** Tells Raft whether the member has its snapshot. */

@@ -26,7 +26,7 @@ const silenceMsMax = 30_000;
 /** Of a state's file on its way. It is named like a snapshot that was cut short, so that any later start removes it. */
 const downloadStart = "mending.snap.db.tmp-";
 
-export interface Mending {
+interface Mending {
   readonly config: Config;
   readonly network: PeerNetwork;
   readonly jobs: Pick<JobPool, "checkSnapshot">;

@@ -31,7 +31,7 @@ import { StartupNames } from "../bootstrap/peer-url-match.js";
 import { estimatedBytes, requireRoom } from "../disk/staging-room.js";
 
 /** The file of a snapshot, open, and the token of the cluster that is made of it. */
-export interface OpenSnapshotFile {
+interface OpenSnapshotFile {
   readonly file: BoltFile;
   readonly fileBytes: number;
   readonly token: string;
@@ -40,7 +40,7 @@ export interface OpenSnapshotFile {
 /** Gives `use` a snapshot for as long as that takes. What it makes for it may be in `folder`, which is removed. */
 export type SnapshotSource = (folder: string, use: (snapshot: OpenSnapshotFile) => Promise<void>) => Promise<void>;
 
-export interface RestoreOptions extends DataFolders, CopyOptions {
+interface RestoreOptions extends DataFolders, CopyOptions {
   readonly name: string;
   readonly initialCluster: string;
   /** Peer URLs of this member: those that the cluster knows it by. */

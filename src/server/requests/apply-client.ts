@@ -44,7 +44,7 @@ export type ApplyEvent = Exclude<
 type HashesMessage = Extract<FromApply, { type: "hashes" }>;
 
 /** Called on main. */
-export interface ApplyHooks {
+interface ApplyHooks {
   /** `client.progress` has moved. */
   progress(): void;
   /** The LEASES message that begins at `start`. */

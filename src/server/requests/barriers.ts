@@ -11,7 +11,7 @@ import type { Requests } from "./requests.js";
 /** What waits: null once it may go on, or why not. */
 export type BarrierDone = (error: EtcdError | null) => void;
 
-export interface BarriersOptions {
+interface BarriersOptions {
   readonly raft: Pick<RaftLoop, "commitIndex">;
   readonly requests: Requests;
   readonly nowMs: () => number;

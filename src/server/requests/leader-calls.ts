@@ -18,7 +18,7 @@ export interface LeaderCall {
   fail(error: EtcdError): void;
 }
 
-export interface LeaderCallsOptions {
+interface LeaderCallsOptions {
   readonly nowMs: () => number;
   /** How long a call may take. */
   readonly timeoutMs: number;

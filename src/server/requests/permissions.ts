@@ -10,7 +10,7 @@ import type { Callers } from "./callers.js";
 import type { ApplyEvent } from "./apply-client.js";
 
 /** Hears why not, or null. */
-export type PermissionDone = (refusal: EtcdError | null) => void;
+type PermissionDone = (refusal: EtcdError | null) => void;
 
 export class Permissions {
   readonly #calls: Pick<ApplyCalls, "add" | "flush">;

@@ -20,7 +20,7 @@ import type { Waiters } from "./waiters.js";
 /** What waits for a leader, before it is full. */
 const leaderlessBytesMax = 64 << 20;
 
-export interface ProposalsOptions {
+interface ProposalsOptions {
   readonly node: Pick<RawNode, "lead" | "term" | "propose">;
   readonly waiters: Waiters;
   readonly replies: Pick<ErrorSink, "error">;

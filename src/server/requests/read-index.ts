@@ -39,7 +39,7 @@ class Group extends RecordBuffer {
   }
 }
 
-export interface ReadIndexQueueOptions {
+interface ReadIndexQueueOptions {
   /** Its answer to `readIndex` comes back through `confirmed`, with the same context. */
   readonly node: Pick<RawNode, "readIndex">;
   /** Takes confirmed reads. */

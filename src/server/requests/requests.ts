@@ -33,7 +33,7 @@ const applyGapMax = 5000;
 /** Likewise for what makes room, with --feature-gates=PriorityRequest=true. */
 const priorityGapMax = 2 * applyGapMax;
 
-export interface RequestsOptions {
+interface RequestsOptions {
   readonly config: Config;
   readonly raft: RaftLoop;
   readonly apply: ApplyCallsOptions["apply"] & CallerTable & { readonly progress: Readonly<ApplyProgress> };

@@ -11,7 +11,7 @@
 export { AuthStore, type RoleExtensions } from "./auth-store.js";
 export { compareBytes } from "./compare-bytes.js";
 export { Access, type Rights } from "./rights.js";
-export { JwtKeyError, JwtTokens } from "./jwt-tokens.js";
+export { JwtTokens } from "./jwt-tokens.js";
 export { openTokens } from "./open-tokens.js";
 export { SimpleTokens } from "./simple-tokens.js";
 export type { TokenOwner, Tokens } from "./tokens.js";

@@ -49,7 +49,7 @@ const methods: Readonly<Record<string, Method>> = {
 };
 
 /** What --auth-token says of them; keys as the files hold them, empty where none was named. */
-export interface JwtOptions {
+interface JwtOptions {
   readonly signMethod: string;
   readonly publicKey: Uint8Array;
   readonly privateKey: Uint8Array;

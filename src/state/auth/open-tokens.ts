@@ -25,7 +25,7 @@ const noTokens: Tokens = {
   tick: () => {},
 };
 
-export interface TokenSurroundings {
+interface TokenSurroundings {
   /** --auth-token-ttl. */
   readonly ttlSeconds: number;
   readonly logger: Logger;

@@ -5,7 +5,7 @@
 import { decodeLease } from "../../proto/index.js";
 import type { BackendEntry } from "../../storage/backend/index.js";
 
-export interface LeaseRecord {
+interface LeaseRecord {
   readonly low: number;
   readonly high: number;
   readonly ttl: number;

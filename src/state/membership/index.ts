@@ -22,7 +22,6 @@ export {
   parseConfState,
   parseMember,
   parseMembers,
-  type ConfChangeContext,
 } from "./member-json.js";
 export {
   readyToAddVoter,
@@ -32,12 +31,7 @@ export {
   type ConfChange,
   type Membership,
 } from "./rules.js";
-export {
-  MembershipError,
-  MembershipStore,
-  type DowngradeInfo,
-  type MembershipStoreOptions,
-} from "./membership-store.js";
+export { MembershipStore, type DowngradeInfo } from "./membership-store.js";
 export { parsePeerUrls } from "./peer-urls.js";
 export { clusterVersionText, compareMajorMinor, parseVersion, serverVersionText, type Version } from "./version.js";
-export { formatV2Store, type V2StoreContent } from "./v2-store.js";
+export { formatV2Store } from "./v2-store.js";

@@ -21,7 +21,7 @@ export interface DowngradeInfo {
 }
 
 /** A committed entry says something that this member cannot go along with; it must stop. */
-export class MembershipError extends Error {
+class MembershipError extends Error {
   override readonly name = "MembershipError";
 }
 
@@ -38,7 +38,7 @@ function text(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString();
 }
 
-export interface MembershipStoreOptions {
+interface MembershipStoreOptions {
   readonly backend: Backend;
   readonly localId: bigint;
   readonly clusterId: bigint;

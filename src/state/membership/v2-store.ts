@@ -15,7 +15,7 @@ interface Node {
   readonly Children: Readonly<Record<string, Node>> | null;
 }
 
-export interface V2StoreContent {
+interface V2StoreContent {
   readonly members: readonly Member[];
   readonly removed: readonly bigint[];
   /** "3.7.0"; null before there is one. */

@@ -23,7 +23,7 @@ export class Block {
 }
 
 /** Size of all pooled blocks. */
-export const blockBytes = 128 << 10;
+const blockBytes = 128 << 10;
 
 export class BlockPool {
   readonly #free: Block[] = [];

@@ -32,7 +32,7 @@ const aheadEveryBytes = 256 << 10;
 /** Records between two looks at the clock. */
 const recordsPerLook = 64;
 
-export interface EnvironmentCopyOptions {
+interface EnvironmentCopyOptions {
   readonly from: PinnedReader;
   readonly into: EnvironmentWriter;
   /** About how much there is to copy at first. */

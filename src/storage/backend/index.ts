@@ -45,7 +45,7 @@ export {
 export { lmdbBackendDefaults, type CommitReport, type LmdbBackendOptions } from "./lmdb-options.js";
 export { MemoryBackend } from "./memory-backend.js";
 export type { PinnedFile } from "./pinned-file.js";
-export { PinnedReader, type PinnedCursor, type PinnedRead } from "./pinned-reader.js";
+export { PinnedReader, type PinnedRead } from "./pinned-reader.js";
 export type { RecordPin } from "./backend.js";
 export { RebuildError, type Rebuild, type StartRebuild } from "./rebuild.js";
 export { revisionKey, RevisionKeyError, RevisionKeyReader, writeRevisionKey } from "./revision-key.js";

@@ -33,7 +33,7 @@ export const appendFlag = 0x20000;
 export const failedFlag = 0x400_0000;
 
 /** What becomes of a write transaction. */
-export interface WriteListener {
+interface WriteListener {
   /** Others can read it; its flush has begun. */
   visible(): void;
   /**

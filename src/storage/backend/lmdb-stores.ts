@@ -59,8 +59,8 @@ interface DatabaseInternals {
   readonly lastSize: number;
 }
 
-export type SmallDatabase = Database<Uint8Array, Uint8Array> & DatabaseInternals;
-export type KeyDatabase = Database<number, RevisionKey & Uint8Array> & DatabaseInternals;
+type SmallDatabase = Database<Uint8Array, Uint8Array> & DatabaseInternals;
+type KeyDatabase = Database<number, RevisionKey & Uint8Array> & DatabaseInternals;
 
 /** Reads stored records, each verified; their keys are made in memory of its own. */
 class RecordReader {

@@ -31,7 +31,7 @@ const aheadBytesMax = 1 << 20;
 const levelsMax = 64;
 
 /** A bucket as its value tells. */
-export interface BucketHeader {
+interface BucketHeader {
   /** 0: its page is in `inline`. */
   readonly root: number;
   readonly sequence: bigint;

@@ -8,7 +8,7 @@ import { bucketFlag, PageFlag, pageHeaderBytes, readPageNumber } from "./format.
 import { compareKeys, type TreePage } from "./page.js";
 
 /** Something wrong with a file. */
-export interface BoltFinding {
+interface BoltFinding {
   readonly fault: BoltFault | "unreachable" | "twice";
   readonly message: string;
 }

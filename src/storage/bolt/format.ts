@@ -13,7 +13,7 @@ import { BoltError } from "./errors.js";
 export const pageHeaderBytes = 16;
 export const elementBytes = 16;
 export const bucketHeaderBytes = 16;
-export const metaBytes = 64;
+const metaBytes = 64;
 
 export const PageFlag = { Branch: 1, Leaf: 2, Meta: 4, FreeList: 16 } as const;
 /** Of a leaf element: its value is a bucket's header. */
@@ -31,7 +31,7 @@ export const inlineBytesMax = pageBytes / 4;
 const magic = 0xed0cdaed;
 const version = 2;
 /** The free list is not stored: free is what cannot be reached. */
-export const noFreeList = 0xffff_ffff_ffff_ffffn;
+const noFreeList = 0xffff_ffff_ffff_ffffn;
 
 /** What a meta page says. Page numbers are checked to be safe integers. */
 export interface Meta {

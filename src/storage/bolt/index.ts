@@ -14,15 +14,14 @@
  *
  * Writing: see `file-writer.ts`.
  */
-export { BoltFile, type BoltEntry, type BucketHeader, type ByteSource } from "./bolt-file.js";
-export { checkBolt, type BoltFinding } from "./check.js";
-export { BoltError, type BoltFault } from "./errors.js";
+export { BoltFile, type BoltEntry, type ByteSource } from "./bolt-file.js";
+export { checkBolt } from "./check.js";
+export { BoltError } from "./errors.js";
 export {
   drive,
   sizeBuckets,
   writeBuckets,
   type BoltLayout,
-  type BoltWriterOptions,
   type BucketSource,
   type EntryCursor,
   type TreeSize,

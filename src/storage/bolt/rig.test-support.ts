@@ -4,7 +4,7 @@ import type { BoltFile, ByteSource } from "./bolt-file.js";
 import { drive, sizeBuckets, writeBuckets, type BoltWriterOptions, type BucketSource } from "./file-writer.js";
 import { PageOutput } from "./page-output.js";
 
-export type Pair = readonly [key: Buffer, value: Buffer];
+type Pair = readonly [key: Buffer, value: Buffer];
 /** Name and entries, both in order. */
 export type Database = readonly (readonly [name: string, entries: readonly Pair[]])[];
 

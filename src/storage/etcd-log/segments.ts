@@ -29,7 +29,7 @@ export interface TornEnd {
 }
 
 /** The data is a view of the segment's bytes. */
-export interface LogRecord {
+interface LogRecord {
   readonly type: number;
   readonly data: Uint8Array;
 }

@@ -17,7 +17,7 @@ export interface KeyLeases {
 }
 
 /** The lease's int64 comes in two unsigned halves. */
-export interface AttachedKey {
+interface AttachedKey {
   readonly key: Uint8Array;
   readonly low: number;
   readonly high: number;

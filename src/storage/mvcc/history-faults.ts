@@ -13,7 +13,7 @@ const slice = { records: 1_000, bytes: 4 << 20 } as const;
 /** More are not told. */
 const faultsMax = 20;
 
-export interface StoredHistory extends Pick<HistoryOptions, "backend" | "yield"> {
+interface StoredHistory extends Pick<HistoryOptions, "backend" | "yield"> {
   /** The bucket `lease`. */
   readonly leases: Iterable<BackendEntry>;
 }

@@ -13,15 +13,12 @@
  *                       one that is suspended when a compaction above its revision is scheduled must not go on.
  * Compacting:           store.compact(revision) in an entry; beginCompaction → its steps → endCompaction between entries.
  */
-export { Compaction, CompactionStep, type ScheduledCompaction } from "./compaction.js";
-export { CompactionHashes } from "./compaction-hashes.js";
+export { Compaction, CompactionStep } from "./compaction.js";
 export {
   RevisionStatus,
-  type AttachedKey,
   type ChangeListener,
   type HashResult,
   type HistoryOptions,
-  type KeyLeases,
   type KeyValueHash,
   type LiveUsage,
   type RangeQuery,
@@ -33,9 +30,8 @@ export {
 } from "./contract.js";
 export type { MvccStoreOptions } from "./store-options.js";
 export { History } from "./history.js";
-export { historyFaults, type StoredHistory } from "./history-faults.js";
-export { CheckpointError, CheckpointWriter, IndexCheckpoint, removeCheckpoint } from "./index-checkpoint.js";
-export { KeyHasher } from "./key-hasher.js";
+export { historyFaults } from "./history-faults.js";
+export { CheckpointWriter, IndexCheckpoint, removeCheckpoint } from "./index-checkpoint.js";
 export { cursorItem, KeyIndex, KeyIndexCursor } from "./key-index.js";
 export { KeyValueReader } from "./key-value.js";
 export { RangeScan } from "./range-scan.js";

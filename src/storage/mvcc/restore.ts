@@ -87,7 +87,7 @@ async function addRecords(index: KeyIndex, options: HistoryOptions, after: numbe
 }
 
 /** What a database says of its revisions; −1: there was no compaction. */
-export interface StoredRevisions {
+interface StoredRevisions {
   readonly currentRevision: number;
   /** Of the last compaction that was scheduled: nothing below can be read. */
   readonly compactRevision: number;

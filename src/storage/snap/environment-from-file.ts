@@ -13,7 +13,7 @@ import {
 } from "../backend/index.js";
 import { loadFrom, readOn, soundEntriesOf } from "./snapshot-file.js";
 
-export interface FileCopy extends NewEnvironment {
+interface FileCopy extends NewEnvironment {
   readonly from: BoltFile;
   /** Which entries are wanted, but for records; all when not given. */
   readonly takes?: (bucket: SmallBucket, key: Uint8Array) => boolean;

@@ -12,15 +12,7 @@
  *   wal.appendSnapshotMark({ index, term, confState }, token);
  *   wal.release(index);                                            // entries up to it are in the store
  */
-export {
-  Wal,
-  walPendingBytesMax,
-  type ReplayVisitor,
-  type WalAppend,
-  type WalCut,
-  type WalDoors,
-  type WalOptions,
-} from "./wal.js";
+export { Wal, type ReplayVisitor, type WalAppend, type WalCut, type WalDoors, type WalOptions } from "./wal.js";
 export { type WalStats } from "./stats.js";
 export {
   walBuckets,
@@ -29,6 +21,5 @@ export {
   WalError,
   WalExistsError,
   WalInvalidError,
-  WalIoError,
   WalLockedError,
 } from "../../platform/native/index.js";

@@ -29,9 +29,6 @@ import {
 import { RecordWriter, readEntries } from "./record.js";
 import { readStats, type WalStats } from "./stats.js";
 
-/** Bytes that may wait for the disk before the member should take nothing new. */
-export const walPendingBytesMax = 64 << 20;
-
 export interface WalOptions {
   readonly dir: string;
   /** Default 64 MiB. */
@@ -163,7 +160,7 @@ export class Wal {
   /**
    * Queues entries and hard state for the disk, as one: after a crash all of it is there or nothing.
    * Entries at or below the last index replace what was there from their first index on.
-   * Returns the bytes that wait, see `walPendingBytesMax`.
+   * Returns the number of queued bytes.
    */
   append(work: WalAppend): number {
     this.#encode(work);

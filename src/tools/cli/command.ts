@@ -19,7 +19,7 @@ export interface Call<F extends Flags = Flags> {
   readonly cleanups: (() => void)[];
 }
 
-export interface CommandSpec<F extends Flags, P extends Flags> {
+interface CommandSpec<F extends Flags, P extends Flags> {
   /** The name, and what follows it. */
   readonly use: string;
   readonly short: string;
@@ -50,7 +50,7 @@ export interface CommandSpec<F extends Flags, P extends Flags> {
   readonly style?: Style;
 }
 
-export interface Style {
+interface Style {
   /** Titles under which a root's commands stand, in their order; without them there is one list. */
   readonly groups?: Readonly<Record<string, string>>;
   /** What ends each help. */

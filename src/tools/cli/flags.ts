@@ -16,7 +16,7 @@ export class UnknownFlagError extends FlagError {
   }
 }
 
-export interface Flag<T> {
+interface Flag<T> {
   /** Behind the name in the help: "string", "int", …; empty for a truth value. */
   readonly type: string;
   readonly usage: string;

@@ -36,4 +36,3 @@ export { CommandError, ExitCode, print, printError } from "./output.js";
 export { isTerminal, redirect, standard } from "./standard.js";
 export { columnsText, shortened, tableText } from "./table.js";
 export { bytesOf, exactArguments, printable, quoted, textOf } from "./text.js";
-export { helpText, usageText } from "./usage.js";

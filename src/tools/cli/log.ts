@@ -2,7 +2,7 @@
 import { clockText, nowMs } from "../../platform/base/index.js";
 import { printError } from "./output.js";
 
-export type Level = "info" | "warn" | "error" | "fatal";
+type Level = "info" | "warn" | "error" | "fatal";
 
 export function log(level: Level, message: string, fields: Readonly<Record<string, unknown>>): void {
   const { logger, ...rest } = fields;

@@ -1,5 +1,5 @@
 /** The files that a command reads and prints to. Tests run many commands in one process, each with files of its own. */
-export interface StandardFiles {
+interface StandardFiles {
   readonly input: number;
   readonly output: number;
   readonly error: number;

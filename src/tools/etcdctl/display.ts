@@ -4,7 +4,7 @@ import { CommandError, ExitCode, print, tableText, textOf } from "../cli/index.j
 import type { FieldDescriptor, KeyValue, MessageDescriptor, ResponseHeader } from "../../proto/index.js";
 
 const forms = ["fields", "json", "protobuf", "simple", "table"] as const;
-export type Form = (typeof forms)[number];
+type Form = (typeof forms)[number];
 
 /** One answer; a form without an entry is refused. */
 export interface Shown {

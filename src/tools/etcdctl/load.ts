@@ -14,7 +14,7 @@ export interface LoadResult {
   readonly ownCpu: number;
 }
 
-export interface LoadPlan {
+interface LoadPlan {
   readonly clients: readonly EtcdClient[];
   readonly keyBytes: number;
   readonly valueBytes: number;

@@ -111,7 +111,7 @@ function newMemberSettings({ member, members }: MemberAddResponse, name: string,
   );
 }
 
-export function memberIdArgument(args: readonly string[]): bigint {
+function memberIdArgument(args: readonly string[]): bigint {
   if (args.length !== 1) throw new CommandError(ExitCode.BadArgs, "member ID is not provided");
   try {
     return parseInteger(args[0]!, 16, true);

@@ -3,7 +3,7 @@ import { systemReason, type Environment } from "../../platform/base/index.js";
 import { standard } from "../cli/index.js";
 
 /** Why a program did not end well, in the words of Go's os/exec. */
-export interface ProgramFailure {
+interface ProgramFailure {
   readonly text: string;
   /** What a shell would see; 255 when a signal ended it. */
   readonly code: number;

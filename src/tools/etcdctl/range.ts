@@ -4,7 +4,7 @@ import { bytesOf } from "../cli/index.js";
 
 const zero = Buffer.of(0);
 
-export interface KeyRange {
+interface KeyRange {
   readonly key: Buffer;
   readonly rangeEnd: Buffer;
 }

@@ -20,7 +20,7 @@ import { memberList } from "./member-list.js";
 const watchVariables = ["ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END"];
 
 /** Where to connect to, and as whom. */
-export interface Target {
+interface Target {
   readonly tls: TlsOptions | undefined;
   readonly user: EtcdClientOptions["user"];
   readonly token: string | undefined;

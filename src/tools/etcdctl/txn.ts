@@ -49,7 +49,7 @@ const results: Readonly<Record<string, number>> = {
 };
 
 /** One condition: `mod("key") > "0"`. */
-export function parseCompare(line: string): CompareInit {
+function parseCompare(line: string): CompareInit {
   const open = line.indexOf("(");
   if (open === -1) throw invalid(`malformed comparison: ${line}`);
   const target = line.slice(0, open);

@@ -44,7 +44,7 @@ export function isBackup(path: string): boolean {
 }
 
 /** The state to restore, and the history that it is in. */
-export interface BackupTarget extends RestoreTarget {
+interface BackupTarget extends RestoreTarget {
   readonly history?: string;
 }
 

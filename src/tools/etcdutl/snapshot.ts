@@ -58,7 +58,7 @@ function statusOf(file: BoltFile): Status {
   return { hash, revision, totalKey: keys.size, version };
 }
 
-export const statusCommand = command({
+const statusCommand = command({
   use: "status <filename>",
   short: "Gets backend snapshot status of a given file",
   long: `When --write-out is set to simple, this command prints out comma-separated status lists for each endpoint.
@@ -115,7 +115,7 @@ async function verifiedSnapshot(
 /** Of etcd's file; here it changes nothing. */
 const mapBytes = 10_737_418_240;
 
-export const restoreCommand = command({
+const restoreCommand = command({
   use: "restore <filename> --data-dir {output dir} [options]",
   short: "Restores an etcd member snapshot to an etcd directory",
   flags: {

@@ -5,7 +5,7 @@ import { srvEndpoints, type SrvEndpoint } from "../../client/index.js";
 import { quoted } from "../cli/index.js";
 import { Refusal } from "./surroundings.js";
 
-export interface DiscoveryOptions {
+interface DiscoveryOptions {
   /** Empty: nothing is looked up. */
   readonly domain: string;
   readonly service: string;

@@ -11,8 +11,6 @@ import { gatewayCommand } from "./gateway/command.js";
 import { grpcProxyCommand } from "./grpc/command.js";
 import type { Surroundings } from "./surroundings.js";
 
-export type { Surroundings } from "./surroundings.js";
-
 /** The commands of `etcd` that are no server. */
 export function proxies(surroundings: Surroundings): Command {
   return command({

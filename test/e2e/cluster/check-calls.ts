@@ -9,7 +9,7 @@ import assert from "node:assert/strict";
 import { History, type HistoryEvent } from "../history.js";
 import type { Answer, Call } from "./load.js";
 
-export interface Checked {
+interface Checked {
   readonly history: History;
   /** HashKV of the model at each revision, which is a member's where nothing was compacted. */
   readonly hashes: readonly number[];

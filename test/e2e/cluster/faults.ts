@@ -16,7 +16,7 @@ import {
 } from "../../support/index.js";
 import { Proof } from "./proof.js";
 
-export interface FaultsOptions {
+interface FaultsOptions {
   readonly seed: number;
   /** How each member is started. */
   readonly commands: readonly (readonly string[])[];

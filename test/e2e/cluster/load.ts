@@ -52,7 +52,7 @@ const keys = Array.from({ length: 24 }, (_, i) => `shared/${String(i).padStart(2
 
 const text = (value: Json | undefined): string => Buffer.from(String(value ?? ""), "base64").toString();
 
-export const keyStateOf = (kv: JsonObject): KeyState => ({
+const keyStateOf = (kv: JsonObject): KeyState => ({
   key: text(kv["key"]),
   value: text(kv["value"]),
   create: Number(kv["create_revision"]),

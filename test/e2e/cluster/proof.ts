@@ -17,7 +17,7 @@ const watched: readonly WatchOptions[] = [
   { key: "shared/1", end: "shared/2", start: 1, noPut: true },
 ];
 
-export type ProofOptions = Omit<LoadOptions, "ports">;
+type ProofOptions = Omit<LoadOptions, "ports">;
 
 export class Proof {
   readonly load: ClusterLoad;

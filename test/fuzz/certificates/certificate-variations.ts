@@ -16,7 +16,7 @@ const without =
   (draft) =>
     void (draft.extensions = draft.extensions.filter((one) => one.id !== id));
 
-export const withExtension =
+const withExtension =
   (extension: Extension): Change =>
   (draft) => {
     without(extension.id)(draft);

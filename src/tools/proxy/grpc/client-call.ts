@@ -21,7 +21,7 @@ export interface ReplyOutput {
 /** After so many bytes a stream asks to be told when the client has taken them. */
 const askAfterBytes = 1 << 18;
 
-export interface CallFacts {
+interface CallFacts {
   readonly callId: number;
   /** The request of a unary or server-streaming call; empty for others. */
   readonly request: Uint8Array;

@@ -16,7 +16,7 @@ const watchMsMax = 3000;
 const anyKey = Buffer.from("a");
 const metricsType = "text/plain; version=0.0.4; charset=utf-8";
 
-export interface HttpOptions {
+interface HttpOptions {
   readonly cluster: EtcdClient;
   /** For /metrics. */
   readonly tls: TlsOptions | undefined;

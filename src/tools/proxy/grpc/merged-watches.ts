@@ -12,7 +12,7 @@ import type { ClientWatcher } from "./client-watcher.js";
 import type { Namespace } from "./namespace.js";
 
 /** In whose name a watch is. Those of different tokens are never shared: their rights may differ. */
-export interface Watching {
+interface Watching {
   readonly token: string | undefined;
   readonly needsLeader: boolean;
 }

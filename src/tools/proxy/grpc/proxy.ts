@@ -18,7 +18,7 @@ import type { ProxyRegistry, Registration } from "./registration.js";
 import { Upstream } from "./upstream.js";
 import { WatchStream } from "./watch-stream.js";
 
-export interface ProxyParts {
+interface ProxyParts {
   readonly client: EtcdClient;
   /** Layers between clients and the cluster's keys; null: there are none. */
   readonly store: KvStore | null;

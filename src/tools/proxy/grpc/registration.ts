@@ -16,7 +16,7 @@ export interface Registration {
   readonly hostname: string;
 }
 
-export interface KnownProxy {
+interface KnownProxy {
   readonly name: string;
   readonly address: string;
 }
