@@ -21,8 +21,8 @@ test("the page's commands start three members, and replace a dead one", { skip }
     await folder.remove();
   });
   const server = ourCommand().join(" ");
-  const [file = ""] = await blocksOf("operation.md", "yaml", "Three members");
-  const [start = "", status = ""] = await blocksOf("operation.md", "sh", "Three members");
+  const [file = ""] = await blocksOf("operation.md", "yaml", "Run a three-member cluster");
+  const [start = "", status = ""] = await blocksOf("operation.md", "sh", "Run a three-member cluster");
   const first = async (host: Host): Promise<void> => {
     await operator.type(host, "mkdir -p /etc/etcd /var/lib/");
     await operator.write(host, "/etc/etcd/etcd.yml", fileFor(host, file));
@@ -31,7 +31,7 @@ test("the page's commands start three members, and replace a dead one", { skip }
   await Promise.all(hosts.map(first));
   assert.equal((await operator.type(1, status)).match(/^│ \S+:2379 /gm)?.length, 3);
 
-  const [replace = "", restart = "", promote = ""] = await blocksOf("operation.md", "sh", "A dead member");
+  const [replace = "", restart = "", promote = ""] = await blocksOf("operation.md", "sh", "Replace a failed member");
   const [left = "", remove = "", add = ""] = replace.split("\n");
   await operator.type(1, left, "etcdctl put kept value");
   await operator.serving.get(3)!.kill();
