@@ -1,10 +1,10 @@
 /**
- * Does all set-up that is still missing, so that `npm start` and `npm test` work from a fresh clone: packages,
- * compiled TypeScript in dist/, the native addon, and the commands in dist/bin. What is up to date is left alone;
- * whether it is, is decided by content, never by time stamps.
+ * Performs any setup that is missing, so that `npm start` and `npm test` work from a fresh clone: it installs
+ * packages, compiles TypeScript into dist/, builds the native addon and writes the commands in dist/bin. A step is
+ * skipped if its stamp, a file of content hashes in .build/setup, is current. Timestamps are never used.
  *
- * Plain JavaScript, and nothing but Node's own modules: it runs before anything is installed or compiled.
- * `node scripts/setup.mjs` does it all and ends; test.mjs imports it.
+ * This file is plain JavaScript and imports only built-in modules, because it runs before anything is installed or
+ * compiled. It can be run as a program or imported.
  */
 import { execFileSync, spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
@@ -26,18 +26,18 @@ import { delimiter, dirname, join, relative, resolve } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 
 export const root = dirname(dirname(fileURLToPath(import.meta.url)));
-const stampFolder = join(root, ".build", "setup");
+const stampDirectory = join(root, ".build", "setup");
 const lockWaitMsMax = 15 * 60_000;
 const lockPollMs = 500;
 
-/** What a person must do before the set-up can go on; shown without a stack. */
+/** A problem that the user must fix. It is printed without a stack trace. */
 export class SetupError extends Error {}
 
 function progress(text) {
   process.stderr.write(`setup: ${text}\n`);
 }
 
-/** Whether `found` ("1.95.0") is at least `needed` ("1.89"). */
+/** Returns whether version `found` ("1.95.0") is at least `needed` ("1.89"). */
 export function isAtLeast(found, needed) {
   const [a, b] = [found, needed].map((version) => version.split(".").map((part) => Number.parseInt(part, 10)));
   for (let i = 0; i < b.length; i++) {
@@ -50,27 +50,27 @@ function readJson(path) {
   return JSON.parse(readFileSync(path, "utf8"));
 }
 
-function run(what, command, args, env = process.env) {
+function run(step, command, args, env = process.env) {
   const { error, status, signal } = spawnSync(command, args, { cwd: root, stdio: ["ignore", 2, 2], env });
-  if (error) throw new SetupError(`${what}: cannot run ${command}: ${error.message}`);
-  if (status !== 0) throw new SetupError(`${what} failed (${command} ended with ${signal || status}); see above`);
+  if (error) throw new SetupError(`${step}: cannot run ${command}: ${error.message}`);
+  if (status !== 0) throw new SetupError(`${step} failed (${command} exited with ${signal || status}); see above`);
 }
 
-// Prerequisites: each function tells what is missing and what to do, or gives undefined
+// Prerequisites. Each `missing…` function returns a message with the problem and its fix, or undefined.
 
-/** lmdb's prebuilt binaries need it, as do addons that are built on such a system. */
+/** Minimum glibc version, required by lmdb's prebuilt binaries and by addons built against that version. */
 const glibcMin = "2.34";
 
 function missingNode() {
   const needed = readJson(join(root, "package.json")).engines.node.replace(/^[^0-9]*/, "");
   if (isAtLeast(process.versions.node, needed)) return undefined;
   return (
-    `Node.js ${needed} or newer is needed, this is ${process.versions.node} (${process.execPath}). ` +
+    `Node.js ${needed} or newer is needed, but this is ${process.versions.node} (${process.execPath}). ` +
     "Install a newer one from https://nodejs.org or with your version manager, and run the command again."
   );
 }
 
-/** Undefined where there is none, as on Alpine. */
+/** Returns the glibc version, or undefined on a system without glibc, such as Alpine. */
 function glibcVersion() {
   if (process.platform !== "linux") return undefined;
   process.report.excludeNetwork = true;
@@ -80,27 +80,27 @@ function glibcVersion() {
 export function missingGlibc(found = glibcVersion()) {
   if (found === undefined || isAtLeast(found, glibcMin)) return undefined;
   return (
-    `glibc ${glibcMin} or newer is needed, this system has ${found}. ` +
-    "Debian 12, Ubuntu 22.04, RHEL 9 and later releases have it."
+    `glibc ${glibcMin} or newer is needed, but this system has ${found}. ` +
+    "Debian 12, Ubuntu 22.04, RHEL 9 and later releases meet this requirement."
   );
 }
 
 function missingNpm() {
   if (npmScript() !== undefined || versionLine("npm") !== undefined) return undefined;
   return (
-    "npm is needed to install packages, and there is none in the PATH. It comes with Node.js from " +
-    "https://nodejs.org; some systems have a package `npm` of its own. Install it, and run the command again."
+    "npm is needed to install packages, but it is not in the PATH. It comes with Node.js from " +
+    "https://nodejs.org; some systems have a separate `npm` package. Install it, and run the command again."
   );
 }
 
-/** Lets cargo be found, by the suites as well: rustup's folder is not in the PATH of every shell. */
+/** Adds rustup's directory to the PATH, which the test suites inherit. Not every shell has it there. */
 function addRustToPath() {
   const cargoBin = join(process.env.CARGO_HOME || join(homedir(), ".cargo"), "bin");
   const path = (process.env.PATH || "").split(delimiter);
   if (!path.includes(cargoBin)) process.env.PATH = [...path, cargoBin].join(delimiter);
 }
 
-/** The first line that `command --version` prints; undefined when it cannot be run. */
+/** Returns the first line that `command --version` prints, or undefined if the command fails. */
 function versionLine(command) {
   const { status, stdout } = spawnSync(command, ["--version"], { encoding: "utf8" });
   return status === 0 ? stdout.split("\n")[0] : undefined;
@@ -115,15 +115,15 @@ export function missingRust() {
   }
   const version = /\d+\.\d+\.\d+/.exec(found);
   if (version === null || isAtLeast(version[0], needed)) return undefined;
-  return `Rust ${needed} or newer is needed, this is ${found}. ${advice}`;
+  return `Rust ${needed} or newer is needed, but this is ${found}. ${advice}`;
 }
 
-/** Rust links by `cc`, which needs the C library's own files, too: a program is linked to see it. */
+/** Rust links with `cc`, which also needs the C library's development files, so the check links a program. */
 export function missingCompiler() {
-  const folder = mkdtempSync(join(tmpdir(), "etcd-ts-cc-"));
-  const args = ["-x", "c", "-", "-o", join(folder, "program")];
+  const directory = mkdtempSync(join(tmpdir(), "etcd-ts-cc-"));
+  const args = ["-x", "c", "-", "-o", join(directory, "program")];
   const { status } = spawnSync("cc", args, { input: "int main(void) { return 0; }\n" });
-  rmSync(folder, { recursive: true });
+  rmSync(directory, { recursive: true });
   if (status === 0) return undefined;
   return (
     "A C compiler (cc) that can link programs is needed to build the native addon. Install it (Debian and Ubuntu: " +
@@ -132,7 +132,7 @@ export function missingCompiler() {
   );
 }
 
-/** Throws SetupError with all that is missing. */
+/** Throws a SetupError that lists every missing prerequisite, if there is any. */
 function check(...found) {
   const missing = found.filter((text) => text !== undefined);
   if (missing.length > 0) throw new SetupError(missing.join("\n\n"));
@@ -140,12 +140,12 @@ function check(...found) {
 
 // Stamps
 
-function filesBelow(folder, matches) {
-  if (!existsSync(folder)) return [];
-  return readdirSync(folder, { withFileTypes: true })
+function filesBelow(directory, matches) {
+  if (!existsSync(directory)) return [];
+  return readdirSync(directory, { withFileTypes: true })
     .sort((a, b) => (a.name < b.name ? -1 : 1))
     .flatMap((entry) => {
-      const path = join(folder, entry.name);
+      const path = join(directory, entry.name);
       if (entry.isDirectory())
         return entry.name === "target" || entry.name === "node_modules" ? [] : filesBelow(path, matches);
       return matches(entry.name) ? [path] : [];
@@ -162,7 +162,7 @@ function hashOf(files) {
 }
 
 function isStamped(name, content) {
-  const stamp = join(stampFolder, name);
+  const stamp = join(stampDirectory, name);
   return existsSync(stamp) && readFileSync(stamp, "utf8") === content;
 }
 
@@ -175,29 +175,29 @@ function replaceFile(path, content) {
 
 // Steps
 
-/** Whether this platform leaves an optional package of the lock file out. */
+/** Returns whether a package in the lock file is for another platform. */
 function isForeign({ os, cpu, libc }) {
-  const libcHere = existsSync("/etc/alpine-release") ? "musl" : "glibc";
+  const hostLibc = existsSync("/etc/alpine-release") ? "musl" : "glibc";
   const excludes = (list, value) => list !== undefined && !list.includes(value);
-  return excludes(os, process.platform) || excludes(cpu, process.arch) || excludes(libc, libcHere);
+  return excludes(os, process.platform) || excludes(cpu, process.arch) || excludes(libc, hostLibc);
 }
 
-/** Whether node_modules holds what package-lock.json names: npm notes what it installed in a lock file of its own. */
-export function isInstalled(folder = root) {
-  const notes = join(folder, "node_modules", ".package-lock.json");
-  if (!existsSync(notes)) return false;
-  const installed = readJson(notes).packages;
-  const wanted = readJson(join(folder, "package-lock.json")).packages;
+/** Returns whether node_modules matches package-lock.json, according to npm's hidden lock file. */
+export function isInstalled(directory = root) {
+  const hiddenLockFile = join(directory, "node_modules", ".package-lock.json");
+  if (!existsSync(hiddenLockFile)) return false;
+  const installed = readJson(hiddenLockFile).packages;
+  const wanted = readJson(join(directory, "package-lock.json")).packages;
   for (const [path, entry] of Object.entries(wanted)) {
     if (path === "") continue;
-    const there = installed[path];
-    if (there === undefined ? !(entry.optional && isForeign(entry)) : there.version !== entry.version) return false;
-    if (there !== undefined && !existsSync(join(folder, path))) return false;
+    const actual = installed[path];
+    if (actual === undefined ? !(entry.optional && isForeign(entry)) : actual.version !== entry.version) return false;
+    if (actual !== undefined && !existsSync(join(directory, path))) return false;
   }
   return true;
 }
 
-/** npm itself, where it has started this; others that do (pnpm, yarn) know no `npm ci`. */
+/** Returns npm's entry script if npm started this process. pnpm and yarn set the same variable, but have no `ci`. */
 function npmScript() {
   const script = process.env.npm_execpath;
   return script && /npm-cli\.c?js$/.test(script) ? script : undefined;
@@ -205,8 +205,8 @@ function npmScript() {
 
 function install() {
   if (isInstalled()) return;
-  // The packages with install scripts (lmdb, msgpackr-extract) bring prebuilt binaries: the scripts are not needed.
-  // Started by another npm, this one inherits its flags, of which `--global` and `--omit` are not meant here.
+  // The packages with install scripts (lmdb, msgpackr-extract) ship prebuilt binaries, so the scripts are not needed.
+  // A nested npm inherits the outer npm's flags, so `--global` and `--omit` must be overridden.
   const packages = ["--location=project", "--global=false", "--include=dev", "--include=optional"];
   const args = ["ci", "--ignore-scripts", ...packages, "--no-audit", "--no-fund"];
   const script = npmScript();
@@ -215,12 +215,12 @@ function install() {
   else run("npm ci", process.execPath, [script, ...args]);
 }
 
-const sourceFolders = ["src", "test", "bench", "scripts"];
+const sourceDirectories = ["src", "test", "bench", "scripts"];
 
-/** Output of sources that are gone: a deleted test must not go on running. */
+/** Removes the output of deleted sources, so that a deleted test no longer runs. */
 function prune() {
-  for (const folder of sourceFolders) {
-    for (const path of filesBelow(join(root, "dist", folder), (name) => /\.js(\.map)?$/.test(name))) {
+  for (const directory of sourceDirectories) {
+    for (const path of filesBelow(join(root, "dist", directory), (name) => /\.js(\.map)?$/.test(name))) {
       const source = join(root, relative(join(root, "dist"), path).replace(/\.js(\.map)?$/, ".ts"));
       if (!existsSync(source)) rmSync(path);
     }
@@ -228,41 +228,43 @@ function prune() {
 }
 
 function compile() {
-  const sources = sourceFolders.flatMap((folder) => filesBelow(join(root, folder), (name) => name.endsWith(".ts")));
+  const sources = sourceDirectories.flatMap((directory) =>
+    filesBelow(join(root, directory), (name) => name.endsWith(".ts")),
+  );
   const hash = hashOf([...sources, join(root, "tsconfig.json"), join(root, "package-lock.json")]);
   if (isStamped("typescript", hash) && existsSync(join(root, "dist", "bundle", "bin", "etcd.js"))) return;
   progress("compiling TypeScript (tsc)");
   run("tsc", process.execPath, [join(root, "node_modules", "typescript", "bin", "tsc"), "--outDir", "dist"]);
   prune();
-  run("the bundle of dist/src", process.execPath, [join(root, "dist", "scripts", "bundle.js")]);
-  replaceFile(join(stampFolder, "typescript"), hash);
+  run("bundling dist/src", process.execPath, [join(root, "dist", "scripts", "bundle.js")]);
+  replaceFile(join(stampDirectory, "typescript"), hash);
 }
 
 /**
- * The bundles' functions, compiled for this Node.js (src/bin/run-bundle.ts). Without the environment, since V8 takes them
- * only under the flags that they were compiled with.
+ * Writes the bundles' V8 code caches for this version of Node.js (src/bin/run-bundle.ts). The environment is empty,
+ * because V8 accepts a cache only under the flags that it was created with.
  */
 function compileBundles() {
-  const folder = join(root, "dist", "bundle");
-  const note = join(folder, "compiled-for");
-  if (existsSync(note) && readFileSync(note, "utf8") === process.version) return;
-  const code = `require("./dist/bundle/bin/run-bundle.js").compileBundles(${JSON.stringify(folder)})`;
+  const directory = join(root, "dist", "bundle");
+  const stamp = join(directory, "compiled-for");
+  if (existsSync(stamp) && readFileSync(stamp, "utf8") === process.version) return;
+  const code = `require("./dist/bundle/bin/run-bundle.js").compileBundles(${JSON.stringify(directory)})`;
   run("compiling the bundles", process.execPath, ["--input-type=commonjs", "--eval", code], {});
-  replaceFile(note, process.version);
+  replaceFile(stamp, process.version);
 }
 
 function nativeSources() {
   return hashOf(filesBelow(join(root, "native"), (name) => /\.(rs|toml|lock)$/.test(name)));
 }
 
-/** What the addon was built from and what came out: a file built from other sources in between is noticed. */
+/** Returns the hashes of the Rust sources and of the addon. The second detects an addon that has been replaced. */
 function nativeStamp(addon) {
   return `${nativeSources()} ${existsSync(addon) ? hashOf([addon]) : "absent"}`;
 }
 
-/** Whether an addon has been built of these sources, on whatever platform: what a fresh clone does not have. */
+/** Returns whether an addon has been built from the current sources, on any platform. False in a fresh clone. */
 function wasNativeBuilt() {
-  const stamp = join(stampFolder, "native");
+  const stamp = join(stampDirectory, "native");
   return existsSync(stamp) && readFileSync(stamp, "utf8").startsWith(nativeSources());
 }
 
@@ -273,19 +275,19 @@ async function findAddon() {
   return addonFile();
 }
 
-const ownTargetFolder = join(root, "native", "target");
+const defaultTargetDirectory = join(root, "native", "target");
 
 /** Builds the addon in release mode and puts it where src/platform/native/addon.ts looks. */
 function buildAddon(addon) {
-  const targetFolder = resolve(process.env.CARGO_TARGET_DIR || ownTargetFolder);
+  const targetDirectory = resolve(process.env.CARGO_TARGET_DIR || defaultTargetDirectory);
   progress("building the native addon (cargo; the first time takes a few minutes)");
   const manifest = join(root, "native", "Cargo.toml");
   const args = ["build", "--release", "--locked", "-p", "etcd-addon"];
-  run("the build of the native addon", "cargo", [...args, "--manifest-path", manifest, "--target-dir", targetFolder]);
+  run("building the native addon", "cargo", [...args, "--manifest-path", manifest, "--target-dir", targetDirectory]);
   const library = process.platform === "darwin" ? "libetcd_addon.dylib" : "libetcd_addon.so";
-  // A running process keeps the file it has mapped: the new one takes the name in one step.
+  // Replace the file by renaming, because a running process may have the old one mapped.
   const temporary = `${addon}.${process.pid}.new`;
-  copyFileSync(join(targetFolder, "release", library), temporary);
+  copyFileSync(join(targetDirectory, "release", library), temporary);
   renameSync(temporary, addon);
 }
 
@@ -294,7 +296,7 @@ async function buildNative() {
   if (existsSync(addon) && isStamped("native", nativeStamp(addon))) return;
   check(missingRust(), missingCompiler());
   buildAddon(addon);
-  replaceFile(join(stampFolder, "native"), nativeStamp(addon));
+  replaceFile(join(stampDirectory, "native"), nativeStamp(addon));
 }
 
 function revision() {
@@ -309,16 +311,17 @@ function revision() {
   }
 }
 
-/** The proxies are commands of `etcd`, but need nothing of the server. */
+/** The JavaScript part of dist/bin/etcd. The proxies are subcommands of `etcd`, but do not load the server. */
 const serverModules = `require("../bundle/bin/process.js");
 const isProxy = ["gateway", "grpc-proxy"].includes(process.argv[2]);
 require(\`../bundle/bin/\${isProxy ? "proxy" : "etcd"}.js\`);`;
 
 /**
- * Variables that Node and its packages obey are not etcd's, and may be there for another program. Its debugger, which
- * SIGUSR1 starts, gets an address that there cannot be. Programs that etcdctl runs get them back (src/tools/etcdctl/program.ts).
+ * Shell code that hides the environment variables read by Node.js and by packages. etcd ignores them, and they may be
+ * set for another program. They are saved with a CALLERS_ prefix, so that etcdctl can restore them for the programs
+ * that it runs. The Node.js inspector, which SIGUSR1 starts, is given an address that cannot be bound.
  */
-const onItsOwn = `set -f
+const isolateEnvironment = `set -f
 for word in $(export -p); do
   case \${word%%=*} in
     *[!A-Za-z0-9_]*) ;;
@@ -332,8 +335,9 @@ debugger='--inspect-port=[::1%none]:1024'
 `;
 
 /**
- * A command that both /bin/sh and Node read: it must start with an empty environment too, where `env node` may find
- * nothing. `node` is used when there is none in the PATH; the shell's builtins alone find it.
+ * Returns the text of a command in dist/bin, which is valid both as a shell script and as JavaScript. The command must
+ * also start in an empty environment, where `env node` may fail, so it locates Node.js with shell builtins only.
+ * `node` is the fallback path, used if the PATH has no Node.js.
  */
 export function commandText(name, node) {
   const isServer = name === "etcd";
@@ -345,7 +349,7 @@ export function commandText(name, node) {
   return `#!/bin/sh
 ":" /*
 node=$(command -v node${fallback}) || { echo "${name}: Node.js is needed (https://nodejs.org)" >&2; exit 1; }
-${onItsOwn}${start}*/
+${isolateEnvironment}${start}*/
 ${isServer ? serverModules : `require("../bundle/bin/${name}.js");`}
 `;
 }
@@ -366,7 +370,7 @@ function writeCommands() {
   }
 }
 
-// One set-up at a time
+// Locking: only one setup runs at a time.
 
 function isAlive(pid) {
   try {
@@ -377,7 +381,7 @@ function isAlive(pid) {
   }
 }
 
-/** The process that holds the lock; undefined when it is gone or has not yet said who it is. */
+/** Returns the lock holder's process ID: 0 if it has not written it yet, undefined if the lock has been released. */
 function lockHolder(lock) {
   try {
     return Number(readFileSync(lock, "utf8"));
@@ -387,8 +391,8 @@ function lockHolder(lock) {
 }
 
 async function withLock(body) {
-  const lock = join(stampFolder, "lock");
-  mkdirSync(stampFolder, { recursive: true });
+  const lock = join(stampDirectory, "lock");
+  mkdirSync(stampDirectory, { recursive: true });
   for (let waitedMs = 0; ; waitedMs += lockPollMs) {
     try {
       writeFileSync(lock, String(process.pid), { flag: "wx" });
@@ -398,9 +402,9 @@ async function withLock(body) {
     }
     const holder = lockHolder(lock);
     if (holder > 0 && !isAlive(holder)) rmSync(lock, { force: true });
-    else if (waitedMs === 0) progress(`waiting for another set-up (process ${holder})`);
+    else if (waitedMs === 0) progress(`waiting for another setup (process ${holder})`);
     else if (waitedMs > lockWaitMsMax)
-      throw new SetupError(`${lock} has been held for too long; remove it if no set-up runs`);
+      throw new SetupError(`${lock} has been held for too long; remove it if no setup is running`);
     await new Promise((resolve) => setTimeout(resolve, lockPollMs));
   }
   try {
@@ -434,27 +438,27 @@ function loads(addon) {
   }
 }
 
-/** Completes an installed package: its commands get to know this machine's Node, and the addon is built if need be. */
+/** Sets up an installed package: builds the addon if none loads, and records the path of Node.js in the commands. */
 async function setUpInstalled() {
   const addon = await findAddon();
   if (!loads(addon)) {
     check(missingRust(), missingCompiler());
     buildAddon(addon);
-    // Half a gigabyte that nothing builds on.
-    rmSync(ownTargetFolder, { recursive: true, force: true });
+    // The build directory takes half a gigabyte and is never reused.
+    rmSync(defaultTargetDirectory, { recursive: true, force: true });
   }
   compileBundles();
   writeCommands();
 }
 
-/** Brings everything up to date, or all but a clone's addon. Throws SetupError with what to do. */
+/** Brings everything up to date. `withAddon: false` skips the addon in a clone. Throws SetupError. */
 export async function setUp({ withAddon = true } = {}) {
   check(missingNode(), missingGlibc());
   addRustToPath();
   await (existsSync(join(root, "tsconfig.json")) ? setUpClone(withAddon) : setUpInstalled());
 }
 
-/** setUp for a command: a SetupError is printed and ends the process with 1. */
+/** Like setUp, but prints a SetupError and exits with status 1. */
 export async function setUpOrExit() {
   try {
     await setUp();

@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 
-/** Processor time of the processes that have ended below this one, theirs included, in milliseconds; the kernel counts in 10 ms. */
+/** Returns the CPU time of all exited child processes and their descendants, in milliseconds, at 10 ms resolution. */
 export function endedCpuMs(): number {
   const fields = readFileSync("/proc/self/stat", "latin1")
     .replace(/^.*\) /s, "")

@@ -2,8 +2,8 @@
  * Runs test files under node:test, one process per file or directory, and reports each outcome to its parent.
  * Usage: `node node-suite.js <concurrency> by-file|by-directory <stall seconds> <files…>`.
  *
- * A file with failures runs once more, alone, after all others, because real processes can be late on a busy machine.
- * Tests that pass only then are listed.
+ * A file with failures is retried once, alone, after all other files, because real processes can miss deadlines on a
+ * busy machine. Every failure of the first attempt is listed.
  */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -16,7 +16,7 @@ import { endedCpuMs } from "./ended-cpu.js";
 import { StallTimer } from "./stall.js";
 import { outcomeOf, type Outcome, type TestEvent } from "./tally.js";
 
-/** What this process tells its parent: a test's outcome, and which files run. */
+/** A message to the parent process: a test's outcome, or the progress of a file. */
 export type NodeSuiteMessage =
   | { readonly outcome: Exclude<Outcome, "uncounted"> }
   | { readonly file: string; readonly isDone: boolean };
@@ -31,39 +31,38 @@ const slowMs = 10_000;
 /** Files that use more CPU time are listed. */
 const heavyMs = 20_000;
 
-/** The assertion or error itself, not node:test's wrapping of it. */
+/** Returns the error that a test threw, without node:test's wrapper. */
 function causeOf(error: unknown): unknown {
   return error instanceof Error && error.cause !== undefined ? error.cause : error;
 }
 
-/** What became of a test. */
-interface End {
+interface TestResult {
   readonly outcome: Exclude<Outcome, "uncounted">;
   readonly name: string;
   readonly file: string | undefined;
-  /** Why it failed, or how long it took if that was long. */
+  /** The failure message, or the duration of a slow test. Otherwise empty. */
   readonly text: string;
 }
 
-function endOf(kind: "pass" | "fail", event: TestEvent & { details: { duration_ms?: number } }): End | null {
+function resultOf(kind: "pass" | "fail", event: TestEvent & { details: { duration_ms?: number } }): TestResult | null {
   const outcome = outcomeOf(kind, event);
   if (outcome === "uncounted") return null;
   const name = event.file === undefined ? event.name : `${event.name} (${event.file.replace(/^.*\/dist\//, "")})`;
-  const end = { outcome, name, file: event.file };
+  const result = { outcome, name, file: event.file };
   if (outcome === "failed") {
-    const why = kind === "pass" ? "the file holds no test" : inspect(causeOf(event.details.error), { depth: 4 });
-    return { ...end, text: `${name}\n${why.replace(/^/gm, "    ")}\n` };
+    const reason = kind === "pass" ? "the file contains no tests" : inspect(causeOf(event.details.error), { depth: 4 });
+    return { ...result, text: `${name}\n${reason.replace(/^/gm, "    ")}\n` };
   }
   const ms = event.details.duration_ms ?? 0;
-  return { ...end, text: ms > slowMs ? `  slow: ${name}: ${(ms / 1000).toFixed(1)} s\n` : "" };
+  return { ...result, text: ms > slowMs ? `  slow: ${name}: ${(ms / 1000).toFixed(1)} s\n` : "" };
 }
 
-function report({ outcome, text }: End): void {
+function report({ outcome, text }: TestResult): void {
   process.stdout.write(outcome === "failed" ? `✖ ${text}` : text);
   send({ outcome });
 }
 
-/** The events of node:test that are of interest here; its own types leave them `any`. */
+/** The node:test events that are handled here. Its own type declarations leave them as `any`. */
 type RunEvent =
   | { readonly type: "test:pass" | "test:fail"; readonly data: TestEvent & { details: { duration_ms?: number } } }
   | { readonly type: "test:stdout" | "test:stderr"; readonly data: { readonly message: string } }
@@ -80,19 +79,19 @@ function reportIfHeavy(file: string): void {
   if (fileMs > heavyMs) process.stdout.write(`  heavy: ${basename(file)}: ${(fileMs / 1000).toFixed(0)} s of CPU\n`);
 }
 
-function handleEvent(event: RunEvent, file: string, ended: (end: End) => void): void {
+function handleEvent(event: RunEvent, file: string, onResult: (result: TestResult) => void): void {
   if (event.type === "test:pass" || event.type === "test:fail") {
     // node:test attributes a test that a helper registered to the helper's file.
     const data = /\.test\.m?js$/.test(event.data.file ?? "") ? event.data : { ...event.data, file };
-    const end = endOf(event.type === "test:pass" ? "pass" : "fail", data);
-    if (end !== null) ended(end);
+    const result = resultOf(event.type === "test:pass" ? "pass" : "fail", data);
+    if (result !== null) onResult(result);
   } else if (event.type === "test:stdout" || event.type === "test:stderr") process.stdout.write(event.data.message);
   else if (event.type === "test:diagnostic" && event.data.file !== undefined)
     process.stdout.write(`  ${event.data.message}\n`);
 }
 
 /** Each file has its own `run`: within one, node:test withholds a file's events until the files before it finish. */
-async function runFile(file: string, ended: (end: End) => void): Promise<void> {
+async function runFile(file: string, onResult: (result: TestResult) => void): Promise<void> {
   const stalled = new AbortController();
   const timer = new StallTimer(Number(stallSeconds), () => {
     process.stdout.write(`  hung: ${basename(file)} made no progress for ${stallSeconds} s\n`);
@@ -102,55 +101,63 @@ async function runFile(file: string, ended: (end: End) => void): Promise<void> {
   for await (const event of run({ files: [file], signal: stalled.signal }) as AsyncIterable<RunEvent>) {
     timer.progress();
     send({ file, isDone: false });
-    handleEvent(event, file, ended);
+    handleEvent(event, file, onResult);
   }
   timer.stop();
   send({ file, isDone: true });
   reportIfHeavy(file);
 }
 
-async function runFiles(files: readonly string[], ended: (end: End) => void): Promise<void> {
+async function runFiles(files: readonly string[], onResult: (result: TestResult) => void): Promise<void> {
   const queue = files.values();
   const worker = async (): Promise<void> => {
-    for (const file of queue) await runFile(file, ended);
+    for (const file of queue) await runFile(file, onResult);
   };
   await Promise.all(Array.from({ length: Number(concurrency) }, worker));
 }
 
-/** Writes a file for each directory of `files`, which runs these in one process; each keeps the hooks that it sets. */
-function joinByDirectory(files: readonly string[], into: string): Map<string, readonly string[]> {
+/**
+ * Writes one wrapper file per directory, which runs that directory's test files in one process. Each test file gets
+ * its own `describe`, so that its hooks do not apply to the others. Returns the test files by wrapper.
+ */
+function joinByDirectory(files: readonly string[], wrapperDirectory: string): Map<string, readonly string[]> {
   const directories = new Map<string, string[]>();
   for (const file of files) directories.set(dirname(file), [...(directories.get(dirname(file)) ?? []), file]);
   const joined = new Map<string, readonly string[]>();
-  for (const [directory, own] of directories) {
-    const path = join(into, `${relative(join(packageRoot(), "dist"), directory).replaceAll("/", "-")}.test.mjs`);
-    const texts = own.map((file) => JSON.stringify(pathToFileURL(file).href));
-    const describes = texts.map((url) => `describe(${url}, async () => void (await import(${url})));\n`);
+  for (const [directory, members] of directories) {
+    const path = join(
+      wrapperDirectory,
+      `${relative(join(packageRoot(), "dist"), directory).replaceAll("/", "-")}.test.mjs`,
+    );
+    const urls = members.map((file) => JSON.stringify(pathToFileURL(file).href));
+    const describes = urls.map((url) => `describe(${url}, async () => void (await import(${url})));\n`);
     writeFileSync(path, `import { describe } from "node:test";\n${describes.join("")}`);
-    joined.set(path, own);
+    joined.set(path, members);
   }
   return joined;
 }
 
 async function main(isByDirectory: boolean, files: readonly string[]): Promise<void> {
-  const into = mkdtempSync(join(tmpdir(), "etcd-ts-suite-"));
-  const processes = isByDirectory ? joinByDirectory(files, into) : new Map(files.map((file) => [file, [file]]));
+  const wrapperDirectory = mkdtempSync(join(tmpdir(), "etcd-ts-suite-"));
+  const processes = isByDirectory
+    ? joinByDirectory(files, wrapperDirectory)
+    : new Map(files.map((file) => [file, [file]]));
   const counted = new Set<string>();
-  const late = new Map<string, string[]>();
-  await runFiles([...processes.keys()], (end) => {
-    const { outcome, name, file, text } = end;
+  const retries = new Map<string, string[]>();
+  await runFiles([...processes.keys()], (result) => {
+    const { outcome, name, file, text } = result;
     if (file !== undefined) counted.add(file);
-    if (outcome !== "failed" || file === undefined) return report(end);
+    if (outcome !== "failed" || file === undefined) return report(result);
     process.stdout.write(`once more: ${text}`);
-    // A process that ended early, or could not load a file, says little of the others.
-    for (const own of processes.get(file) ?? [file]) late.set(own, [...(late.get(own) ?? []), name]);
+    // If a shared process exited early or failed to load a file, its other results are unreliable. Retry all its files.
+    for (const member of processes.get(file) ?? [file]) retries.set(member, [...(retries.get(member) ?? []), name]);
   });
-  rmSync(into, { recursive: true });
+  rmSync(wrapperDirectory, { recursive: true });
   for (const file of files) {
-    const [failed, isNew] = [late.get(file), !counted.has(file)];
+    const [failed, isNew] = [retries.get(file), !counted.has(file)];
     if (failed === undefined && !isNew) continue;
-    await runFile(file, (end) => {
-      if (isNew || end.outcome === "failed" || failed?.includes(end.name) === true) report(end);
+    await runFile(file, (result) => {
+      if (isNew || result.outcome === "failed" || failed?.includes(result.name) === true) report(result);
     });
   }
   process.disconnect?.();

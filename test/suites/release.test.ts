@@ -1,4 +1,4 @@
-/** The packages of a release, as npm would lay them out: what they are called, and that the server finds its own. */
+/** Installs the release packages as npm would, and checks their manifests and that the server finds its addon. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import {
@@ -33,10 +33,10 @@ interface Manifest {
   readonly optionalDependencies: Readonly<Record<string, string>>;
 }
 
-const folder = mkdtempSync(join(tmpdir(), "etcd-ts-release-"));
-const addons = join(folder, "addons");
-const packages = join(folder, "node_modules");
-const here = addonPlatform();
+const directory = mkdtempSync(join(tmpdir(), "etcd-ts-release-"));
+const addons = join(directory, "addons");
+const packages = join(directory, "node_modules");
+const hostPlatform = addonPlatform();
 
 const run = (program: string, args: readonly string[]): { status: number | null; stdout: string; stderr: string } =>
   spawnSync(program, args, { env: { PATH: process.env["PATH"] }, encoding: "utf8" });
@@ -46,7 +46,7 @@ const manifestOf = (name: string): Manifest =>
   JSON.parse(readFileSync(join(packages, name, "package.json"), "utf8")) as Manifest;
 const server = (): ReturnType<typeof run> => run(join(packages, "etcd-ts", "dist", "bin", "etcd"), ["--version"]);
 
-/** Lays the other packages beside the server's, as npm does. */
+/** Links the dependencies next to the server package, where npm would install them. */
 function addDependencies(): void {
   const { dependencies, optionalDependencies } = manifestOf("etcd-ts");
   for (const name of Object.keys({ ...dependencies, ...optionalDependencies })) {
@@ -56,9 +56,9 @@ function addDependencies(): void {
   }
 }
 
-after(() => rmSync(folder, { recursive: true }));
+after(() => rmSync(directory, { recursive: true }));
 
-const skip = addonPlatforms.includes(here) ? false : `no package is made for ${here}`;
+const skip = addonPlatforms.includes(hostPlatform) ? false : `there is no release package for ${hostPlatform}`;
 
 describe("a release", { skip }, () => {
   before(() => {
@@ -69,30 +69,30 @@ describe("a release", { skip }, () => {
     assert.equal(status, 0, stderr);
     addDependencies();
   });
-  test("has a package for each platform, which npm takes on that platform alone", () => {
+  test("has a package for each platform, which npm installs only on that platform", () => {
     const { version, optionalDependencies } = manifestOf("etcd-ts");
     for (const platform of addonPlatforms) {
       const name = addonPackage(platform);
       const [os, cpu, abi] = platform.split("-");
       const manifest = manifestOf(name);
-      assert.equal(optionalDependencies[name], version, "the server's package asks for it");
+      assert.equal(optionalDependencies[name], version, "the server package depends on it");
       assert.deepEqual([manifest.version, manifest.os, manifest.cpu], [version, [os], [cpu]]);
       assert.deepEqual(manifest.libc, abi === "gnu" ? ["glibc"] : undefined);
       assert.ok(existsSync(join(packages, name, manifest.main)));
     }
   });
 
-  test("runs with the package of this platform, and says what is missing without it", () => {
+  test("runs with this platform's package, and names the package if it is missing", () => {
     assert.match(server().stdout, /^etcd Version: 3\.7\./);
-    rmSync(join(packages, addonPackage(here)), { recursive: true });
+    rmSync(join(packages, addonPackage(hostPlatform)), { recursive: true });
     const { status, stderr } = server();
     assert.notEqual(status, 0);
-    assert.ok(stderr.includes(`nor the package ${addonPackage(here)} is there`), stderr);
+    assert.ok(stderr.includes(`nor the package ${addonPackage(hostPlatform)} is there`), stderr);
   });
 
-  test("takes no addon of a platform that users are told there is none for", () => {
+  test("rejects an addon for an unsupported platform", () => {
     writeFileSync(join(addons, `${addonName}.plan9-mips.node`), "");
-    const { status, stderr } = release(join(folder, "other"));
+    const { status, stderr } = release(join(directory, "other"));
     assert.equal(status, 1);
     assert.match(stderr, /plan9-mips is not one of addonPlatforms/);
   });

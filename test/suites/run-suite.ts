@@ -31,12 +31,12 @@ function killGroup({ pid }: ChildProcess): void {
   try {
     process.kill(-pid, "SIGKILL");
   } catch (error) {
-    // The group is gone already.
+    // ESRCH means that the group has already exited.
     if ((error as NodeJS.ErrnoException).code !== "ESRCH") throw error;
   }
 }
 
-/** Kills what runs; for the end of an interrupted run. */
+/** Kills all running suites. Called when the run is interrupted. */
 export function killRunning(): void {
   for (const child of running) killGroup(child);
 }
@@ -44,14 +44,17 @@ export function killRunning(): void {
 /** Receives a suite's output. */
 export type Write = (text: string) => void;
 
-function commandOf(suite: Suite, stallS: number): { command: string; args: readonly string[]; stdio: StdioOptions } {
+function commandOf(
+  suite: Suite,
+  stallSeconds: number,
+): { command: string; args: readonly string[]; stdio: StdioOptions } {
   switch (suite.kind) {
     case "node": {
       const args = [
         fileURLToPath(new URL("node-suite.js", import.meta.url)),
         String(suite.concurrency),
         suite.isByDirectory ? "by-directory" : "by-file",
-        String(stallS),
+        String(stallSeconds),
         ...suite.files,
       ];
       return { command: process.execPath, args, stdio: ["ignore", "pipe", "pipe", "ipc"] };
@@ -63,41 +66,41 @@ function commandOf(suite: Suite, stallS: number): { command: string; args: reado
   }
 }
 
-interface End {
+interface Exit {
   readonly code: number | null;
   readonly isStalled: boolean;
   readonly error: Error | undefined;
 }
 
-function watch(child: ChildProcess, stallS: number): Promise<End> {
+function waitForExit(child: ChildProcess, stallSeconds: number): Promise<Exit> {
   let isStalled = false;
-  const timer = new StallTimer(stallS, () => {
+  const timer = new StallTimer(stallSeconds, () => {
     isStalled = true;
     killGroup(child);
   });
   for (const stream of [child.stdout!, child.stderr!]) stream.on("data", () => timer.progress());
   child.on("message", () => timer.progress());
   return new Promise((resolve) => {
-    const end = (code: number | null, error?: Error): void => {
+    const finish = (code: number | null, error?: Error): void => {
       timer.stop();
       // A test that leaves a server behind must not disturb the next suite.
       killGroup(child);
       running.delete(child);
       resolve({ code, isStalled, error });
     };
-    child.once("error", (error) => end(null, error));
-    child.once("close", (code) => end(code));
+    child.once("error", (error) => finish(null, error));
+    child.once("close", (code) => finish(code));
   });
 }
 
-/** What is known of a suite while it runs. */
+/** Progress of a running suite. */
 interface State {
   readonly counts: Counts;
   /** Test files in progress. */
   readonly files: Set<string>;
 }
 
-/** Follows the suite: what it prints, and its tests, over IPC from node:test or by cargo's output. */
+/** Forwards the suite's output and counts its tests, from IPC messages for node:test or from cargo's output. */
 function follow(suite: Suite, child: ChildProcess, { counts, files }: State, write: Write): void {
   for (const stream of [child.stdout!, child.stderr!]) stream.setEncoding("utf8").on("data", write);
   if (suite.kind === "node") {
@@ -113,16 +116,16 @@ function follow(suite: Suite, child: ChildProcess, { counts, files }: State, wri
 }
 
 /** Describes a problem that the counts do not show. */
-function problemOf(suite: Suite, { counts, files }: State, { code, isStalled, error }: End): string | undefined {
+function problemOf(suite: Suite, { counts, files }: State, { code, isStalled, error }: Exit): string | undefined {
   if (error !== undefined) return `cannot run: ${error.message}`;
   const during = files.size === 0 ? "" : ` while running ${[...files].map((file) => basename(file)).join(", ")}`;
   if (isStalled) return `killed because it made no progress${during}`;
-  if (code !== 0 && (suite.kind !== "node" || counts.failed === 0)) return `ended with ${code}${during}`;
-  if (suite.kind !== "command" && counts.passed + counts.failed + counts.skipped === 0) return "ran no test";
+  if (code !== 0 && (suite.kind !== "node" || counts.failed === 0)) return `exited with ${code}${during}`;
+  if (suite.kind !== "command" && counts.passed + counts.failed + counts.skipped === 0) return "ran no tests";
   return undefined;
 }
 
-/** CPU time already attributed to the set-up and to finished suites. */
+/** CPU time already attributed to the setup and to finished suites. */
 let countedCpuMs = endedCpuMs();
 
 function environmentOf(suite: Suite): NodeJS.ProcessEnv {
@@ -135,21 +138,21 @@ function environmentOf(suite: Suite): NodeJS.ProcessEnv {
 }
 
 /** Runs the suite. Never throws: any problem counts as at least one failure in the result. */
-export async function runSuite(suite: Suite, write: Write, stallS = stallSecondsMax): Promise<SuiteResult> {
+export async function runSuite(suite: Suite, write: Write, stallSeconds = stallSecondsMax): Promise<SuiteResult> {
   const counts: Counts = { passed: 0, failed: 0, skipped: 0 };
   const start = performance.now();
-  const { command, args, stdio } = commandOf(suite, stallS);
+  const { command, args, stdio } = commandOf(suite, stallSeconds);
   const child = spawn(command, args, { cwd: packageRoot(), env: environmentOf(suite), stdio, detached: true });
   running.add(child);
   const state: State = { counts, files: new Set() };
   follow(suite, child, state, write);
   // A suite of test files stops a hung file itself and continues with the others, so its own limit is longer.
-  const end = await watch(child, suite.kind === "node" ? 2 * stallS : stallS);
+  const exit = await waitForExit(child, suite.kind === "node" ? 2 * stallSeconds : stallSeconds);
   const cpuMs = endedCpuMs();
   const cpuSeconds = (cpuMs - countedCpuMs) / 1000;
   countedCpuMs = cpuMs;
-  const problem = problemOf(suite, state, end);
-  if (problem !== undefined && (suite.kind === "command" || counts.failed === 0 || end.isStalled)) counts.failed++;
+  const problem = problemOf(suite, state, exit);
+  if (problem !== undefined && (suite.kind === "command" || counts.failed === 0 || exit.isStalled)) counts.failed++;
   else if (suite.kind === "command") counts.passed++;
   return { name: suite.name, counts, seconds: (performance.now() - start) / 1000, cpuSeconds, problem };
 }

@@ -1,5 +1,5 @@
 /**
- * Runs the suites of the table, as many concurrently as there are processors, and prints a summary. A suite's output
+ * Runs the suites listed in suites.ts, one per CPU at a time, and prints a summary. A suite's output
  * is printed as one block when it finishes, or immediately if it is the only suite.
  *
  *   npm test                        the basic tier
@@ -8,16 +8,18 @@
  *   npm test -- unit tidy           the named suites, both tiers
  *   npm test -- --basic e2e         the basic tier of the named suites
  *
+ * Individual test files are run by run-files.ts instead.
+ *
  * The last line is `N passed, N failed, N skipped`. The exit status is 0 only if a test passed, none failed, no suite
  * hung and every test file belongs to a suite.
  */
 import { availableParallelism } from "node:os";
 import { killRunning, runSuite, type SuiteResult } from "./run-suite.js";
-import { runSideBySide } from "./side-by-side.js";
+import { runConcurrently } from "./side-by-side.js";
 import { allSuites, suitesOfTier, testFiles, type Suite } from "./suites.js";
 
-/** Compiled test files that no suite of the table runs. */
-export function forgottenFiles(suites: readonly Suite[], files: readonly string[]): string[] {
+/** Returns the compiled test files that belong to no suite. */
+export function unassignedFiles(suites: readonly Suite[], files: readonly string[]): string[] {
   const known = new Set(suites.flatMap((suite) => (suite.kind === "node" ? suite.files : [])));
   return files.filter((file) => !known.has(file));
 }
@@ -43,9 +45,10 @@ export function resultLine({ name, counts, seconds, cpuSeconds, problem }: Suite
   return `${mark} ${name.padEnd(18)} ${passed} passed, ${failed} failed, ${skipped} skipped, ${seconds.toFixed(1)} s, CPU ${cpuSeconds.toFixed(1)} s${tail}`;
 }
 
-/** The closing line, alone on its line; tools read it. */
+/** Returns the last line of the output, which tools parse. */
 export function closingLine(results: readonly SuiteResult[]): string {
-  const sum = (of: (result: SuiteResult) => number): number => results.reduce((total, result) => total + of(result), 0);
+  const sum = (count: (result: SuiteResult) => number): number =>
+    results.reduce((total, result) => total + count(result), 0);
   return `${sum((r) => r.counts.passed)} passed, ${sum((r) => r.counts.failed)} failed, ${sum((r) => r.counts.skipped)} skipped`;
 }
 
@@ -78,7 +81,7 @@ const failure = /^(✖|once more:) .*\n( {4}.*\n){0,8}/gm;
 async function runInBlock(suite: Suite): Promise<SuiteResult> {
   const texts: string[] = [];
   blocks.set(suite.name, texts);
-  process.stdout.write(`.. ${suite.name} begins\n`);
+  process.stdout.write(`.. ${suite.name} started\n`);
   const result = await runSuite(suite, (text) => void texts.push(text));
   failures.push(...(texts.join("").match(failure) ?? []));
   printBlock(suite.name);
@@ -88,7 +91,7 @@ async function runInBlock(suite: Suite): Promise<SuiteResult> {
 
 async function runAll(suites: readonly Suite[]): Promise<SuiteResult[]> {
   if (suites.length === 1) return [await runSuite(suites[0]!, (text) => void process.stdout.write(text))];
-  return runSideBySide(suites, availableParallelism(), runInBlock);
+  return runConcurrently(suites, availableParallelism(), runInBlock);
 }
 
 /** Runs the suites that the arguments select and returns the exit status. */
@@ -101,13 +104,14 @@ export async function main(args: readonly string[]): Promise<number> {
     return 1;
   }
   const results = await runAll(chosen);
-  const forgotten = forgottenFiles(suites, testFiles("."));
-  for (const file of forgotten) process.stdout.write(`no suite of test/suites/suites.ts runs ${file}\n`);
-  if (forgotten.length > 0) {
-    const counts = { passed: 0, failed: forgotten.length, skipped: 0 };
-    results.push({ name: "forgotten files", counts, seconds: 0, cpuSeconds: 0, problem: undefined });
+  const unassigned = unassignedFiles(suites, testFiles("."));
+  for (const file of unassigned) process.stdout.write(`no suite in test/suites/suites.ts runs ${file}\n`);
+  if (unassigned.length > 0) {
+    const counts = { passed: 0, failed: unassigned.length, skipped: 0 };
+    results.push({ name: "unassigned files", counts, seconds: 0, cpuSeconds: 0, problem: undefined });
   }
   process.stdout.write(`\n${failures.join("")}\n${results.map(resultLine).join("\n")}\n\n${closingLine(results)}\n`);
-  const isGood = results.every(({ counts }) => counts.failed === 0) && results.some(({ counts }) => counts.passed > 0);
-  return isGood ? 0 : 1;
+  const isSuccess =
+    results.every(({ counts }) => counts.failed === 0) && results.some(({ counts }) => counts.passed > 0);
+  return isSuccess ? 0 : 1;
 }

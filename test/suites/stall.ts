@@ -10,7 +10,7 @@ export const stallSecondsMax = 30 * 60 * patience;
 export class StallTimer {
   readonly #timer: NodeJS.Timeout;
 
-  /** Calls `onStall` once `seconds` have passed without a call of `progress`. */
+  /** Calls `onStall` once `seconds` have passed without a call to `progress`. */
   constructor(seconds: number, onStall: () => void) {
     this.#timer = setTimeout(onStall, seconds * 1000);
   }

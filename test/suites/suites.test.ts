@@ -1,4 +1,4 @@
-/** The runner of the suites: that it counts right, and that each way to fail is a failure. */
+/** Tests the suite runner: it must count correctly and detect every kind of failure. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -7,9 +7,9 @@ import { join } from "node:path";
 import { after, describe, test } from "node:test";
 import { packageRoot } from "../../src/platform/base/index.js";
 import { until } from "../support/index.js";
-import { chosenSuites, closingLine, forgottenFiles, resultLine } from "./run.js";
+import { chosenSuites, closingLine, unassignedFiles, resultLine } from "./run.js";
 import { runSuite, type SuiteResult, type Write } from "./run-suite.js";
-import { runSideBySide } from "./side-by-side.js";
+import { runConcurrently } from "./side-by-side.js";
 import { allSuites, testFiles, type Suite } from "./suites.js";
 import { addCargoLine, outcomeOf, type TestEvent } from "./tally.js";
 import { extendedFiles, isMixed } from "./tiers.js";
@@ -18,44 +18,51 @@ const suites = allSuites();
 const support = new URL("../support/index.js", import.meta.url).href;
 const directory = mkdtempSync(join(tmpdir(), "etcd-ts-suites-"));
 after(() => rmSync(directory, { recursive: true }));
-const about = { name: "x", quick: true, tier: null, after: [] };
+const common = { name: "x", quick: true, tier: null, after: [] };
 const ignore = (): void => {};
 
 interface RunOptions {
-  readonly stallS?: number;
+  readonly stallSeconds?: number;
   readonly isByDirectory?: boolean;
   readonly tier?: Suite["tier"];
   readonly write?: Write;
 }
 
 /** Runs a suite of files with these contents. */
-function runFiles(texts: readonly string[], { stallS, write = ignore, ...options }: RunOptions): Promise<SuiteResult> {
+function runFiles(
+  texts: readonly string[],
+  { stallSeconds, write = ignore, ...options }: RunOptions,
+): Promise<SuiteResult> {
   const files = texts.map((text) => {
     const file = join(directory, `${Math.random()}.test.mjs`);
     writeFileSync(file, `import { beforeEach, test } from "node:test";\n${text}`);
     return file;
   });
-  return runSuite({ ...about, kind: "node", concurrency: 1, isByDirectory: false, ...options, files }, write, stallS);
+  return runSuite(
+    { ...common, kind: "node", concurrency: 1, isByDirectory: false, ...options, files },
+    write,
+    stallSeconds,
+  );
 }
 
 describe("the table", () => {
-  test("lets suites wait for others that are there", () => {
+  test("has dependencies only on suites that exist", () => {
     const names = new Set(suites.map(({ name }) => name));
     for (const { name, after } of suites) for (const other of after) assert.ok(names.has(other), `${name}: ${other}`);
   });
 
-  test("names every test file, each once", () => {
-    assert.deepEqual(forgottenFiles(suites, testFiles(".")), []);
+  test("lists every test file exactly once", () => {
+    assert.deepEqual(unassignedFiles(suites, testFiles(".")), []);
     const files = suites.flatMap((suite) => (suite.kind === "node" ? suite.files : []));
     assert.equal(new Set(files).size, files.length);
     assert.equal(new Set(suites.map((suite) => suite.name)).size, suites.length);
   });
 
-  test("a file that no suite runs is found", () => {
-    assert.deepEqual(forgottenFiles(suites, ["/x/lost.test.js"]), ["/x/lost.test.js"]);
+  test("detects a file that belongs to no suite", () => {
+    assert.deepEqual(unassignedFiles(suites, ["/x/lost.test.js"]), ["/x/lost.test.js"]);
   });
 
-  test("suites are chosen by name, by tier, or as the quick ones", () => {
+  test("selects suites by name, by tier or with --quick", () => {
     const names = (...args: string[]): string[] | undefined => chosenSuites(suites, args)?.map((suite) => suite.name);
     const tiers = (...args: string[]): unknown => chosenSuites(suites, args)?.map((suite) => suite.tier);
     assert.deepEqual(names("unit", "tidy"), ["tidy", "unit"]);
@@ -80,7 +87,7 @@ describe("the tiers", () => {
   test("together run every suite and every file, and only mixed files are in both", () => {
     const both = [...chosenSuites(suites, [])!, ...chosenSuites(suites, ["--extended"])!];
     assert.deepEqual(new Set(both.map(({ name }) => name)), new Set(suites.map(({ name }) => name)));
-    assert.deepEqual(forgottenFiles(both, testFiles(".")), []);
+    assert.deepEqual(unassignedFiles(both, testFiles(".")), []);
     const basic = new Set(filesOf([]));
     for (const file of filesOf(["--extended"])) assert.ok(!basic.has(file) || isMixed(file), file);
   });
@@ -110,7 +117,7 @@ describe("the tiers", () => {
     assert.deepEqual((await runFiles([text], { tier: "basic" })).counts, { passed: 1, failed: 0, skipped: 0 });
   });
 
-  test("a basic test that needs an outside program fails", async () => {
+  test("a basic test that needs an external program fails", async () => {
     const text = `import * as support from ${JSON.stringify(support)};
       test("etcd", () => support.etcdBinaries());
       test("Go", () => support.alertsProgram());
@@ -153,7 +160,7 @@ describe("counting", () => {
   const event = (more: Partial<TestEvent>): TestEvent => ({ name: "a", file: "/a.test.js", details: {}, ...more });
   const failure = (failureType: string): TestEvent => event({ details: { error: { failureType } } });
 
-  test("tests count once, whatever holds them", () => {
+  test("a test is counted once, however it is nested", () => {
     assert.equal(outcomeOf("pass", event({})), "passed");
     assert.equal(outcomeOf("fail", failure("testCodeFailure")), "failed");
     assert.equal(outcomeOf("fail", failure("subtestsFailed")), "uncounted");
@@ -164,19 +171,19 @@ describe("counting", () => {
     );
   });
 
-  test("skipped and todo are skipped", () => {
+  test("skipped and todo tests count as skipped", () => {
     assert.equal(outcomeOf("pass", event({ skip: "why" })), "skipped");
     assert.equal(outcomeOf("pass", event({ skip: true })), "skipped");
     assert.equal(outcomeOf("fail", event({ todo: true })), "skipped");
     assert.equal(outcomeOf("pass", event({ skip: false })), "passed");
   });
 
-  test("a file that crashed or holds no test is a failure", () => {
+  test("a file that crashed or contains no tests is a failure", () => {
     assert.equal(outcomeOf("pass", event({ name: "/a.test.js" })), "failed");
     assert.equal(outcomeOf("fail", event({ name: "/a.test.js" })), "failed");
   });
 
-  test("cargo's lines", () => {
+  test("cargo's result lines are added up", () => {
     const counts = { passed: 0, failed: 0, skipped: 0 };
     for (const line of [
       "test result: ok. 12 passed; 0 failed; 3 ignored; 0 measured; 0 filtered out; finished in 0.00s",
@@ -188,7 +195,7 @@ describe("counting", () => {
     assert.deepEqual(counts, { passed: 16, failed: 1, skipped: 3 });
   });
 
-  test("lines for people and tools", () => {
+  test("the summary lines and the closing line are formatted", () => {
     const result = (passed: number, failed: number): SuiteResult => {
       return { name: "x", counts: { passed, failed, skipped: 2 }, seconds: 1.23, cpuSeconds: 4.56, problem: undefined };
     };
@@ -199,43 +206,46 @@ describe("counting", () => {
   });
 });
 
-test("suites begin in their order, as many at once as may, each after those that it needs", async () => {
-  const made = (name: string, ...after: string[]): Suite => ({
-    ...about,
+test("suites start in order, up to the concurrency limit, after their dependencies", async () => {
+  const suite = (name: string, ...after: string[]): Suite => ({
+    ...common,
     kind: "command",
     command: "",
     args: [],
     name,
     after,
   });
-  const ends = new Map<string, () => void>();
-  const began: string[] = [];
+  const finishers = new Map<string, () => void>();
+  const started: string[] = [];
   const run = async ({ name }: Suite): Promise<SuiteResult> => {
-    began.push(name);
-    await new Promise<void>((resolve) => ends.set(name, resolve));
+    started.push(name);
+    await new Promise<void>((resolve) => finishers.set(name, resolve));
     return { name, counts: { passed: 1, failed: 0, skipped: 0 }, seconds: 0, cpuSeconds: 0, problem: undefined };
   };
-  const end = async (name: string): Promise<string> => {
-    ends.get(name)!();
+  const finish = async (name: string): Promise<string> => {
+    finishers.get(name)!();
     await new Promise((resolve) => setImmediate(resolve));
-    return began.splice(0).join();
+    return started.splice(0).join();
   };
-  const all = [made("a"), made("b", "a"), made("c", "not asked for"), made("d", "b")];
-  const results = runSideBySide(all, 2, run);
-  assert.equal(began.splice(0).join(), "a,c");
-  assert.equal(await end("c"), "");
-  assert.equal(await end("a"), "b");
-  assert.equal(await end("b"), "d");
-  await end("d");
+  const all = [suite("a"), suite("b", "a"), suite("c", "not selected"), suite("d", "b")];
+  const results = runConcurrently(all, 2, run);
+  assert.equal(started.splice(0).join(), "a,c");
+  assert.equal(await finish("c"), "");
+  assert.equal(await finish("a"), "b");
+  assert.equal(await finish("b"), "d");
+  await finish("d");
   assert.deepEqual(
     (await results).map(({ name }) => name),
     ["a", "b", "c", "d"],
   );
-  await assert.rejects(runSideBySide([made("a", "b"), made("b", "a")], 2, run), /wait for each other: a,b/);
+  await assert.rejects(
+    runConcurrently([suite("a", "b"), suite("b", "a")], 2, run),
+    /circular dependency between suites: a,b/,
+  );
 });
 
-/** Whether the process is gone, or dead and not yet collected by its new parent. */
-function isGone(pid: number): boolean {
+/** Returns whether the process has exited. A zombie that has not been reaped yet counts as exited. */
+function hasExited(pid: number): boolean {
   try {
     process.kill(pid, 0);
     return process.platform === "linux" && readFileSync(`/proc/${pid}/stat`, "utf8").includes(") Z ");
@@ -247,10 +257,10 @@ function isGone(pid: number): boolean {
 describe("running", () => {
   const run = (text: string): Promise<SuiteResult> => runFiles([text], {});
   const command = (script: string): Suite => {
-    return { ...about, kind: "command", command: "/bin/sh", args: ["-c", script] };
+    return { ...common, kind: "command", command: "/bin/sh", args: ["-c", script] };
   };
 
-  test("counts of node:test come from all files and levels", async () => {
+  test("node:test counts include subtests and skipped tests", async () => {
     const { counts, problem } = await run(
       'test("a", () => {}); test("b", async (t) => { await t.test("c", () => {}); }); test("d", { skip: true }, () => {});',
     );
@@ -258,25 +268,25 @@ describe("running", () => {
     assert.equal(problem, undefined);
   });
 
-  test("a failing test, a crash, a file without tests and an exit in the midst are failures", async () => {
+  test("a failing test, a crash, a file without tests and an early exit are failures", async () => {
     assert.deepEqual((await run('test("a", () => { throw new Error("on purpose"); });')).counts.failed, 1);
     assert.ok((await run('throw new Error("on purpose");')).counts.failed > 0);
     assert.ok((await run("")).counts.failed > 0);
     assert.ok((await run('test("a", () => {}); test("b", () => process.exit(3));')).counts.failed > 0);
   });
 
-  test("a test that fails counts by its second run", async () => {
+  test("a failed test is counted by the result of its retry", async () => {
     const flag = join(directory, "ran");
     const text = `import { existsSync, writeFileSync } from "node:fs";
-      const isLate = !existsSync(${JSON.stringify(flag)});
+      const isFirstRun = !existsSync(${JSON.stringify(flag)});
       writeFileSync(${JSON.stringify(flag)}, "");
-      test("steady", () => {});
-      test("late", () => { if (isLate) throw new Error("on purpose"); });
-      test("wrong", () => { throw new Error("on purpose"); });`;
+      test("stable", () => {});
+      test("flaky", () => { if (isFirstRun) throw new Error("on purpose"); });
+      test("broken", () => { throw new Error("on purpose"); });`;
     assert.deepEqual((await run(text)).counts, { passed: 2, failed: 1, skipped: 0 });
   });
 
-  test("files that share a process have their own hooks, and fail each by itself", async () => {
+  test("files that share a process have their own hooks, and fail independently", async () => {
     const good = `let ran = 0; beforeEach(() => void ran++);
       test("a", () => {}); test("b", () => { if (ran !== 2) throw new Error(String(ran)); });`;
     const isByDirectory = true;
@@ -287,21 +297,23 @@ describe("running", () => {
     assert.ok((await runFiles([good, 'test("c", () => process.exit(3));'], { isByDirectory })).counts.failed > 0);
   });
 
-  test("a hung file and all that it started are killed, and the other files still run", async () => {
+  test("a hung file and its child processes are killed, and the other files still run", async () => {
     const pidFile = join(directory, "pid");
     const text = `import { spawn } from "node:child_process"; import { writeFileSync } from "node:fs";
       test("a", async () => {
         writeFileSync(${JSON.stringify(pidFile)}, String(spawn("sleep", ["1000"]).pid));
         await new Promise((resolve) => setTimeout(resolve, 1_000_000));
       });`;
-    const runWith = (stallS: number): Promise<SuiteResult> => runFiles([text, 'test("b", () => {});'], { stallS });
-    let stallS = 2;
-    let { counts } = await runWith(stallS);
+    const runWith = (stallSeconds: number): Promise<SuiteResult> =>
+      runFiles([text, 'test("b", () => {});'], { stallSeconds });
+    let stallSeconds = 2;
+    let { counts } = await runWith(stallSeconds);
     // On a slow machine a file may not have started within the limit.
-    while ((!existsSync(pidFile) || counts.passed === 0) && stallS < 50) ({ counts } = await runWith((stallS *= 5)));
+    while ((!existsSync(pidFile) || counts.passed === 0) && stallSeconds < 50)
+      ({ counts } = await runWith((stallSeconds *= 5)));
     assert.deepEqual(counts, { passed: 1, failed: 1, skipped: 0 });
     const pid = Number(readFileSync(pidFile, "utf8"));
-    await until(() => isGone(pid), "the exit of the process that the test started");
+    await until(() => hasExited(pid), "the exit of the process that the test started");
   });
 
   test("a silent command is killed", async () => {
@@ -314,27 +326,27 @@ describe("running", () => {
     assert.equal((await runSuite(command(script), ignore, 5)).problem, undefined);
   });
 
-  test("what a suite prints is handed on", async () => {
+  test("a suite's output is forwarded", async () => {
     let printed = "";
     await runSuite(command("echo out; echo err >&2"), (text) => void (printed += text));
     assert.deepEqual(printed.split("\n").toSorted(), ["", "err", "out"]);
   });
 
-  test("a suite without files ran no test", async () => {
+  test("a suite without files fails", async () => {
     const { counts, problem } = await runSuite(
-      { ...about, kind: "node", concurrency: 1, isByDirectory: false, files: [] },
+      { ...common, kind: "node", concurrency: 1, isByDirectory: false, files: [] },
       ignore,
     );
     assert.equal(counts.failed, 1);
-    assert.equal(problem, "ran no test");
+    assert.equal(problem, "ran no tests");
   });
 
   test("a command passes or fails as a whole", async () => {
     assert.deepEqual((await runSuite(command("exit 0"), ignore)).counts, { passed: 1, failed: 0, skipped: 0 });
     const failed = await runSuite(command("exit 7"), ignore);
     assert.deepEqual(failed.counts, { passed: 0, failed: 1, skipped: 0 });
-    assert.equal(failed.problem, "ended with 7");
-    const nope = { ...about, kind: "command", command: join(packageRoot(), "nope"), args: [] } as const;
+    assert.equal(failed.problem, "exited with 7");
+    const nope = { ...common, kind: "command", command: join(packageRoot(), "nope"), args: [] } as const;
     const missing = await runSuite(nope, ignore);
     assert.equal(missing.counts.failed, 1);
   });

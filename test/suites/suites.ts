@@ -20,7 +20,7 @@ interface Common {
   readonly tier: Tier | null;
 }
 
-/** A suite is files for node:test, cargo's tests, or a command that passes or fails as a whole. */
+/** A suite is a list of node:test files, a run of `cargo test`, or a command that passes or fails as a whole. */
 export type Suite =
   | (Common & {
       readonly kind: "node";
@@ -56,7 +56,7 @@ function testFilesIn(directory: string): string[] {
   return testFiles(directory).filter((file) => !file.slice(path.length + 1).includes("/"));
 }
 
-/** Files that take minutes start first, so that none runs alone at the end. Those that need no Go program lead. */
+/** Files that take minutes start first, so that none runs alone at the end. Those that need no Go program come first. */
 const longFiles = ["crash", "failures", "faults", "install", "etcd-tests", "apiserver", "alerts"];
 
 function longestFirst(files: readonly string[]): string[] {
@@ -88,8 +88,8 @@ const check = (name: string, command: Command, after: readonly string[] = []): S
   ...command,
 });
 
-/** A suite that builds or downloads outside programs into the cache. */
-const outsidePrograms = (name: string, after: readonly string[] = []): Suite => ({
+/** A suite that builds or downloads external programs into the cache. */
+const externalPrograms = (name: string, after: readonly string[] = []): Suite => ({
   ...check(name, script("dist/test/suites/prepare.js", name), after),
   quick: false,
   tier: "extended",
@@ -108,7 +108,7 @@ const node = (
   { quick = false, after = [], concurrency = 1, isByDirectory = false }: NodeSuiteOptions,
 ): Suite => ({ kind: "node", name, files, quick, tier: null, after: ["addon", ...after], concurrency, isByDirectory });
 
-/** Uses the addon's profile, whose macros and C libraries are already compiled. */
+/** Uses the release profile, whose macros and C libraries are already compiled. */
 const clippy = cargo(
   "clippy",
   "--release",
@@ -121,18 +121,18 @@ const clippy = cargo(
   "-Dwarnings",
 );
 
-/** Without the examples, which clippy checks. */
+/** Excludes the examples, which clippy checks. */
 const cargoTest = cargo("test", "-p", "etcd-core", "--locked", "--lib", "--tests");
 
-/** Returns the table. */
+/** Returns all suites. */
 export function allSuites(): readonly Suite[] {
   return [
-    // First, because others wait for them.
+    // These two start first, because other suites depend on them.
     { ...check("addon", script("scripts/setup.mjs")), quick: false, tier: null },
-    outsidePrograms("etcd"),
-    // The longest suite, much of it waiting. A file whose program is not built yet waits for that build.
+    externalPrograms("etcd"),
+    // The longest suite, though it is often idle. A file whose program is not built yet waits for that build.
     node("e2e", longestFirst(testFiles("test/e2e")), { after: ["etcd"], concurrency: 3 }),
-    outsidePrograms("programs", ["etcd"]),
+    externalPrograms("programs", ["etcd"]),
     check("format", bin("oxfmt", "--check", ".")),
     check("lint", bin("oxlint", "--type-aware", "--deny-warnings")),
     check("generated code", script("dist/scripts/generate-proto.js", "--check")),

@@ -1,6 +1,6 @@
 /**
- * Counts of one suite, and how node:test's events add to them. A group of tests that fails because one of its
- * tests did counts no second time; a test marked todo counts as skipped, whatever it did.
+ * Counts the tests of a suite from node:test's events or cargo's output. A parent test that fails only because a
+ * subtest failed is not counted again. A test marked todo counts as skipped, whatever its result.
  */
 
 export interface Counts {
@@ -22,10 +22,10 @@ export type Outcome = "passed" | "failed" | "skipped" | "uncounted";
 
 const isMarked = (mark: string | boolean | undefined): boolean => mark !== undefined && mark !== false;
 
-/** Whether the event is that of a whole file: node:test reports one when the file ran no test, or crashed. */
+/** Returns whether the event is for a whole file. node:test emits one if the file ran no tests or crashed. */
 const isFile = ({ name, file }: TestEvent): boolean => file !== undefined && name === file;
 
-/** What one event counts as. A file without any test is a failure: it looks tested and is not. */
+/** Returns how an event is counted. A file without tests is a failure, because it gives false confidence. */
 export function outcomeOf(kind: "pass" | "fail", event: TestEvent): Outcome {
   if (isFile(event)) return "failed";
   if (kind === "fail" && failureType(event.details.error) === "subtestsFailed") return "uncounted";
@@ -38,7 +38,7 @@ function failureType(error: unknown): unknown {
   return typeof error === "object" && error !== null && "failureType" in error ? error.failureType : undefined;
 }
 
-/** Adds the counts that cargo prints for each of its test programs. */
+/** Adds the counts that cargo prints for each of its test binaries. */
 export function addCargoLine(counts: Counts, line: string): void {
   const found = /^test result: \w+\. (\d+) passed; (\d+) failed; (\d+) ignored;/.exec(line);
   if (found === null) return;

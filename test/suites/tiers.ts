@@ -7,7 +7,7 @@ import type { Tier } from "../../src/platform/base/test-tier.test-support.js";
 const inDirectory = (directory: string, names: readonly string[]): string[] =>
   names.map((name) => `${directory}/${name}`);
 
-/** Files of which every test is extended, as paths without `.test.ts`. */
+/** Files that contain only extended tests, as paths without `.test.ts`. */
 export const extendedFiles: readonly string[] = [
   // Comparisons with etcd, its tools or its Go libraries.
   ...inDirectory("test/conformance", ["auth", "cluster", "compaction", "conformance", "lease", "membership", "watch"]),
@@ -38,7 +38,7 @@ export const extendedFiles: readonly string[] = [
     "slow-requests",
     "snapshot",
   ]),
-  // Other outside programs: Kubernetes, Prometheus, client libraries, strace, faketime, npm, other versions of Node.
+  // Other external programs: Kubernetes, Prometheus, client libraries, strace, faketime, npm, other versions of Node.
   ...inDirectory("test/e2e", [
     "alerts",
     "apiserver",
