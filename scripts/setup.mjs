@@ -4,7 +4,7 @@
  * skipped if its stamp, a file of content hashes in .build/setup, is current. Timestamps are never used.
  *
  * This file is plain JavaScript and imports only built-in modules, because it runs before anything is installed or
- * compiled. It can be run as a program or imported.
+ * compiled. It can be run as a program or imported. quick-build.mjs uses its steps to build for single tests.
  */
 import { execFileSync, spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
@@ -22,18 +22,18 @@ import {
 } from "node:fs";
 import { createRequire } from "node:module";
 import { homedir, tmpdir } from "node:os";
-import { delimiter, dirname, join, relative, resolve } from "node:path";
+import { basename, delimiter, dirname, join, relative, resolve } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 
 export const root = dirname(dirname(fileURLToPath(import.meta.url)));
-const stampDirectory = join(root, ".build", "setup");
+export const stampDirectory = join(root, ".build", "setup");
 const lockWaitMsMax = 15 * 60_000;
 const lockPollMs = 500;
 
 /** A problem that the user must fix. It is printed without a stack trace. */
 export class SetupError extends Error {}
 
-function progress(text) {
+export function progress(text) {
   process.stderr.write(`setup: ${text}\n`);
 }
 
@@ -46,11 +46,11 @@ export function isAtLeast(found, needed) {
   return true;
 }
 
-function readJson(path) {
+export function readJson(path) {
   return JSON.parse(readFileSync(path, "utf8"));
 }
 
-function run(step, command, args, env = process.env) {
+export function run(step, command, args, env = process.env) {
   const { error, status, signal } = spawnSync(command, args, { cwd: root, stdio: ["ignore", 2, 2], env });
   if (error) throw new SetupError(`${step}: cannot run ${command}: ${error.message}`);
   if (status !== 0) throw new SetupError(`${step} failed (${command} exited with ${signal || status}); see above`);
@@ -85,7 +85,7 @@ export function missingGlibc(found = glibcVersion()) {
   );
 }
 
-function missingNpm() {
+export function missingNpm() {
   if (npmScript() !== undefined || versionLine("npm") !== undefined) return undefined;
   return (
     "npm is needed to install packages, but it is not in the PATH. It comes with Node.js from " +
@@ -133,7 +133,7 @@ export function missingCompiler() {
 }
 
 /** Throws a SetupError that lists every missing prerequisite, if there is any. */
-function check(...found) {
+export function check(...found) {
   const missing = found.filter((text) => text !== undefined);
   if (missing.length > 0) throw new SetupError(missing.join("\n\n"));
 }
@@ -152,8 +152,8 @@ function filesBelow(directory, matches) {
     });
 }
 
-function hashOf(files) {
-  const hash = createHash("sha256");
+export function hashOf(files, prefix = "") {
+  const hash = createHash("sha256").update(prefix);
   for (const path of files) {
     const content = readFileSync(path);
     hash.update(`${relative(root, path)}\0${content.length}\0`).update(content);
@@ -161,12 +161,12 @@ function hashOf(files) {
   return hash.digest("hex");
 }
 
-function isStamped(name, content) {
+export function isStamped(name, content) {
   const stamp = join(stampDirectory, name);
   return existsSync(stamp) && readFileSync(stamp, "utf8") === content;
 }
 
-function replaceFile(path, content) {
+export function replaceFile(path, content) {
   mkdirSync(dirname(path), { recursive: true });
   const temporary = `${path}.${process.pid}`;
   writeFileSync(temporary, content);
@@ -203,7 +203,7 @@ function npmScript() {
   return script && /npm-cli\.c?js$/.test(script) ? script : undefined;
 }
 
-function install() {
+export function install() {
   if (isInstalled()) return;
   // The packages with install scripts (lmdb, msgpackr-extract) ship prebuilt binaries, so the scripts are not needed.
   // A nested npm inherits the outer npm's flags, so `--global` and `--omit` must be overridden.
@@ -215,28 +215,77 @@ function install() {
   else run("npm ci", process.execPath, [script, ...args]);
 }
 
-const sourceDirectories = ["src", "test", "bench", "scripts"];
+export const sourceDirectories = ["src", "test", "bench", "scripts"];
 
 /** Removes the output of deleted sources, so that a deleted test no longer runs. */
-function prune() {
+export function prune() {
   for (const directory of sourceDirectories) {
-    for (const path of filesBelow(join(root, "dist", directory), (name) => /\.js(\.map)?$/.test(name))) {
-      const source = join(root, relative(join(root, "dist"), path).replace(/\.js(\.map)?$/, ".ts"));
+    for (const path of filesBelow(join(root, "dist", directory), (name) => /\.c?js(\.map)?$/.test(name))) {
+      const source = join(root, relative(join(root, "dist"), path).replace(/js(\.map)?$/, "ts"));
       if (!existsSync(source)) rmSync(path);
     }
   }
 }
 
+export function typeScriptSources() {
+  return sourceDirectories.flatMap((directory) => filesBelow(join(root, directory), (name) => /\.c?ts$/.test(name)));
+}
+
+/** Returns the path of the JavaScript file that a TypeScript source compiles to. */
+export function outputOf(source) {
+  return join(root, "dist", relative(root, source).replace(/ts$/, "js"));
+}
+
+const compilerSettings = [join(root, "tsconfig.json"), join(root, "package-lock.json")];
+
+/** Returns a map from each source to a hash of its content and of the compiler settings. */
+export function hashSources(sources) {
+  const settings = hashOf(compilerSettings);
+  return new Map(sources.map((source) => [source, hashOf([source], settings)]));
+}
+
+/** Returns the stamp of one compiled file. It covers the output too, which detects output from any other build. */
+export function fileStamp(source, sourceHash) {
+  return existsSync(outputOf(source)) ? hashOf([outputOf(source)], sourceHash) : "absent";
+}
+
+/**
+ * Runs tsc, and returns the stamps of the compiled files. `hashes` is the result of hashSources for those files.
+ *
+ * The stamp of the full build is removed first. Otherwise, reverting an edit would make it match again while dist/
+ * still contains the edit.
+ */
+export function runTsc(args, hashes) {
+  rmSync(join(stampDirectory, "typescript"), { force: true });
+  run("tsc", process.execPath, [join(root, "node_modules", "typescript", "bin", "tsc"), ...args]);
+  // If a source changed while tsc was running, it is unknown which version was compiled.
+  const hashesAfter = hashSources([...hashes.keys()].filter(existsSync));
+  const unchanged = [...hashes].filter(([source, hash]) => hashesAfter.get(source) === hash);
+  return Object.fromEntries(unchanged.map(([source, hash]) => [relative(root, source), fileStamp(source, hash)]));
+}
+
+/** Returns a hash of the bundles and their inputs. Tests are not bundled. */
+export function bundleStamp() {
+  const isBundled = (name) => /\.js(\.map)?$/.test(name) && !/\.test(-support)?\./.test(name);
+  const files = ["src", "bundle"].flatMap((directory) => filesBelow(join(root, "dist", directory), isBundled));
+  return hashOf([...files, join(root, "dist", "scripts", "bundle.js"), ...compilerSettings]);
+}
+
+export function bundle() {
+  run("bundling dist/src", process.execPath, [join(root, "dist", "scripts", "bundle.js")]);
+  replaceFile(join(stampDirectory, "bundle"), bundleStamp());
+}
+
+/** Type-checks, compiles and bundles all TypeScript. Only this function writes the `typescript` stamp. */
 function compile() {
-  const sources = sourceDirectories.flatMap((directory) =>
-    filesBelow(join(root, directory), (name) => name.endsWith(".ts")),
-  );
-  const hash = hashOf([...sources, join(root, "tsconfig.json"), join(root, "package-lock.json")]);
+  const sources = typeScriptSources();
+  const hash = hashOf([...sources, ...compilerSettings]);
   if (isStamped("typescript", hash) && existsSync(join(root, "dist", "bundle", "bin", "etcd.js"))) return;
   progress("compiling TypeScript (tsc)");
-  run("tsc", process.execPath, [join(root, "node_modules", "typescript", "bin", "tsc"), "--outDir", "dist"]);
+  const fileStamps = runTsc(["--outDir", "dist"], hashSources(sources));
+  replaceFile(join(stampDirectory, "typescript-files"), JSON.stringify(fileStamps));
   prune();
-  run("bundling dist/src", process.execPath, [join(root, "dist", "scripts", "bundle.js")]);
+  bundle();
   replaceFile(join(stampDirectory, "typescript"), hash);
 }
 
@@ -244,7 +293,7 @@ function compile() {
  * Writes the bundles' V8 code caches for this version of Node.js (src/bin/run-bundle.ts). The environment is empty,
  * because V8 accepts a cache only under the flags that it was created with.
  */
-function compileBundles() {
+export function compileBundles() {
   const directory = join(root, "dist", "bundle");
   const stamp = join(directory, "compiled-for");
   if (existsSync(stamp) && readFileSync(stamp, "utf8") === process.version) return;
@@ -253,13 +302,13 @@ function compileBundles() {
   replaceFile(stamp, process.version);
 }
 
-function nativeSources() {
+export function nativeSources() {
   return hashOf(filesBelow(join(root, "native"), (name) => /\.(rs|toml|lock)$/.test(name)));
 }
 
 /** Returns the hashes of the Rust sources and of the addon. The second detects an addon that has been replaced. */
-function nativeStamp(addon) {
-  return `${nativeSources()} ${existsSync(addon) ? hashOf([addon]) : "absent"}`;
+export function nativeStamp(addon, sources = nativeSources()) {
+  return `${sources} ${createHash("sha256").update(readFileSync(addon)).digest("hex")}`;
 }
 
 /** Returns whether an addon has been built from the current sources, on any platform. False in a fresh clone. */
@@ -268,35 +317,58 @@ function wasNativeBuilt() {
   return existsSync(stamp) && readFileSync(stamp, "utf8").startsWith(nativeSources());
 }
 
-async function findAddon() {
-  const { addonFile } = await import(
-    pathToFileURL(join(root, "dist", "src", "platform", "base", "addon-file.js")).href
-  );
+/** Returns the path of the release addon. */
+export async function findAddon() {
+  const { addonFile } = await import(pathToFileURL(join(root, "dist", "src", "base", "addon-file.js")).href);
   return addonFile();
 }
 
 const defaultTargetDirectory = join(root, "native", "target");
 
-/** Builds the addon in release mode and puts it where src/platform/native/addon.ts looks. */
-function buildAddon(addon) {
+/** Builds the addon with a cargo profile, `release` or `quick`, and copies it to the path `addon`. */
+export function buildAddon(addon, profile) {
   const targetDirectory = resolve(process.env.CARGO_TARGET_DIR || defaultTargetDirectory);
-  progress("building the native addon (cargo; the first time takes a few minutes)");
+  progress(`building the native addon (cargo, ${profile} profile; the first build takes a few minutes)`);
   const manifest = join(root, "native", "Cargo.toml");
-  const args = ["build", "--release", "--locked", "-p", "etcd-addon"];
+  const args = ["build", "--profile", profile, "--locked", "-p", "etcd-addon"];
   run("building the native addon", "cargo", [...args, "--manifest-path", manifest, "--target-dir", targetDirectory]);
   const library = process.platform === "darwin" ? "libetcd_addon.dylib" : "libetcd_addon.so";
   // Replace the file by renaming, because a running process may have the old one mapped.
   const temporary = `${addon}.${process.pid}.new`;
-  copyFileSync(join(targetDirectory, "release", library), temporary);
+  copyFileSync(join(targetDirectory, profile, library), temporary);
   renameSync(temporary, addon);
+}
+
+/** Returns where a quick build keeps an outdated release addon, in case the Rust edit is reverted. */
+export function shelvedAddonOf(addon) {
+  return join(stampDirectory, basename(addon));
+}
+
+/** Returns the path of the development addon. For `name.platform.node`, it is in the package `name-platform`. */
+export function developmentAddonOf(addon) {
+  return join(root, "node_modules", basename(addon, ".node").replace(".", "-"), "index.node");
+}
+
+/** Returns whether the release addon is up to date, after restoring the shelved one if that matches the sources. */
+export function reuseReleaseAddon(addon) {
+  const isCurrent = (file) => existsSync(file) && isStamped("native", nativeStamp(file));
+  if (isCurrent(addon)) return true;
+  if (!isCurrent(shelvedAddonOf(addon))) return false;
+  renameSync(shelvedAddonOf(addon), addon);
+  return true;
 }
 
 async function buildNative() {
   const addon = await findAddon();
-  if (existsSync(addon) && isStamped("native", nativeStamp(addon))) return;
-  check(missingRust(), missingCompiler());
-  buildAddon(addon);
-  replaceFile(join(stampDirectory, "native"), nativeStamp(addon));
+  if (!reuseReleaseAddon(addon)) {
+    check(missingRust(), missingCompiler());
+    // Hash before building, so that an edit during the build causes another build.
+    const sources = nativeSources();
+    buildAddon(addon, "release");
+    replaceFile(join(stampDirectory, "native"), nativeStamp(addon, sources));
+  }
+  rmSync(shelvedAddonOf(addon), { force: true });
+  rmSync(dirname(developmentAddonOf(addon)), { recursive: true, force: true });
 }
 
 function revision() {
@@ -354,13 +426,13 @@ ${isServer ? serverModules : `require("../bundle/bin/${name}.js");`}
 `;
 }
 
-function writeRevision() {
+export function writeRevision() {
   const file = join(root, "dist", "revision");
   const text = `${revision()}\n`;
   if (!existsSync(file) || readFileSync(file, "utf8") !== text) replaceFile(file, text);
 }
 
-function writeCommands() {
+export function writeCommands() {
   replaceFile(join(root, "dist", "bin", "package.json"), '{ "type": "commonjs" }\n');
   for (const name of Object.keys(readJson(join(root, "package.json")).bin)) {
     const path = join(root, "dist", "bin", name);
@@ -390,7 +462,7 @@ function lockHolder(lock) {
   }
 }
 
-async function withLock(body) {
+export async function withLock(body) {
   const lock = join(stampDirectory, "lock");
   mkdirSync(stampDirectory, { recursive: true });
   for (let waitedMs = 0; ; waitedMs += lockPollMs) {
@@ -443,7 +515,7 @@ async function setUpInstalled() {
   const addon = await findAddon();
   if (!loads(addon)) {
     check(missingRust(), missingCompiler());
-    buildAddon(addon);
+    buildAddon(addon, "release");
     // The build directory takes half a gigabyte and is never reused.
     rmSync(defaultTargetDirectory, { recursive: true, force: true });
   }
@@ -451,10 +523,15 @@ async function setUpInstalled() {
   writeCommands();
 }
 
-/** Brings everything up to date. `withAddon: false` skips the addon in a clone. Throws SetupError. */
-export async function setUp({ withAddon = true } = {}) {
+/** Checks the prerequisites of every build, and makes cargo available if rustup installed it. */
+export function checkPlatform() {
   check(missingNode(), missingGlibc());
   addRustToPath();
+}
+
+/** Brings everything up to date. `withAddon: false` skips the addon in a clone. Throws SetupError. */
+export async function setUp({ withAddon = true } = {}) {
+  checkPlatform();
   await (existsSync(join(root, "tsconfig.json")) ? setUpClone(withAddon) : setUpInstalled());
 }
 

@@ -14,7 +14,7 @@ import { inspect } from "node:util";
 import { packageRoot } from "../../src/platform/base/index.js";
 import { endedCpuMs } from "./ended-cpu.js";
 import { StallTimer } from "./stall.js";
-import { outcomeOf, type Outcome, type TestEvent } from "./tally.js";
+import { causeOf, outcomeOf, type Outcome, type RunEvent, type TestEvent } from "./tally.js";
 
 /** A message to the parent process: a test's outcome, or the progress of a file. */
 export type NodeSuiteMessage =
@@ -31,11 +31,6 @@ const slowMs = 10_000;
 /** Files that use more CPU time are listed. */
 const heavyMs = 20_000;
 
-/** Returns the error that a test threw, without node:test's wrapper. */
-function causeOf(error: unknown): unknown {
-  return error instanceof Error && error.cause !== undefined ? error.cause : error;
-}
-
 interface TestResult {
   readonly outcome: Exclude<Outcome, "uncounted">;
   readonly name: string;
@@ -44,7 +39,7 @@ interface TestResult {
   readonly text: string;
 }
 
-function resultOf(kind: "pass" | "fail", event: TestEvent & { details: { duration_ms?: number } }): TestResult | null {
+function resultOf(kind: "pass" | "fail", event: TestEvent): TestResult | null {
   const outcome = outcomeOf(kind, event);
   if (outcome === "uncounted") return null;
   const name = event.file === undefined ? event.name : `${event.name} (${event.file.replace(/^.*\/dist\//, "")})`;
@@ -61,12 +56,6 @@ function report({ outcome, text }: TestResult): void {
   process.stdout.write(outcome === "failed" ? `✖ ${text}` : text);
   send({ outcome });
 }
-
-/** The node:test events that are handled here. Its own type declarations leave them as `any`. */
-type RunEvent =
-  | { readonly type: "test:pass" | "test:fail"; readonly data: TestEvent & { details: { duration_ms?: number } } }
-  | { readonly type: "test:stdout" | "test:stderr"; readonly data: { readonly message: string } }
-  | { readonly type: "test:diagnostic"; readonly data: { readonly message: string; readonly file?: string } };
 
 const [concurrency, grouping, stallSeconds, ...allFiles] = process.argv.slice(2);
 

@@ -15,7 +15,18 @@ export interface TestEvent {
   readonly file?: string | undefined;
   readonly skip?: string | boolean | undefined;
   readonly todo?: string | boolean | undefined;
-  readonly details: { readonly type?: string | undefined; readonly error?: unknown };
+  readonly details: { readonly type?: string | undefined; readonly error?: unknown; readonly duration_ms?: number };
+}
+
+/** The node:test events that the runners handle. Its own type declarations leave them as `any`. */
+export type RunEvent =
+  | { readonly type: "test:pass" | "test:fail"; readonly data: TestEvent }
+  | { readonly type: "test:stdout" | "test:stderr"; readonly data: { readonly message: string } }
+  | { readonly type: "test:diagnostic"; readonly data: { readonly message: string; readonly file?: string } };
+
+/** Returns the error that a test threw, without node:test's wrapper. */
+export function causeOf(error: unknown): unknown {
+  return error instanceof Error && error.cause !== undefined ? error.cause : error;
 }
 
 export type Outcome = "passed" | "failed" | "skipped" | "uncounted";
