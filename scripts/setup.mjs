@@ -319,7 +319,7 @@ function wasNativeBuilt() {
 
 /** Returns the path of the release addon. */
 export async function findAddon() {
-  const { addonFile } = await import(pathToFileURL(join(root, "dist", "src", "base", "addon-file.js")).href);
+  const { addonFile } = await import(pathToFileURL(join(root, "dist", "src", "platform", "base", "addon-file.js")).href);
   return addonFile();
 }
 

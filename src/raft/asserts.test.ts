@@ -236,7 +236,7 @@ for (const [name, act] of Object.entries(broken)) {
       assert.ok(error instanceof AssertionError, String(error));
       assert.ok(error.message.startsWith(rule), error.message);
       // Behind the message and `assert` or `fail` itself: whoever asserts.
-      assert.match(error.stack!.split("\n")[2]!, new RegExp(`/raft/${file}\\.js:`));
+      assert.match(error.stack!.split("\n")[2]!, new RegExp(`/raft/${file}\\.[jt]s:`));
       return true;
     });
   });

@@ -11,7 +11,7 @@ import { dirname, join } from "node:path";
 import { createInterface } from "node:readline";
 import { after, test } from "node:test";
 import { pathToFileURL } from "node:url";
-import { addonName, addonPackage, addonPlatform, packageRoot } from "../../src/base/index.js";
+import { addonName, addonPackage, addonPlatform, packageRoot } from "../../src/platform/base/index.js";
 import { testFiles } from "./suites.js";
 
 const project = fs.realpathSync(fs.mkdtempSync(join(tmpdir(), "etcd-ts-files-")));

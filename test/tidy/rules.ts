@@ -7,7 +7,7 @@ const tables = /^src\/(platform\/config\/options|platform\/metrics\/definitions|
 
 const topLevel = new Set([
   ...["src", "test", "bench", "scripts", "native", "docs"],
-  ...["package.json", "package-lock.json", "tsconfig.json", "README.md", "CHANGELOG.md", "LICENSE"],
+  ...["package.json", "package-lock.json", "tsconfig.json", "README.md", "CHANGELOG.md", "LICENSE", "CONTRIBUTING.md", "SECURITY.md"],
 ]);
 
 const isSource = (path: string): boolean => /^src\/.*\.ts$/.test(path);

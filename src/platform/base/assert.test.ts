@@ -29,8 +29,8 @@ test("the stack leads to whoever asserts", () => {
     }
     return [];
   };
-  assert.match(lines(() => fail("gap", { index: 1 }))[2]!, /assert\.test\.js/);
-  assert.match(lines(() => assertThat(false, "gap"))[2]!, /assert\.test\.js/);
+  assert.match(lines(() => fail("gap", { index: 1 }))[2]!, /assert\.test\.[jt]s/);
+  assert.match(lines(() => assertThat(false, "gap"))[2]!, /assert\.test\.[jt]s/);
 });
 
 test("the values of an assertion that ends a worker reach the main thread", async () => {
