@@ -10,9 +10,9 @@ import { join, relative } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { packageRoot } from "../src/platform/base/index.js";
 
-const usage = `npm run cluster -- [options] [flags of etcd, for each member]
-  --folder PATH    where data and logs are (default: etcd-cluster)
-  --ports A,B,…    one member for each: its clients' port; members speak to each other on the next one
+const usage = `npm run cluster -- [options] [etcd flags, passed to every member]
+  --folder PATH    directory for data and log files (default: etcd-cluster)
+  --ports A,B,…    client ports, one per member; each member's peer port is its client port + 1
                    (default: 2379,22379,32379)`;
 
 const command = join(packageRoot(), "dist", "bin", "etcd");
@@ -110,7 +110,7 @@ async function firstEnd(members: readonly Running[]): Promise<string> {
       .toString("utf8", logOffset)
       .replace(/^Usage:$.*/ms, "");
     const lines = output.trimEnd().split("\n").slice(-lastLines);
-    return `${name} has ended (${why}). The end of ${log}:\n${lines.join("\n")}`;
+    return `${name} exited (${why}). Last lines of ${log}:\n${lines.join("\n")}`;
   });
   return Promise.race(ends);
 }
@@ -131,13 +131,13 @@ async function main(args: string[]): Promise<number> {
   });
   const here = (path: string): string => relative(process.cwd(), path);
   for (const { name, client, peer, data, log } of places)
-    console.log(`${name}  clients ${client}  members ${peer}  data ${here(data)}  log ${here(log)}`);
+    console.log(`${name}  client ${client}  peer ${peer}  data ${here(data)}  log ${here(log)}`);
   const failure = Promise.race([firstEnd(members), stopped]);
   const isServing = await Promise.race([Promise.all(places.map(serves)).then(() => true), failure.then(() => false)]);
   if (isServing) {
     const endpoints = places.map(({ client }) => client.replace("http://", "")).join();
-    console.log(`\nThe cluster serves:  etcdctl --endpoints=${endpoints} endpoint status -w table`);
-    console.log("Ctrl-C stops it. The next call goes on with its data.");
+    console.log(`\nThe cluster is ready. Try:  etcdctl --endpoints=${endpoints} endpoint status -w table`);
+    console.log("Press Ctrl-C to stop it. The next run reuses its data.");
   }
   const why = await failure;
   if (why !== null) console.error(why);

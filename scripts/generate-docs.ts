@@ -61,7 +61,7 @@ function optionTables(): string {
         .map(({ name, shown, help, standing }) => {
           return `| \`${name}\` | ${shown === "" ? "" : `\`${cell(shown)}\``} | ${cell(help)} | ${standing} |`;
         });
-      return `## ${title}\n\n| Option | Default | Meaning | Here |\n|---|---|---|---|\n${lines.join("\n")}\n`;
+      return `## ${title}\n\n| Option | Default | Description | Notes |\n|---|---|---|---|\n${lines.join("\n")}\n`;
     })
     .join("\n");
 }
@@ -103,7 +103,7 @@ const parts: readonly (readonly [page: string, mark: string, make: () => string]
 /** The page with the part between its marks replaced. */
 function generate(page: string, mark: string, part: string): string {
   const marks = new RegExp(`(<!-- generated: ${mark} -->\\n)[\\s\\S]*?(<!-- end -->)`);
-  if (!marks.test(page)) throw new Error(`no marks for ${mark}`);
+  if (!marks.test(page)) throw new Error(`no markers found for ${mark}`);
   return page.replace(marks, (_, open: string, close: string) => `${open}\n${part}\n${close}`);
 }
 
@@ -113,7 +113,7 @@ for (const [name, mark, make] of parts) {
   const wanted = generate(page, mark, make());
   if (!process.argv.includes("--check")) writeFileSync(path, wanted);
   else if (wanted !== page) {
-    process.stderr.write(`docs/${name}.md is not what the code says; run: npm run generate\n`);
+    process.stderr.write(`docs/${name}.md is out of date; run: npm run generate\n`);
     process.exitCode = 1;
   }
 }

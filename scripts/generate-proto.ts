@@ -68,7 +68,7 @@ function main(): void {
     if (process.argv.includes("--check")) {
       const changed = existsSync(target) ? differs(target, folder) : ["gen/"];
       if (changed.length === 0) return;
-      console.error(`src/proto/gen is not current (npm run generate): ${changed.join(", ")}`);
+      console.error(`src/proto/gen is out of date (npm run generate): ${changed.join(", ")}`);
       process.exitCode = 1;
       return;
     }

@@ -54,7 +54,7 @@ function packPlatform(folder: string, file: string, platform: string): string {
   writeJson(join(into, "package.json"), {
     name,
     version: manifest.version,
-    description: `The native part of ${manifest.name} for ${platform}`,
+    description: `Native addon of ${manifest.name} for ${platform}`,
     license: manifest.license,
     engines: manifest.engines,
     os: [os],

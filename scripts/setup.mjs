@@ -319,7 +319,9 @@ function wasNativeBuilt() {
 
 /** Returns the path of the release addon. */
 export async function findAddon() {
-  const { addonFile } = await import(pathToFileURL(join(root, "dist", "src", "platform", "base", "addon-file.js")).href);
+  const { addonFile } = await import(
+    pathToFileURL(join(root, "dist", "src", "platform", "base", "addon-file.js")).href
+  );
   return addonFile();
 }
 

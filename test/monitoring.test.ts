@@ -15,7 +15,7 @@ const unknownIn = (expression: string): string[] =>
     .map(([name]) => name.replace(/_(bucket|count|sum)$/, ""))
     .filter((name) => !(name in definitions));
 
-test("each metric of the alerts is one of a member's", () => {
+test("the alert rules only use metrics that a member exports", () => {
   const { groups } = parse(read("alerts.yml")) as { groups: { rules: { alert: string; expr: string }[] }[] };
   const rules = groups.flatMap((group) => group.rules);
   assert.ok(rules.length > 10);
@@ -26,7 +26,7 @@ test("each metric of the alerts is one of a member's", () => {
   assert.equal(new Set(rules.map(({ alert }) => alert)).size, rules.length);
 });
 
-test("each metric of the dashboard is one of a member's", () => {
+test("the dashboard only uses metrics that a member exports", () => {
   const { panels } = JSON.parse(read("dashboard.json")) as { panels: { targets?: { expr: string }[] }[] };
   const expressions = panels.flatMap(({ targets = [] }) => targets.map(({ expr }) => expr));
   assert.ok(expressions.length > 15);

@@ -33,9 +33,9 @@ const file = (path: string, text: string): Tree => treeOf({ [path]: text });
 describe("imports", () => {
   const find = (path: string, text: string): string[] => importFindings(file(path, text), table);
 
-  test("the repository keeps to the table", () => assert.deepEqual(importFindings(tree, importTable), []));
+  test("the repository follows the import table", () => assert.deepEqual(importFindings(tree, importTable), []));
 
-  test("an edge that the table does not have is found", () => {
+  test("detects an import that the table does not allow", () => {
     assert.equal(find("src/low/a.ts", 'import { x } from "../high/index.js";').length, 1);
     assert.equal(find("src/low/a.ts", 'export { x } from "../high/index.js";').length, 1);
     assert.equal(find("src/low/a.ts", 'import type { X } from "../high/index.js";').length, 1);
@@ -47,7 +47,7 @@ describe("imports", () => {
     assert.equal(find("src/low/a.ts", 'import { x } from "./deep/index.js";').length, 1);
   });
 
-  test("an import past another folder's index.ts is found", () => {
+  test("detects an import that bypasses another directory's index.ts", () => {
     assert.equal(find("src/high/a.ts", 'import { x } from "../low/x.js";').length, 1);
     assert.equal(find("test/a.ts", 'import { x } from "../src/low/x.js";').length, 1);
     assert.deepEqual(find("test/a.ts", 'import { x } from "../src/high/index.js";'), []);
@@ -57,14 +57,14 @@ describe("imports", () => {
     );
   });
 
-  test("nothing imports test, bench and scripts", () => {
+  test("rejects imports of test, bench and scripts from outside", () => {
     assert.equal(find("src/low/a.ts", 'import { x } from "../../test/x.js";').length, 1);
     assert.equal(find("scripts/a.ts", 'import { x } from "../bench/x.js";').length, 1);
     assert.equal(find("scripts/a.ts", 'import { x } from "../test/x.js";').length, 1);
     assert.deepEqual(find("bench/a.ts", 'import { x } from "./support/index.js";'), []);
   });
 
-  test("packages stay where they are named, and pure folders without Node's modules", () => {
+  test("restricts packages to their listed directories, and Node's modules to impure directories", () => {
     assert.equal(find("src/high/a.ts", 'import yaml from "yaml/sub";').length, 1);
     assert.deepEqual(find("src/low/a.ts", 'import yaml from "yaml/sub";'), []);
     assert.equal(find("src/core/a.ts", 'import fs from "node:fs";').length, 1);
@@ -73,13 +73,13 @@ describe("imports", () => {
   });
 });
 
-describe("rooms", () => {
+describe("layers", () => {
   const order = { low: ["ground", "first"] };
   const find = (path: string, text: string): string[] => roomFindings(file(path, text), order);
 
-  test("the repository's imports run downwards", () => assert.deepEqual(roomFindings(tree, roomOrder), []));
+  test("the repository imports only from lower layers", () => assert.deepEqual(roomFindings(tree, roomOrder), []));
 
-  test("an import that climbs is found, as is a room without a place", () => {
+  test("detects an import from a higher layer, and an unlisted layer", () => {
     assert.equal(find("src/low/ground/a.ts", 'import type { B } from "../first/b.js";').length, 1);
     assert.equal(find("src/low/first/a.ts", 'import { b } from "../b.js";').length, 1);
     assert.equal(find("src/low/attic/a.ts", "").length, 1);
@@ -106,7 +106,7 @@ describe("cycles", () => {
       "src/low/a.ts": 'import type { B } from "../high/index.js";',
       "src/high/b.ts": 'import { a } from "../low/index.js";',
     });
-    assert.deepEqual(cycleFindings(folders, table), ["cycle between folders: low → high → low"]);
+    assert.deepEqual(cycleFindings(folders, table), ["cycle between directories: low → high → low"]);
   });
 });
 
@@ -119,12 +119,12 @@ interface Example {
 const path = "src/low/a.ts";
 
 const examples: Readonly<Record<string, Example>> = {
-  "code that the docs name is there": {
+  "code named in the docs exists": {
     rule: rules.namedCodeFindings,
     bad: [file("docs/a.md", "`src/low/b.ts`"), treeOf({ "docs/a.md": "`A.#c`", [path]: "class A { #b() {} }" })],
     good: [treeOf({ "docs/a.md": "`src/low/`, `A.#b`, `a.b`", [path]: "class A { #b() {} }" })],
   },
-  "files open with their contract": {
+  "source files start with a header comment": {
     rule: rules.openingFindings,
     bad: [file(path, "const a = 1;"), file("native/core/src/a.rs", "use std;")],
     good: [file(path, "/** a */"), file("native/core/src/a.rs", "//! a"), file("test/a.ts", "const a = 1;")],
@@ -142,7 +142,7 @@ const examples: Readonly<Record<string, Example>> = {
     bad: [file("src/raft/a.ts", "async function a() {}"), file("src/raft/a.ts", "let a: Promise<void>;")],
     good: [file("src/raft/a.ts", "this.#async = config.asyncStorageWrites; // async"), file(path, "await a();")],
   },
-  "assertions that compare show the values": {
+  "assertions that compare values report them": {
     rule: rules.assertionFindings,
     bad: [file(path, 'assert(a === b, "gap");'), file(path, 'assert(\n  c !== null && a <= b,\n  "gap",\n);')],
     good: [
@@ -150,7 +150,7 @@ const examples: Readonly<Record<string, Example>> = {
       file("src/low/a.test.ts", 'assert(a === b, "gap");'),
     ],
   },
-  "the environment is read in bin/": {
+  "the environment is read only in bin/": {
     rule: rules.environmentFindings,
     bad: [file(path, "const a = process.env.A;")],
     good: [
@@ -159,7 +159,7 @@ const examples: Readonly<Record<string, Example>> = {
       file("src/low/a.test.ts", "process.env"),
     ],
   },
-  "nothing of one machine": {
+  "no machine-specific paths or registries": {
     rule: rules.machineFindings,
     bad: [
       file("a.md", `see ${"/wo"}rk/x`),
@@ -168,12 +168,12 @@ const examples: Readonly<Record<string, Example>> = {
     ],
     good: [file("a.md", "src/work/a, $HOME/root/x and a.work/b"), file("package-lock.json", '"integrity": "sha512"')],
   },
-  "a TODO names its issue": {
+  "a TODO references an issue": {
     rule: rules.todoFindings,
     bad: [file(path, `// ${"TO"}DO later`)],
     good: [file(path, `// ${"TO"}DO(#4): watch`)],
   },
-  "the layout": {
+  "top-level layout": {
     rule: rules.layoutFindings,
     bad: [file("lib/a.ts", ""), file("notes.txt", "")],
     good: [file(path, ""), file(".ci/run", "")],
@@ -187,8 +187,8 @@ const examples: Readonly<Record<string, Example>> = {
 
 for (const [name, { rule, bad, good }] of Object.entries(examples)) {
   describe(name, () => {
-    test("the repository keeps to it", () => assert.deepEqual(rule(tree), []));
-    test("the rule finds what it is for", () => {
+    test("the repository follows the rule", () => assert.deepEqual(rule(tree), []));
+    test("the rule detects violations", () => {
       for (const [i, one] of bad.entries()) assert.equal(rule(one).length, 1, `bad example ${i}`);
       for (const [i, one] of good.entries()) assert.deepEqual(rule(one), [], `good example ${i}`);
     });
@@ -215,7 +215,7 @@ describe("lint and compiler", () => {
     return stdout + stderr;
   };
 
-  test("find what they are for", () => {
+  test("detect the sample mistakes", () => {
     mkdirSync(join(folder, "src", "raft"), { recursive: true });
     const options = JSON.parse(readFileSync(join(packageRoot(), "tsconfig.json"), "utf8")) as {
       compilerOptions: object;
@@ -235,11 +235,11 @@ describe("lint and compiler", () => {
 });
 
 describe("options", () => {
-  test("those of the server are read, or say that they are not", () => {
+  test("every server option is either read or marked as having no effect", () => {
     assert.deepEqual(rules.optionFindings(tree, options), []);
   });
 
-  test("the rule finds what it is for", () => {
+  test("the rule detects violations", () => {
     const code = file(path, "config.maxTxnOps; // config.maxWals");
     assert.deepEqual(rules.optionFindings(code, { "max-txn-ops": {}, "max-wals": { noEffect: "reason" } }), []);
     assert.equal(rules.optionFindings(code, { "max-txn-ops": { noEffect: "reason" } }).length, 1);
@@ -252,7 +252,7 @@ describe("commands", () => {
     bin: Record<string, string>;
   };
   for (const [name, command] of Object.entries(manifest.bin)) {
-    test(`${name} has its run bit and runs anywhere with an empty environment`, () => {
+    test(`${name} is executable and runs from any directory with an empty environment`, () => {
       const path = join(packageRoot(), command);
       assert.equal(statSync(path).mode & 0o111, 0o111);
       const version = name === "etcd" ? "--version" : "version";

@@ -67,7 +67,8 @@ function choose(options: BenchOptions, h2load: boolean): Scenario[] {
   const scenarios = members === 1 ? serverScenarios : clusterScenarios;
   const others = members === 1 ? ["wal", "content", ...namesOf(serverTrials)] : namesOf(clusterTrials);
   const known = [...namesOf(scenarios), ...others];
-  for (const name of only) if (!known.includes(name)) throw new Error(`--only: ${name} is none of ${known.join(", ")}`);
+  for (const name of only)
+    if (!known.includes(name)) throw new Error(`--only: unknown name ${name}; expected one of ${known.join(", ")}`);
   return scenarios.filter(
     ({ name, generator }) => (only.length === 0 || only.includes(name)) && (generator !== "h2load" || h2load),
   );
@@ -106,16 +107,18 @@ async function runTrials<S extends Subject>(
 }
 
 function printHead(options: BenchOptions, machine: Machine, h2load: string | null): void {
-  console.log(`etcd-ts against etcd ${etcdVersion}, ${new Date().toISOString()}`);
+  console.log(`etcd-ts vs. etcd ${etcdVersion}, ${new Date().toISOString()}`);
   const { cpu, cores, memoryGiB, kernel, node, fileSystem, loadAverage } = machine;
   console.log(`${cpu}, ${cores} cores, ${memoryGiB} GiB, Linux ${kernel}, Node ${node}, ${fileSystem}`);
-  console.log(`load average before: ${loadAverage.toFixed(2)}`);
+  console.log(`initial load average: ${loadAverage.toFixed(2)}`);
   if (options.members > 1) console.log(`clusters of ${options.members} members, all on this machine`);
   const { turns, warmupMs, measureMs, keys, valueBytes, seed } = options;
-  console.log(`seed ${seed}; ${turns} turns of ${measureMs} ms after ${warmupMs} ms; ${keys} keys, ${valueBytes} B`);
+  console.log(
+    `seed ${seed}; ${turns} runs of ${measureMs} ms after ${warmupMs} ms of warm-up; ${keys} keys, ${valueBytes} B values`,
+  );
   console.log(`generators: load (native/loadgen); h2load: ${h2load ?? "not installed"}; autocannon`);
   console.log(`fio: ${toolVersion("fio") ?? "not installed"}`);
-  if (isMemoryFileSystem(options.folder)) console.log(`${options.folder} is in memory: disk figures mean nothing`);
+  if (isMemoryFileSystem(options.folder)) console.log(`${options.folder} is in memory: disk results are meaningless`);
   console.log();
 }
 
@@ -124,7 +127,7 @@ export async function compare(options: BenchOptions): Promise<Report> {
   const h2load = toolVersion("h2load");
   const chosen = choose(options, h2load !== null);
   const cached = await etcdBinaries();
-  if (cached.kind === "skipped") throw new Error(`the real etcd cannot be built: ${cached.reason}`);
+  if (cached.kind === "skipped") throw new Error(`cannot build etcd: ${cached.reason}`);
   const contestants: Record<Side, Contestant> = {
     ours: { name: "ours", command: ourCommand() },
     etcd: { name: "etcd", command: [cached.binaries.etcd] },
@@ -144,12 +147,12 @@ export async function compare(options: BenchOptions): Promise<Report> {
   try {
     for (let turn = 0; turn < options.turns; turn++) {
       if (isChosen("wal")) {
-        progress("the log alone");
+        progress("WAL microbenchmark");
         wal.push(await measureWal(walBench, options));
       }
       const order: Side[] = turn % 2 === 0 ? ["ours", "etcd"] : ["etcd", "ours"];
       for (const side of isChosen("content") ? order : []) {
-        progress(`${side}: start and memory`);
+        progress(`${side}: startup time and memory`);
         content[side].push(await measureContent(contestants[side], options, tools));
       }
       for (const side of chosen.length > 0 ? order : []) {
@@ -246,7 +249,7 @@ function plot(machine: Machine, chosen: readonly Scenario[], turns: Turns): void
       etcd: mergedLatency(turns.etcd, scenario),
     }));
   if (panels.length === 0) return;
-  draw("latency.svg", drawLatencies(panels, `${captionOf(machine)}; all turns together`));
+  draw("latency.svg", drawLatencies(panels, `${captionOf(machine)}; all runs combined`));
 }
 
 const captionOf = ({ cpu, cores, fileSystem }: Machine): string => `${cpu}, ${cores} cores, ${fileSystem}`;

@@ -9,19 +9,19 @@ function growing(change: (minute: number) => Partial<SoakReading>, young = flat)
   return flatness(readings, [young]).flatMap(({ goal, met }) => (met ? [] : [goal.split(":")[0]!]));
 }
 
-test("a warm-up and a slow minute are flat; a slow leak is not", () => {
+test("tolerates a warm-up and one slow minute, but detects a slow leak", () => {
   assert.deepEqual(
     growing((minute) => ({ disk: Math.min(500, 50 * minute), p99: minute === 58 ? 500 : 5 })),
     [],
   );
   assert.deepEqual(
     growing((minute) => ({ memory: 100 + minute / 3, files: 45 + Math.floor(minute / 30) })),
-    ["memory not backed by files, MiB", "open files"],
+    ["anonymous memory, MiB", "open files"],
   );
 });
 
-test("writes that become slower have grown only if a young server's are not as slow", () => {
+test("reports slower writes only if a fresh server is not equally slow", () => {
   const slower = (minute: number): Partial<SoakReading> => ({ p50: minute < 50 ? 1 : 2 });
-  assert.deepEqual(growing(slower), ["writes' p50, ms"]);
+  assert.deepEqual(growing(slower), ["write p50, ms"]);
   assert.deepEqual(growing(slower, { ...flat, p50: 2 }), []);
 });

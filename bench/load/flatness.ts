@@ -4,11 +4,11 @@ import type { Verdict } from "./summary.js";
 
 /** What is read, and by how much it may grow: latencies differ from minute to minute with the disk. */
 export const soakFigures = {
-  memory: { title: "memory not backed by files, MiB", growthMax: 1.1, isTime: false },
+  memory: { title: "anonymous memory, MiB", growthMax: 1.1, isTime: false },
   files: { title: "open files", growthMax: 1, isTime: false },
-  disk: { title: "data folder, MiB", growthMax: 1.1, isTime: false },
-  p50: { title: "writes' p50, ms", growthMax: 1.5, isTime: true },
-  p99: { title: "writes' p99, ms", growthMax: 1.5, isTime: true },
+  disk: { title: "data directory, MiB", growthMax: 1.1, isTime: false },
+  p50: { title: "write p50, ms", growthMax: 1.5, isTime: true },
+  p99: { title: "write p99, ms", growthMax: 1.5, isTime: true },
 } as const;
 export type SoakReading = Readonly<Record<keyof typeof soakFigures, number>>;
 
@@ -22,7 +22,7 @@ export function flatness(readings: readonly SoakReading[], young: readonly SoakR
   return Object.entries(soakFigures).map(([name, { title, growthMax, isTime }]) => {
     const of = (part: readonly SoakReading[]): number => median(part.map((one) => one[name as keyof SoakReading]));
     const value = of(readings.slice(-sixth)) / of(isTime ? young.slice(-sixth) : readings.slice(from, from + sixth));
-    const goal = `${title}: at the end, times ${isTime ? "a young server's" : "what it was early"} (at most)`;
+    const goal = `${title}: final value relative to ${isTime ? "a fresh server" : "the early value"} (at most)`;
     return { goal, value, limit: growthMax, aim: null, met: value <= growthMax };
   });
 }

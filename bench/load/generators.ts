@@ -124,7 +124,7 @@ export async function runH2load(target: Target, settings: LoadSettings): Promise
   const text = await output("h2load", [...shape, ...headers, `--log-file=${log}`, url], seconds * 1000 + graceMs);
   const cpu = cpuSecondsOf(target) - before;
   const counts = /requests: \d+ total, (\d+) started, \d+ done, (\d+) succeeded, (\d+) failed/.exec(text);
-  if (counts === null) throw new Error(`h2load said:\n${text}`);
+  if (counts === null) throw new Error(`unexpected h2load output:\n${text}`);
   const [started, completed, failed] = counts.slice(1).map(Number) as [number, number, number];
   return {
     requestsPerSecond: completed / seconds,

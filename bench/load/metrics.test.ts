@@ -17,7 +17,7 @@ t_count{To="b"} 1
 time 3
 `;
 
-test("a histogram's labels are added up, and names that begin alike are others", () => {
+test("sums a histogram over its labels and matches metric names exactly", () => {
   const metrics = new Metrics(text(3, 4));
   assert.deepEqual(metrics.histogram("t"), {
     count: 5,
@@ -32,7 +32,7 @@ test("a histogram's labels are added up, and names that begin alike are others",
   assert.ok(Number.isNaN(metrics.value("ti")));
 });
 
-test("quantiles lie between bounds as Prometheus has them", () => {
+test("interpolates quantiles within buckets as Prometheus does", () => {
   const during = between(new Metrics(text(3, 4)).histogram("t"), new Metrics(text(7, 12)).histogram("t"));
   assert.equal(during.count, 8);
   assert.equal(shareWithin(during, 0.001), 0.5);
@@ -41,7 +41,7 @@ test("quantiles lie between bounds as Prometheus has them", () => {
   assert.ok(Number.isNaN(quantile({ count: 0, sum: 0, buckets: [] }, 0.99)));
 });
 
-test("what lies beyond the last bound is as large as that bound at least", () => {
+test("returns the last finite bound for a quantile in the +Inf bucket", () => {
   const beyond = {
     count: 1,
     sum: 9,

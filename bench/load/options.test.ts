@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { readOptions } from "./options.js";
 
-test("endpoints, members and the grid are read", () => {
+test("parses endpoints, members and the grid", () => {
   const { endpoints, yes, members } = readOptions(["--endpoints", "a:1,b:2", "--yes"])!;
   assert.deepEqual([endpoints, yes, members], [["a:1", "b:2"], true, 1]);
   assert.deepEqual(readOptions(["--tune", "--heartbeats", "10,20"])!.grid.heartbeats, [10, 20]);
@@ -11,12 +11,12 @@ test("endpoints, members and the grid are read", () => {
   assert.equal(readOptions(["--help"]), undefined);
 });
 
-test("what makes no sense is refused by name", () => {
+test("rejects invalid options with an error that names them", () => {
   const refused = (message: RegExp, ...args: string[]): void => assert.throws(() => readOptions(args), message);
   refused(/--members: 0 is not/, "--members", "0");
   refused(/--members: 2.5 is not a whole number/, "--members", "2.5");
   refused(/--heartbeats: x is not/, "--tune", "--heartbeats", "10,x");
-  refused(/--endpoints: nothing/, "--endpoints", "");
+  refused(/--endpoints must not be empty/, "--endpoints", "");
   refused(/--endpoints and --members/, "--endpoints", "a:1", "--members", "3");
   refused(/--kubernetes and --only/, "--kubernetes", "--only", "wal");
   refused(/nosuch/, "--nosuch");

@@ -44,27 +44,27 @@ export interface BenchOptions {
 }
 
 export const usage = `npm run bench -- [options]
-  --quick           one short turn, under 90 s: to see that it works, not for figures
-  --members N       clusters of N members (default 1: one server)
-  --endpoints A,B   loads a running cluster, of ours or of etcd, instead: host:port of its members
-  --yes             though that cluster holds other data
-  --tune            instead: clusters of ours over a grid of options, about 6 minutes; the grid is
+  --quick           one short run (under 90 s), as a smoke test; its results are not meaningful
+  --members N       number of members per cluster (default 1: a single server)
+  --endpoints A,B   load an existing etcd-ts or etcd cluster instead; give the host:port of its members
+  --yes             load that cluster even if it holds other data
+  --tune            instead, run etcd-ts clusters over a grid of options (about 6 minutes); the default grid is
                     --heartbeats 100,300 --elections 500,1000,3000 --snapshot-counts 10000,100000
-  --kubernetes      instead: what a kube-apiserver asks for clusters of 1,000 nodes and more, until a server is too
-                    slow; one turn, under 10 minutes
-  --page            all figures of docs/benchmarks.md, which are written there; a quarter of an hour. With --kubernetes
-                    those of that alone
-  --turns N         turns of both servers (default 3)
-  --seconds S       measured time of a scenario (default 4)
-  --warmup S        warm-up before it (default 1)
-  --keys N          different keys of puts (default 500000)
-  --content N       puts before start and memory are compared (default 100000)
-  --value N         bytes of a value (default 256)
-  --seed N          of the order of keys (default 1)
-  --folder PATH     where data folders are made: the disk to measure (default: the temporary folder)
-  --only A,B        scenarios and trials by name; "wal" is the log alone, "content" start and memory
-  --all             the trials, too: watches, leases, compaction, snapshot, kubernetes (a quarter of an hour a turn)
-  --scale F         of the trials' sizes (default 1; with --quick 0.1)`;
+  --kubernetes      instead, simulate a kube-apiserver's load for 1,000 nodes and more, until the server is too
+                    slow (one run, under 10 minutes)
+  --page            measure all results of docs/benchmarks.md and update it (about 15 minutes); with --kubernetes,
+                    update only the Kubernetes results
+  --turns N         number of runs of each server (default 3)
+  --seconds S       measurement time per scenario (default 4)
+  --warmup S        warm-up time per scenario (default 1)
+  --keys N          number of distinct keys to put (default 500000)
+  --content N       number of puts before startup time and memory are compared (default 100000)
+  --value N         value size in bytes (default 256)
+  --seed N          random seed for the order of keys (default 1)
+  --folder PATH     parent of the data directories, on the disk to measure (default: the temporary directory)
+  --only A,B        run only these scenarios and workloads; "wal" is the WAL alone, "content" startup and memory
+  --all             also run the workloads: watches, leases, compaction, snapshot, kubernetes (15 minutes per run)
+  --scale F         scale factor for the sizes of the workloads (default 1; with --quick 0.1)`;
 
 const defaults = { turns: 3, seconds: 4, warmup: 1, content: 100_000, scale: 1 };
 const quick = { turns: 1, seconds: 1.5, warmup: 0.5, content: 20_000, scale: 0.1 };
@@ -100,12 +100,12 @@ export function readOptions(args: readonly string[]): BenchOptions | undefined {
     },
   });
   if (values.help === true) return undefined;
-  if (values.endpoints === "") throw new Error("--endpoints: nothing to connect to");
+  if (values.endpoints === "") throw new Error("--endpoints must not be empty");
   if (values.endpoints !== undefined && values.members !== undefined) {
-    throw new Error("--endpoints and --members: a running cluster has the members that it has");
+    throw new Error("--endpoints and --members are mutually exclusive");
   }
   const kubernetes = values.kubernetes === true;
-  if (kubernetes && values.only !== undefined) throw new Error("--kubernetes and --only: one of them");
+  if (kubernetes && values.only !== undefined) throw new Error("--kubernetes and --only are mutually exclusive");
   const base = values.quick === true ? quick : defaults;
   const seconds = numberOf("seconds", values.seconds, base.seconds);
   return {
@@ -146,6 +146,6 @@ function numbersOf(name: string, text: string): number[] {
 
 function numberOf(name: string, text: string | undefined, otherwise: number): number {
   const value = text === undefined ? otherwise : Number(text);
-  if (!Number.isFinite(value) || value <= 0) throw new Error(`--${name}: ${text ?? ""} is not a number above 0`);
+  if (!Number.isFinite(value) || value <= 0) throw new Error(`--${name}: ${text ?? ""} is not a positive number`);
   return value;
 }

@@ -5,12 +5,12 @@ import { test } from "node:test";
 import { packageRoot } from "../../test/support/index.js";
 import { withFigures } from "./page.js";
 
-test("figures take the place of the former ones, and nothing else changes", () => {
+test("replaces the previous results and changes nothing else", () => {
   const page = readFileSync(join(packageRoot, "docs", "benchmarks.md"), "utf8");
   const once = withFigures(page, "| a |");
   assert.match(once, /figures: npm run bench -- --page -->\n\n\| a \|\n\n<!-- end of figures/);
   assert.equal(withFigures(withFigures(once, "| b |"), "| a |"), once);
   assert.equal(once.split("<!--")[0], page.split("<!--")[0]);
   assert.equal(once.split("end of figures -->")[1], page.split("end of figures -->")[1]);
-  assert.throws(() => withFigures("no marks", ""), /no place/);
+  assert.throws(() => withFigures("no marks", ""), /no markers/);
 });

@@ -24,12 +24,12 @@ const parts: readonly Part[] = [
     only: ["put-100x10", "put-1x1", "follower-100x10", "follower-1x1", "put-2k", "get-linearizable"],
   },
   {
-    title: "Three members without their leader",
+    title: "Leader failover with three members",
     members: 3,
     only: ["failover-kill", "failover-pause", "failover-stop"],
   },
-  { title: "A fourth member", members: 3, only: ["join"] },
-  { title: "Start, memory and the log alone", members: 1, only: ["content", "wal"] },
+  { title: "Adding a fourth member", members: 3, only: ["join"] },
+  { title: "Startup time, memory and WAL latency", members: 1, only: ["content", "wal"] },
   {
     title: "Watches, leases, compaction and snapshot",
     members: 1,
@@ -46,7 +46,7 @@ export function withFigures(text: string, figures: string, command = "npm run be
   const mark = `<!-- figures: ${command} -->`;
   const begin = text.indexOf(mark);
   const end = text.indexOf(endMark, begin);
-  if (begin < 0 || end < begin) throw new Error(`${path} has no place for figures`);
+  if (begin < 0 || end < begin) throw new Error(`${path} has no markers for the results`);
   return `${text.slice(0, begin + mark.length)}\n\n${figures}\n\n${text.slice(end)}`;
 }
 
@@ -60,7 +60,7 @@ function headOf(reports: readonly Report[], options: BenchOptions): string {
     `Node ${node}, ${fileSystem}`;
   if (options.kubernetes) return `${machineText}.`;
   return (
-    `${machineText}; one turn of ${options.measureMs / 1000} s a scenario, ` +
+    `${machineText}; one run of ${options.measureMs / 1000} s per scenario, ` +
     `values of ${options.valueBytes} bytes.${disturbed === null ? "" : ` The machine was busy: ${disturbed}.`}`
   );
 }

@@ -19,7 +19,7 @@ interface Rule {
 
 const rule = (stage: string, pattern: RegExp): Rule => ({ stage, pattern });
 
-const sleeping = "sleeping, being woken, event loop";
+const sleeping = "sleeping, wake-ups, event loop";
 const waking = rule("waking another thread", /napi_call_threadsafe_function|eventfd_write|uv_async_send/);
 
 /** Of threads without JavaScript. */
@@ -27,11 +27,11 @@ const nativeRules: readonly Rule[] = [
   waking,
   rule("disk: sync", /ext4_sync_file|do_fsync|fdatasync|msync/),
   rule("disk: write", /pwrite|writev \(|vfs_writev|__GI___writev/),
-  rule("LMDB's tree", /mdb_|WriteWorker/),
+  rule("LMDB B-tree", /mdb_|WriteWorker/),
   rule("sockets: send", /sys_sendto|sock_sendmsg|__send /),
   rule("sockets: receive", /sys_recvfrom|__libc_recv/),
   rule(sleeping, /epoll_wait|epoll_pwait|futex|pthread_cond/),
-  rule("own code", /etcd_core::|etcd_addon|etcd-ts-native/),
+  rule("etcd-ts native code", /etcd_core::|etcd_addon|etcd-ts-native/),
   rule("garbage collection, compiling", /v8::/),
 ];
 
@@ -40,11 +40,11 @@ const engineRules: readonly Rule[] = [rule("garbage collection", /Heap::CollectG
 
 /** By the source file of the innermost JavaScript frame: natives count for who calls them. */
 const folderRules: readonly Rule[] = [
-  rule("dispatch and check calls", /src\/api\/|src\/proto\//),
+  rule("dispatch and validate calls", /src\/api\/|src\/proto\//),
   rule("edge: drain", /src\/platform\/native\/(edge|call-batch)/),
-  rule("replies: write and hand over", /src\/platform\/native\/reply-batch|src\/apply\/response/),
+  rule("replies: encode and send", /src\/platform\/native\/reply-batch|src\/apply\/response/),
   rule("mailboxes", /src\/platform\/native\/mailbox|src\/apply\/messages|src\/server\/requests\/apply-client/),
-  rule("WAL: records and hand over", /src\/storage\/wal|src\/platform\/native\/wal/),
+  rule("WAL: encode and submit records", /src\/storage\/wal|src\/platform\/native\/wal/),
   rule("Raft", /src\/raft\//),
   rule("proposals, waiters, Ready loop", /src\/server\//),
   rule("apply: entries and requests", /src\/apply\//),
@@ -84,7 +84,7 @@ export async function readStages(perfData: string): Promise<ThreadStages[]> {
   }
   note();
   const code = await ended;
-  if (code !== 0 || threads.size === 0) throw new Error(`perf script ended with ${code}: ${said}`);
+  if (code !== 0 || threads.size === 0) throw new Error(`perf script exited with code ${code}: ${said}`);
   return [...threads].map(([thread, { samples, stages }]) => ({ id: thread, samples, stages }));
 }
 

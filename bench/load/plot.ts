@@ -82,7 +82,7 @@ function drawTimes(curves: readonly Curve[]): string {
     ...Array.from({ length: to - from + 1 }, (_, i) => verticalLine(x(from + i), inner.height, `${from + i}`)),
     ...[0, 0.5, 1].map((share) => horizontalLine(y(share * top), inner.width, `${share * top}`)),
   ];
-  return frame(curves[0]!.title, "seconds; puts a second", `${grid.join("")}${lines(curves, x, y)}`);
+  return frame(curves[0]!.title, "time in seconds (x), puts per second (y)", `${grid.join("")}${lines(curves, x, y)}`);
 }
 
 /** From zero on, so that what grows is seen as much as it grows. */
@@ -130,7 +130,7 @@ function drawSizes(curves: readonly Curve[]): string {
       horizontalLine(y(10 ** (low + i)), inner.width, powerOfMs(low + i)),
     ),
   ];
-  return frame(curves[0]!.title, "nodes; p99 of a write", `${grid.join("")}${lines(curves, x, y)}`);
+  return frame(curves[0]!.title, "nodes (x), write p99 (y)", `${grid.join("")}${lines(curves, x, y)}`);
 }
 
 function drawPanel({ title, ours, etcd }: Panel): string {
@@ -157,7 +157,7 @@ function drawPanel({ title, ours, etcd }: Panel): string {
       horizontalLine(y(10 ** (low + i)), inner.width, powerOfMs(low + i)),
     ),
   ];
-  return frame(title, "percentile of the latencies", `${grid.join("")}${curve("etcd", etcd)}${curve("ours", ours)}`);
+  return frame(title, "latency percentile", `${grid.join("")}${curve("etcd", etcd)}${curve("ours", ours)}`);
 }
 
 /** A panel's title, legend and axis around its curves. */

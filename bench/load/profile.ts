@@ -21,10 +21,10 @@ import { rangeKey } from "./subject.js";
 const usage = `npm run profile -- [options]
   --call put|range|serializable   (default put)
   --connections N --streams N     (default 100, 10)
-  --rate N                        requests a second offered; 0: the closed loop (default)
-  --seconds S                     of each of the three loads (default 5)
-  --value N                       bytes of a value (default 256)
-  --functions N                   rows of the tables of functions (default 25)`;
+  --rate N                        offered requests per second; 0 means a closed loop (default)
+  --seconds S                     duration of each of the three loads (default 5)
+  --value N                       value size in bytes (default 256)
+  --functions N                   number of functions to list per thread (default 25)`;
 
 const text = { type: "string" } as const;
 const { values } = parseArgs({
@@ -99,7 +99,7 @@ async function profileThreads(load: string, settings: LoadSettings): Promise<voi
   try {
     const result = await runLoad(load, server, settings);
     printThreads(result, server.pid);
-    if (perf === null) console.log("perf is not installed: no stages\n");
+    if (perf === null) console.log("perf is not installed; skipping the breakdown by stage\n");
     else await profileStages(load, server, settings, result);
     await server.stop();
   } catch (error) {
@@ -113,8 +113,8 @@ function threadTitle({ id, name }: ThreadCpu, pid: number): string {
   const titles: Readonly<Record<string, string>> = {
     apply: "apply (JS)",
     http: "http (JS)",
-    node: "libuv's pool: LMDB's writes",
-    v8: "V8's helpers: GC, compiling",
+    node: "libuv pool: LMDB writes",
+    v8: "V8 helpers: GC, compilation",
     edge: "edge (Rust)",
     wal: "wal (Rust)",
     "wal-prepare": "wal-prepare (Rust): zeroing",
@@ -129,7 +129,7 @@ function printThreads(result: LoadResult, pid: number): void {
     sums.set(title, (sums.get(title) ?? 0) + thread.cpuNs / 1000 / result.completed);
   }
   const rows = [...sums].sort((a, b) => b[1] - a[1]).filter(([, us]) => us >= smallUs);
-  console.log(`${result.requestsPerSecond.toFixed(0)} req/s, ${result.cpuUs.toFixed(2)} µs CPU a request`);
+  console.log(`${result.requestsPerSecond.toFixed(0)} req/s, ${result.cpuUs.toFixed(2)} µs CPU per request`);
   console.log(`${table([["thread", "CPU µs"], ...rows.map(([name, us]) => [name, us.toFixed(2)])])}\n`);
 }
 
@@ -144,7 +144,7 @@ async function profileStages(load: string, server: Server, settings: LoadSetting
   perf.stderr.on("data", (chunk: Buffer) => (said += chunk.toString()));
   const ended = new Promise<number | null>((resolve) => perf.once("close", resolve));
   await runLoad(load, server, settings);
-  if ((await ended) !== 0) return console.log(`no stages: perf record failed:\n${said}`);
+  if ((await ended) !== 0) return console.log(`perf record failed; skipping the breakdown by stage:\n${said}`);
   const cpuUs = new Map(threads.threads.map(({ id, cpuNs }) => [id, cpuNs / 1000 / threads.completed]));
   const sums = new Map<string, Map<string, number>>();
   for (const { id, samples, stages } of await readStages(data)) {
@@ -175,12 +175,12 @@ async function profileFunctions(load: string, settings: LoadSettings): Promise<v
   const result = await runLoad(load, server, settings);
   await server.stop();
   const profiles = readProfiles(folder, Number(values.functions));
-  console.log(`functions, their own time, with --cpu-prof (${result.requestsPerSecond.toFixed(0)} req/s):`);
+  console.log(`self time by function, from --cpu-prof (${result.requestsPerSecond.toFixed(0)} req/s):`);
   for (const { thread, busySeconds, functions } of profiles) {
     if (thread === "http") continue;
     const rows = functions.map(({ name, place, share }) => [name, (share * 100).toFixed(1), `  ${place}`]);
     console.log(`\n${thread}, ${busySeconds.toFixed(1)} s busy`);
-    console.log(table([["function", "%", ""], ...rows]));
+    console.log(table([["function", "self time, %", "location"], ...rows]));
   }
 }
 

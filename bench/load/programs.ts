@@ -22,8 +22,8 @@ export function buildExamples(names: readonly string[]): string[] {
     env: { ...process.env, CARGO_TARGET_DIR: target, PATH: `${process.env["PATH"] ?? ""}${delimiter}${cargoBin}` },
     stdio: ["ignore", 2, 2],
   });
-  if (error !== undefined) throw new Error(`cargo, which builds the load generator: ${error.message}`);
-  if (status !== 0) throw new Error("the build of the load generator failed, see above");
+  if (error !== undefined) throw new Error(`failed to run cargo to build the load generator: ${error.message}`);
+  if (status !== 0) throw new Error("failed to build the load generator; see the output above");
   return names.map((name) => join(target, "release", name === "load" ? "" : "examples", name));
 }
 
@@ -39,7 +39,7 @@ export function toolVersion(name: string): string | null {
 /** The CLI of an npm package of ours. */
 export function packageBin(name: string): string {
   const path = join(packageRoot(), "node_modules", ".bin", name);
-  if (!existsSync(path)) throw new Error(`${path} is missing: npm ci`);
+  if (!existsSync(path)) throw new Error(`${path} is missing; run npm ci`);
   return path;
 }
 

@@ -31,7 +31,22 @@ const both = (ours: number, etcd: number, digits: number): string[] => [
 ];
 
 export function scenarioRows(summaries: readonly ScenarioSummary[]): Rows {
-  const head = ["", "req/s", "etcd", "", "CPU µs", "etcd", "", "mean ms", "etcd", "", "p50", "etcd", "p99", "etcd"];
+  const head = [
+    "scenario",
+    "etcd-ts req/s",
+    "etcd req/s",
+    "ratio",
+    "etcd-ts CPU µs",
+    "etcd CPU µs",
+    "ratio",
+    "etcd-ts mean ms",
+    "etcd mean ms",
+    "ratio",
+    "etcd-ts p50 ms",
+    "etcd p50 ms",
+    "etcd-ts p99 ms",
+    "etcd p99 ms",
+  ];
   const row = ({ scenario, ours, etcd }: ScenarioSummary): string[] => [
     scenario.title,
     ...both(ours.requestsPerSecond, etcd.requestsPerSecond, 0),
@@ -46,7 +61,7 @@ export function scenarioRows(summaries: readonly ScenarioSummary[]): Rows {
 export function serverRows({ ours, etcd }: Readonly<Record<Side, ServerSummary>>): Rows {
   const share = ({ fastFsyncShare }: ServerSummary): string => number(fastFsyncShare * 100, 2);
   return [
-    ["", "ours", "etcd"],
+    ["disk", "etcd-ts", "etcd"],
     ["WAL fsyncs within 1 ms at the offered rate, %", share(ours), share(etcd)],
   ];
 }
@@ -57,21 +72,26 @@ export function contentRows({ ours, etcd }: Readonly<Record<Side, ContentTurn>>)
     ...both(pick(ours), pick(etcd), 0),
   ];
   return [
-    ["start and memory at equal content", "ours", "etcd", ""],
-    row("start on an empty folder, ms", (server) => server.startMs),
-    row("  resident then, MiB", (server) => server.fresh.total),
-    row("  not backed by files, MiB", (server) => server.fresh.anonymous),
+    ["startup time and memory with identical content", "etcd-ts", "etcd", "ratio"],
+    row("startup with an empty data directory, ms", (server) => server.startMs),
+    row("  resident memory, MiB", (server) => server.fresh.total),
+    row("  anonymous memory, MiB", (server) => server.fresh.anonymous),
     row("revision after the puts", (server) => server.revision),
-    row("  resident then, MiB", (server) => server.loaded.total),
-    row("  not backed by files, MiB", (server) => server.loaded.anonymous),
-    row("restart on that, ms", (server) => server.restartMs),
-    row("  resident then, MiB", (server) => server.restarted.total),
-    row("  not backed by files, MiB", (server) => server.restarted.anonymous),
+    row("  resident memory, MiB", (server) => server.loaded.total),
+    row("  anonymous memory, MiB", (server) => server.loaded.anonymous),
+    row("restart with that content, ms", (server) => server.restartMs),
+    row("  resident memory, MiB", (server) => server.restarted.total),
+    row("  anonymous memory, MiB", (server) => server.restarted.anonymous),
   ];
 }
 
 export function walRows(wal: WalSummary): Rows {
-  const names = { fio: "floor by fio", loop: "floor by a loop", rust: "log, seen in Rust", js: "log, seen in JS" };
+  const names = {
+    fio: "disk baseline (fio)",
+    loop: "disk baseline (write loop)",
+    rust: "WAL from Rust",
+    js: "WAL from JavaScript",
+  };
   const rows = Object.entries(names).map(([name, title]) => {
     const latency = wal[name as keyof WalSummary];
     return [title, number(latency?.p50 ?? Number.NaN, 0), number(latency?.p99 ?? Number.NaN, 0)];
@@ -87,7 +107,7 @@ export function verdictRows(verdicts: readonly Verdict[]): Rows {
     aim === null ? "" : String(aim),
     met ? "met" : "not met",
   ]);
-  return [["goal", "here", "limit", "aim", ""], ...rows];
+  return [["goal", "measured", "limit", "target", "status"], ...rows];
 }
 
 /** What else used the CPU meanwhile; figures of a busy machine are worth little. */
@@ -95,5 +115,7 @@ export function disturbance(summaries: readonly ScenarioSummary[], cores: number
   const shares = summaries.flatMap(({ ours, etcd }) => [ours, etcd]).map((side: Figures) => side.foreignCpu);
   const worst = Math.max(0, ...shares.filter((share) => Number.isFinite(share)));
   const share = (100 * worst) / cores;
-  return share < 8 ? null : `other processes used up to ${share.toFixed(0)} % of the CPU during a scenario: repeat it`;
+  return share < 8
+    ? null
+    : `other processes used up to ${share.toFixed(0)} % of the CPU during a scenario; repeat the measurement`;
 }

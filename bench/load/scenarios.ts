@@ -159,7 +159,9 @@ export async function measureChecked(
     (subject.isAlone && happened > (isPut ? result.succeededMax : 0))
   ) {
     const counted = `${result.succeededMin} … ${result.succeededMax}`;
-    throw new Error(`${subject.name}, ${each.title}: ${counted} counted, but ${happened} happened`);
+    throw new Error(
+      `${subject.name}, ${each.title}: counted ${counted} successful requests, but the revision increased by ${happened}`,
+    );
   }
   return result;
 }

@@ -97,7 +97,7 @@ for (const contestant of await contestantsOf(values.servers)) {
   const { name: side } = contestant;
   const [readings, young] = await Promise.all([
     soak(contestant, side, minutes),
-    delay((minutes - youngMinutes) * 60_000).then(() => soak(contestant, `${side}, young`, youngMinutes)),
+    delay((minutes - youngMinutes) * 60_000).then(() => soak(contestant, `${side}, fresh`, youngMinutes)),
   ]);
   for (const [name, { title }] of Object.entries(soakFigures)) {
     const points = readings.map((reading, i) => [i + 1, reading[name as keyof SoakReading]] as const);

@@ -84,13 +84,13 @@ export function verdicts(summaries: readonly ScenarioSummary[], turns: Turns, wa
   for (const { scenario, ours, etcd } of summaries) {
     const { title, goals } = scenario;
     if (goals.rate !== undefined) {
-      add(`${title}: req/s, times etcd's (at least)`, ours.requestsPerSecond / etcd.requestsPerSecond, goals.rate);
+      add(`${title}: req/s relative to etcd (at least)`, ours.requestsPerSecond / etcd.requestsPerSecond, goals.rate);
     }
     if (goals.cpu !== undefined) {
-      add(`${title}: CPU a request, times etcd's (at most)`, ours.cpuUs / etcd.cpuUs, goals.cpu);
+      add(`${title}: CPU per request relative to etcd (at most)`, ours.cpuUs / etcd.cpuUs, goals.cpu);
     }
     if (goals.mean !== undefined) {
-      add(`${title}: mean latency, times etcd's (at most)`, ours.latency!.mean / etcd.latency!.mean, goals.mean);
+      add(`${title}: mean latency relative to etcd (at most)`, ours.latency!.mean / etcd.latency!.mean, goals.mean);
     }
     if (goals.p99Ms !== undefined) add(`${title}: p99 in ms (NVMe budget, at most)`, ours.latency!.p99, goals.p99Ms);
     if (goals.fastFsyncs !== undefined) {
@@ -102,8 +102,8 @@ export function verdicts(summaries: readonly ScenarioSummary[], turns: Turns, wa
     for (const floor of ["fio", "loop"] as const) {
       const ratios = wal.length === 0 ? null : walRatios(wal, of, floor);
       if (ratios === null) continue;
-      add(`WAL seen in ${of}: p50, times the floor by ${floor} (at most)`, ratios.p50, { max: limit });
-      add(`WAL seen in ${of}: p99, times the floor by ${floor} (at most)`, ratios.p99, { max: limit });
+      add(`WAL from ${of}: p50 relative to the ${floor} baseline (at most)`, ratios.p50, { max: limit });
+      add(`WAL from ${of}: p99 relative to the ${floor} baseline (at most)`, ratios.p99, { max: limit });
     }
   }
   return found;

@@ -121,7 +121,7 @@ const readings: Readings = {};
 for (let turn = 0; turn < Number(values.turns); turn++) {
   if (wants("cost")) await cost(readings);
   if (wants("neighbours")) await withServer([], (server) => neighbours(server, readings));
-  process.stderr.write(`turn ${turn + 1} of ${values.turns}\n`);
+  process.stderr.write(`run ${turn + 1} of ${values.turns}\n`);
 }
 const medians = Object.entries(readings).map(([name, all]) => [name, median(all.map(({ value }) => value))]);
 process.stdout.write(`${JSON.stringify({ medians: Object.fromEntries(medians) as object, readings })}\n`);

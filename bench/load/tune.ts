@@ -61,7 +61,8 @@ async function measure(arena: Arena<ServerCluster>, { electionMs }: Setting): Pr
 
 export async function tune(options: BenchOptions): Promise<void> {
   const settings = settingsOf(options.grid);
-  if (settings.length === 0) throw new Error(`an election timeout must be ${heartbeatsMin} heartbeat intervals long`);
+  if (settings.length === 0)
+    throw new Error(`the election timeout must be at least ${heartbeatsMin} times the heartbeat interval`);
   const [program] = buildExamples(["load"]) as [string];
   const { cpu, cores, fileSystem } = describeMachine(options.folder);
   console.log(`${members} members on one machine: ${cpu}, ${cores} cores, ${fileSystem}\n`);
@@ -92,7 +93,15 @@ export async function tune(options: BenchOptions): Promise<void> {
 }
 
 function tuneTable(measured: readonly (Setting & Readings)[]): string {
-  const head = ["heartbeat, election ms", "snapshot-count", "puts/s", "p99 ms", "killed, ms", "silent, ms", "log MiB"];
+  const head = [
+    "heartbeat, election ms",
+    "snapshot-count",
+    "puts/s",
+    "p99 ms",
+    "outage after kill, ms",
+    "outage after pause, ms",
+    "WAL MiB",
+  ];
   const row = (each: Setting & Readings): string[] => [
     `${each.heartbeatMs}, ${each.electionMs}`,
     String(each.snapshotCount),

@@ -12,7 +12,8 @@ const entryBytes = 3900;
 const settleMs = 300;
 
 const [dir, milliseconds] = process.argv.slice(2);
-if (dir === undefined || milliseconds === undefined) throw new Error("wal-append <new folder> <milliseconds>");
+if (dir === undefined || milliseconds === undefined)
+  throw new Error("usage: wal-append <new directory> <milliseconds>");
 const data = new Uint8Array(entryBytes).fill(7);
 const histogram = newHistogram();
 let token = 0;

@@ -21,32 +21,32 @@ tests:
         eval_time: 18m
         exp_alerts:
           - exp_labels: { severity: warning, job: etcd-a, instance: "2" }
-            exp_annotations: { summary: "2 of etcd-a does not answer" }
+            exp_annotations: { summary: "2 of etcd-a is down" }
       - { alertname: EtcdNoQuorum, eval_time: 18m }
       - alertname: EtcdNoQuorum
         eval_time: 25m
         exp_alerts:
           - exp_labels: { severity: critical, job: etcd-a }
-            exp_annotations: { summary: "etcd-a has 1 members left, too few to take writes" }
+            exp_annotations: { summary: "etcd-a has lost quorum and cannot accept writes (members up: 1)" }
       - alertname: EtcdNoLeader
         eval_time: 25m
         exp_alerts:
           - exp_labels: { severity: critical, job: etcd-a, instance: "1" }
-            exp_annotations: { summary: "1 of etcd-a knows no leader" }
+            exp_annotations: { summary: "1 of etcd-a has no leader" }
       - alertname: EtcdDatabaseNearlyFull
         eval_time: 25m
         exp_alerts:
           - exp_labels: { severity: warning, job: etcd-b, instance: "1" }
             exp_annotations:
-              summary: "The database of 1 has 90% of its quota"
+              summary: "The database of 1 is at 90% of its quota"
               description: "Compact and defragment, or raise --quota-backend-bytes."
       - alertname: EtcdAlarm
         eval_time: 25m
         exp_alerts:
           - exp_labels: { severity: critical, job: etcd-b, alarm_type: NOSPACE }
             exp_annotations:
-              summary: "etcd-b has the alarm NOSPACE"
-              description: "With NOSPACE writes are refused; with CORRUPT members hold different data."
+              summary: "etcd-b has an active NOSPACE alarm"
+              description: "NOSPACE: writes are rejected. CORRUPT: the members' data is inconsistent."
       - { alertname: EtcdManyLeaderChanges, eval_time: 25m }
   - interval: 1m
     input_series:

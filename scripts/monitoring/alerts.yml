@@ -8,35 +8,35 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} does not answer"
+          summary: "{{ $labels.instance }} of {{ $labels.job }} is down"
 
       - alert: EtcdNoQuorum
         expr: sum by (job) (up{job=~".*etcd.*"}) <= count by (job) (up{job=~".*etcd.*"}) / 2
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.job }} has {{ $value }} members left, too few to take writes"
+          summary: "{{ $labels.job }} has lost quorum and cannot accept writes (members up: {{ $value }})"
 
       - alert: EtcdNoLeader
         expr: etcd_server_has_leader{job=~".*etcd.*"} == 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} knows no leader"
+          summary: "{{ $labels.instance }} of {{ $labels.job }} has no leader"
 
       - alert: EtcdManyLeaderChanges
         expr: max by (job) (increase(etcd_server_leader_changes_seen_total{job=~".*etcd.*"}[15m])) > 3
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }} has changed its leader {{ $value | printf "%.0f" }} times in 15 minutes'
-          description: "Look at the disks and the network between the members first."
+          description: "Check disk latency and the network between the members first."
 
       - alert: EtcdAlarm
         expr: max by (job, alarm_type) (etcd_debugging_server_alarms{job=~".*etcd.*"}) > 0
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.job }} has the alarm {{ $labels.alarm_type }}"
-          description: "With NOSPACE writes are refused; with CORRUPT members hold different data."
+          summary: "{{ $labels.job }} has an active {{ $labels.alarm_type }} alarm"
+          description: "NOSPACE: writes are rejected. CORRUPT: the members' data is inconsistent."
 
       - alert: EtcdDatabaseNearlyFull
         expr: >
@@ -45,7 +45,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "The database of {{ $labels.instance }} has {{ $value | humanizePercentage }} of its quota"
+          summary: "The database of {{ $labels.instance }} is at {{ $value | humanizePercentage }} of its quota"
           description: "Compact and defragment, or raise --quota-backend-bytes."
 
       - alert: EtcdDatabaseFullSoon
@@ -55,7 +55,7 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "The database of {{ $labels.instance }} reaches its quota within 12 hours if it goes on to grow like this"
+          summary: "The database of {{ $labels.instance }} will reach its quota within 12 hours at the current growth rate"
 
       - alert: EtcdDatabaseMostlyFree
         expr: >
@@ -65,8 +65,8 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "The {{ $value | humanize1024 }}B of {{ $labels.instance }}'s database are mostly free pages"
-          description: "etcdctl defrag gives the space back."
+          summary: "The database of {{ $labels.instance }} ({{ $value | humanize1024 }}B) consists mostly of free pages"
+          description: "Run etcdctl defrag to reclaim the space."
 
       - alert: EtcdSlowDisk
         expr: >
@@ -75,7 +75,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "One in a hundred writes of {{ $labels.instance }} waits {{ $value | humanizeDuration }} for the disk"
+          summary: "The 99th percentile WAL fsync latency of {{ $labels.instance }} is {{ $value | humanizeDuration }}"
 
       - alert: EtcdSlowCommits
         expr: >
@@ -84,7 +84,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "One in a hundred commits to the database of {{ $labels.instance }} takes {{ $value | humanizeDuration }}"
+          summary: "The 99th percentile backend commit latency of {{ $labels.instance }} is {{ $value | humanizeDuration }}"
 
       - alert: EtcdSlowCalls
         expr: >
@@ -93,8 +93,8 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "One in a hundred {{ $labels.grpc_method }} calls to {{ $labels.instance }} takes {{ $value | humanizeDuration }}"
-          description: "Only members with --metrics extensive tell these times."
+          summary: "The 99th percentile latency of {{ $labels.grpc_method }} calls to {{ $labels.instance }} is {{ $value | humanizeDuration }}"
+          description: "Only members with --metrics extensive report this latency."
 
       - alert: EtcdSlowMembers
         expr: >
@@ -103,14 +103,14 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "From {{ $labels.instance }} to member {{ $labels.To }} and back it takes {{ $value | humanizeDuration }}"
+          summary: "The 99th percentile round-trip time from {{ $labels.instance }} to member {{ $labels.To }} is {{ $value | humanizeDuration }}"
 
       - alert: EtcdProposalsFail
         expr: rate(etcd_server_proposals_failed_total{job=~".*etcd.*"}[5m]) > 0.1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} gives up {{ $value | humanize }} writes a second"
+          summary: "{{ $labels.instance }} has {{ $value | humanize }} failed proposals per second"
 
       - alert: EtcdApplyBehind
         expr: >
@@ -119,7 +119,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value }} writes still to apply"
+          summary: "{{ $labels.instance }} has {{ $value }} committed entries that are not yet applied"
 
       - alert: EtcdMemberBehind
         expr: >
@@ -128,7 +128,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} is {{ $value }} writes behind the others"
+          summary: "{{ $labels.instance }} is {{ $value }} entries behind its peers"
 
       - alert: EtcdCallsFail
         expr: >
@@ -167,4 +167,4 @@ groups:
         expr: etcd_tls_certificate_expiration_timestamp_seconds{job=~".*etcd.*"} - time() < 7 * 24 * 3600
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.file }} of {{ $labels.instance }} runs out in {{ $value | humanizeDuration }}"
+          summary: "{{ $labels.file }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"

@@ -33,7 +33,7 @@ function enumCode(type: protobuf.Enum): string {
   const name = nameOf(type);
   const values = Object.entries(type.values).map(([key, value]) => `${key}: ${value}`);
   return (
-    `/** Fields hold any number; these have names. */\nexport const ${name} = { ${values.join(", ")} } as const;\n` +
+    `/** Named values of this enum. A field may also hold any other number. */\nexport const ${name} = { ${values.join(", ")} } as const;\n` +
     `export const ${name}Descriptor: EnumDescriptor = /* @__PURE__ */ describeEnum("${fullNameOf(type)}", ${name});\n`
   );
 }

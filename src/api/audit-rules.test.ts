@@ -15,7 +15,7 @@ const shownOf = ({ methods, shapes }: EdgeAudit, name: string): string[] => {
   return shapes[method!.shape]!.map((part) => part.name);
 };
 
-test("no field has values, passwords or hashes", () => {
+test("never logs values, passwords or hashes", () => {
   assert.equal(rules(), null);
   const all = rules("--audit-log=/a")!;
   assert.ok(all.methods.every((method) => method !== null));
@@ -29,7 +29,7 @@ test("no field has values, passwords or hashes", () => {
   assert.equal(lease.kind, AuditKind.Id);
 });
 
-test("methods are named one by one or by their service", () => {
+test("selects methods individually or by service", () => {
   const some = rules("--audit-log=/a", "--audit-methods=KV/Put,Auth/*", "--audit-prefixes=a/,b")!;
   const names = some.methods.flatMap((method) => (method === null ? [] : [method.name]));
   assert.ok(names.includes("KV/Put") && names.includes("Auth/UserAdd") && !names.includes("KV/Range"));

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { debugVars } from "./debug-vars.js";
 
-test("the form of Go's expvar, a line for each variable", () => {
+test("uses the format of Go's expvar, with one line per variable", () => {
   const lines = debugVars(["etcd", "--name=a"], null).split("\n");
   assert.deepEqual([lines[0], ...lines.slice(-2)], ["{", "}", ""]);
   assert.deepEqual(

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { clientDescriptorsMax, DescriptorLimitError } from "./descriptors.js";
 
-test("150 descriptors are kept for the member itself, and with no more than those it does not start", () => {
+test("reserves 150 descriptors for the member, and fails to start if none are left", () => {
   assert.equal(clientDescriptorsMax(151), 1);
   assert.equal(clientDescriptorsMax(20_000), 19_850);
   assert.equal(clientDescriptorsMax(Infinity), Infinity);

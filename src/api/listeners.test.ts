@@ -11,7 +11,7 @@ const options = (clients: string, http = "", metrics = "") => ({
   clientSkipClientSanVerification: false,
 });
 
-test("a URL's scheme says how it is listened on", () => {
+test("a URL's scheme determines its transport and TLS mode", () => {
   assert.deepEqual(edgeListeners(options("http://[::1]:1,unix:///a/b,unix://c:5/d"), paths), [
     { address: { host: "::1", port: 1 }, grpc: true, httpSocketPath: "/http" },
     { address: { path: "/a/b" }, grpc: true, httpSocketPath: "/http" },
@@ -23,7 +23,7 @@ test("a URL's scheme says how it is listened on", () => {
   ]);
 });
 
-test("certificates of metrics' clients are asked for the host that they come from, unless that is turned off", () => {
+test("metrics listeners verify client certificate SANs unless that is disabled", () => {
   const checks = (clientSkipClientSanVerification: boolean): unknown[] =>
     edgeListeners({ ...options("http://a:1", "", "https://a:2"), clientSkipClientSanVerification }, paths).map(
       ({ checksHosts }) => checksHosts,
@@ -37,7 +37,7 @@ test("certificates of metrics' clients are asked for the host that they come fro
   );
 });
 
-test("an option says what is spoken on its URLs", () => {
+test("the option determines which protocols its URLs serve", () => {
   assert.deepEqual(edgeListeners(options("http://127.0.0.1:1", "unix:///b", "unix:///c,http://0.0.0.0:2"), paths), [
     { address: { host: "127.0.0.1", port: 1 }, grpc: true },
     { address: { path: "/b" }, grpc: false, httpSocketPath: "/http" },

@@ -58,7 +58,7 @@ function traceOf(method: string, request: Uint8Array, more: Partial<RequestStats
   return lines.map(([what, { operation, detail }]) => `${what}: ${String(operation)} ${String(detail)}`).join();
 }
 
-test("a call of more than 100 ms has etcd's trace", () => {
+test("logs etcd's trace line for a call that takes more than 100 ms", () => {
   const range6 = encodeRangeRequest({ key, rangeEnd: Buffer.from("z") });
   assert.equal(
     traceOf("Range", range6),
@@ -79,7 +79,7 @@ test("a call of more than 100 ms has etcd's trace", () => {
   assert.equal(traceOf("../Lease/LeaseGrant", new Uint8Array(0)), "");
 });
 
-test("a transaction's trace says whether it writes", () => {
+test("a transaction's trace reports whether it is read-only", () => {
   const of = (request: Uint8Array, more?: Partial<RequestStats>): string => traceOf("Txn", request, more);
   const writes = "info trace: transaction {read_only:false; response_revision:7; number_of_response:2; }";
   const others = "info trace: transaction {read_only:false; number_of_response:2; response_revision:7; }";
@@ -92,7 +92,7 @@ test("a transaction's trace says whether it writes", () => {
   assert.equal(of(encodeTxnRequest({ success: [range], failure: [range] })), reads);
 });
 
-test("of failures only reads are traced", () => {
+test("traces failed reads but not failed writes", () => {
   const failed = { responseBytes: 0, answer: noAnswer };
   assert.equal(
     traceOf("Range", encodeRangeRequest({ key }), failed),
@@ -121,7 +121,7 @@ test("a trace has etcd's fields, and no steps", () => {
   assert.deepEqual(rest, { operation: "put", detail, duration: "1.50025s", steps: [], step_count: 0 });
 });
 
-test("what is quick has no line, and what is no request of its method has none", () => {
+test("logs nothing for fast calls or malformed requests", () => {
   const path = "/etcdserverpb.KV/Put";
   const request = encodePutRequest({ key });
   const levels = (stats: Partial<RequestStats>, options?: { logsDebug: boolean; slowAfterMs: number }): string[] =>
@@ -134,7 +134,7 @@ test("what is quick has no line, and what is no request of its method has none",
   assert.deepEqual(levels({ milliseconds: 500, request: Buffer.from([0x0a, 9, 1]) }), []);
 });
 
-test("calls that have no line take nothing of what may be logged", () => {
+test("calls that are not logged do not use up the log sampling budget", () => {
   const request = encodePutRequest({ key });
   const calls = Array.from({ length: 1000 }, (_, i) => ({
     path: i < 999 ? "/etcdserverpb.Lease/LeaseGrant" : "/etcdserverpb.KV/Put",
@@ -146,7 +146,7 @@ test("calls that have no line take nothing of what may be logged", () => {
   );
 });
 
-test("a transaction that is there in part has all its ops and bytes counted", () => {
+test("counts all ops and bytes of a truncated transaction", () => {
   const whole = encodeTxnRequest({ success: [put, put], failure: [range] });
   const of = (request: Uint8Array, field2: number, messages3: number): unknown[] => {
     const facts = { answer: { ...answer, field2, messages3 }, requestBytes: whole.length, milliseconds: 301 };
@@ -158,14 +158,14 @@ test("a transaction that is there in part has all its ops and bytes counted", ()
   assert.deepEqual(of(whole.subarray(0, 9), 1, 2), [2, whole.length]);
 });
 
-test("a member on which everything is slow does not log everything, but at level debug", (t) => {
+test("samples the lines when every call is slow, except at debug level", (t) => {
   t.mock.method(performance, "now", () => 5);
   const slow = Array.from({ length: 5000 }, () => ({ path: "/etcdserverpb.Lease/LeaseGrant", milliseconds: 500 }));
   assert.equal(linesOf(slow).length, 149);
   assert.equal(linesOf(slow, { logsDebug: true, slowAfterMs: 300 }).length, 5000);
 });
 
-test("transactions within transactions, however deep, are shown down to a depth", () => {
+test("truncates deeply nested transactions in the logged request", () => {
   let request = encodeTxnRequest({ success: [put] });
   for (let depth = 0; depth < 1000; depth++) {
     const op = Buffer.concat([Buffer.from([0x22, ...varint(request.length)]), request]);

@@ -161,18 +161,18 @@ function callMessage(minAppliedIndex: number, callId: number, revision = 0): Uin
   return callsMessage(minAppliedIndex, callRecord(callId, 0, encodeRangeRequest({ key: Buffer.from("a"), revision })));
 }
 
-test("entries and reads of one wake-up are answered in one batch, and main hears how far apply is", async () => {
+test("responds to the entries and reads of one wake-up in one batch, and reports progress", async () => {
   const { inbox, loop, replies, progress, settle } = await drive();
   inbox.messages.push(callMessage(2, 50), entriesMessage(1, 3), callMessage(0, 51));
   loop.wake();
   loop.wake();
-  assert.ok(settle() <= 2, "one turn, and one that finds nothing");
+  assert.ok(settle() <= 2, "one turn for the work, and one that finds nothing to do");
   assert.deepEqual(replies.map(({ callId }) => callId).sort(), [1, 2, 3, 50, 51]);
   assert.equal(progress.appliedIndex, 3);
   assert.equal(progress.revision, 4);
 });
 
-test("main hears at once that a new leader's first entry is applied, and later of others", async () => {
+test("reports a new leader's first entry immediately, and defers progress for other entries", async () => {
   const { inbox, loop, progress, settle } = await drive();
   const applied = (message: Uint8Array): number => {
     inbox.messages.push(message);
@@ -186,7 +186,7 @@ test("main hears at once that a new leader's first entry is applied, and later o
   assert.equal(applied(entriesMessage(4, 1, 1, raftTerm + 1)), 3);
 });
 
-test("main hears behind which entry a lease was granted, however long it has heard of no progress", async () => {
+test("a lease event carries the preceding applied index, even if no progress was reported", async () => {
   const { rig, inbox, loop, leasesBehind, settle } = await drive();
   const grant = encodeInternalRaftRequest({ leaseGrant: { ID: 7n, TTL: 60 }, header: { ID: 3n } });
   const { appliedIndex } = rig.applier;
@@ -199,7 +199,7 @@ test("main hears behind which entry a lease was granted, however long it has hea
   assert.deepEqual(leasesBehind, [appliedIndex + 3]);
 });
 
-test("who asks whether main knows all up to an entry waits until main has been told of its lease", async () => {
+test("a barrier waits until the lease events of its entry have been sent to the main thread", async () => {
   const full = { value: true };
   const { rig, inbox, loop, leasesBehind, settle } = await drive(full);
   const grant = encodeInternalRaftRequest({ leaseGrant: { ID: 7n, TTL: 60 }, header: { ID: 3n } });
@@ -214,7 +214,7 @@ test("who asks whether main knows all up to an entry waits until main has been t
   assert.deepEqual([leasesBehind, rig.events], [[0], [{ type: "barrier", token: 9 }]]);
 });
 
-test("a message longer than the buffer is received all the same, and its buffer is not kept", async () => {
+test("receives a message larger than the buffer, and does not retain the enlarged buffer", async () => {
   const { inbox, loop, replies, settle } = await drive();
   inbox.messages.push(entriesMessage(1, 4, 1 << 20));
   loop.wake();
@@ -227,7 +227,7 @@ test("a message longer than the buffer is received all the same, and its buffer 
   assert.equal(inbox.bufferBytes, inboxBytesUsual);
 });
 
-test("progress that main's full mailbox refused is told again", async () => {
+test("resends progress that did not fit in the main thread's mailbox", async () => {
   const full = { value: true };
   const { inbox, loop, progress, settle } = await drive(full);
   inbox.messages.push(entriesMessage(1, 1));
@@ -241,7 +241,7 @@ test("progress that main's full mailbox refused is told again", async () => {
   assert.equal(progress.appliedIndex, 1);
 });
 
-test("a failure ends the loop and is told once", async () => {
+test("a failure stops the loop and is reported once", async () => {
   const { inbox, loop, failures, settle, progress } = await drive();
   inbox.messages.push(entriesMessage(5, 1), entriesMessage(1, 1));
   loop.wake();
@@ -254,7 +254,7 @@ test("a failure ends the loop and is told once", async () => {
   assert.equal(progress.appliedIndex, 0);
 });
 
-test("drain resolves when all that was received is applied", async () => {
+test("drain resolves when all received entries are applied", async () => {
   const { inbox, loop, rig, settle } = await drive();
   inbox.messages.push(entriesMessage(1, 2));
   const drained = loop.drain();
@@ -263,7 +263,7 @@ test("drain resolves when all that was received is applied", async () => {
   assert.equal(rig.applier.appliedIndex, 2);
 });
 
-test("a long delete goes on in slices: reads see the state before it, entries wait", async () => {
+test("a long delete runs in slices: reads see the previous state, and later entries wait", async () => {
   const { rig, inbox, loop, replies, settle, failures, step } = await drive();
   const keys = 3000;
   for (let i = 0; i < keys; i++) rig.follow({ put: { key: Buffer.from(`k${i}`), value: Buffer.from("v") } });
@@ -281,7 +281,7 @@ test("a long delete goes on in slices: reads see the state before it, entries wa
   assert.deepEqual(
     replies.map(({ callId }) => callId),
     [50],
-    "only the read has been answered",
+    "only the read has a response so far",
   );
   inbox.messages.push(callMessage(0, 52), entriesMessage(index + 3, 1));
   step();
@@ -312,7 +312,7 @@ test("a long delete goes on in slices: reads see the state before it, entries wa
   assert.deepEqual(failures, []);
 });
 
-test("while the disk makes no room for more entries, calls are answered", async () => {
+test("serves calls while the backend is too full for more entries", async () => {
   const { rig, inbox, loop, replies, settle } = await drive();
   let makeRoom = (): void => {};
   const room = new Promise<void>((resolve) => (makeRoom = resolve));
@@ -337,7 +337,7 @@ test("while the disk makes no room for more entries, calls are answered", async 
   );
 });
 
-test("a client that goes during its long transaction is not answered, and what it would have read is not read", async () => {
+test("skips the reads and the response of a long transaction whose client has disconnected", async () => {
   const { rig, inbox, loop, replies, settle, failures } = await drive();
   const keys = 3000;
   for (let i = 0; i < keys; i++) rig.follow({ put: { key: Buffer.from(`k${i}`) } });

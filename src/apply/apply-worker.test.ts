@@ -103,7 +103,7 @@ function put(index: number, key: string): EntryBatch {
   return EntryBatch.single({ term: 3, index, type: EntryType.Normal, data });
 }
 
-test("a worker applies, tells of its progress, stops, and starts again from its files", async (t) => {
+test("the worker applies entries, reports progress, stops, and restarts from its files", async (t) => {
   const directory = mkdtempSync(join(tmpdir(), "apply-worker-"));
   t.after(() => rmSync(directory, { recursive: true }));
   const backendPath = join(directory, "db");
@@ -138,7 +138,7 @@ test("a worker applies, tells of its progress, stops, and starts again from its 
   await again.stop();
 });
 
-test("an entry that cannot be applied is told as fatal", async (t) => {
+test("reports a fatal error for an entry that cannot be applied", async (t) => {
   const directory = mkdtempSync(join(tmpdir(), "apply-worker-"));
   t.after(() => rmSync(directory, { recursive: true }));
   const main = new Main(join(directory, "db"));
@@ -155,7 +155,7 @@ test("an entry that cannot be applied is told as fatal", async (t) => {
   main.close();
 });
 
-test("a backend that cannot be opened is told as fatal", async (t) => {
+test("reports a fatal error if the backend cannot be opened", async (t) => {
   const directory = mkdtempSync(join(tmpdir(), "apply-worker-"));
   t.after(() => rmSync(directory, { recursive: true }));
   writeFileSync(join(directory, "file"), "");

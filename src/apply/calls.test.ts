@@ -52,11 +52,11 @@ function rangeOf(reply: Reply): RangeResponse {
 
 const names = (response: RangeResponse): string[] => response.kvs.map((kv) => Buffer.from(kv.key).toString());
 
-test("a long range is read in slices at one revision while puts and short reads go on", async () => {
+test("a long range is read in slices at one revision while puts and short reads continue", async () => {
   const rig = await filledRig();
   const revision = rig.store.currentRevision;
   rig.accept(callRecord(1, rangeMethod, encodeRangeRequest(all)));
-  assert.deepEqual(rig.takeReplies(), [], "the first slice does not suffice");
+  assert.deepEqual(rig.takeReplies(), [], "the range does not fit in the first slice");
   assert.equal(rig.calls.pendingCalls, 1);
   rig.calls.beginTurn();
   rig.calls.work();
@@ -67,7 +67,7 @@ test("a long range is read in slices at one revision while puts and short reads 
     rig.calls.beginTurn();
     rig.accept(callRecord(100 + turns, rangeMethod, encodeRangeRequest({ key: Buffer.from("k000000") })));
     const [short] = rig.takeReplies();
-    assert.equal(short?.callId, 100 + turns, "a short read is answered in its own turn");
+    assert.equal(short?.callId, 100 + turns, "a short read is served in the turn in which it arrives");
     rig.calls.work();
   }
   assert.ok(turns > keyCount / 512, `${turns} turns`);
@@ -82,7 +82,7 @@ test("a long range is read in slices at one revision while puts and short reads 
 /** A range over all keys, with a put between its slices; how many they were, and its answer. */
 function inSlices(rig: Rig, form: RangeRequestInit): { turns: number; response: RangeResponse } {
   rig.accept(callRecord(1, rangeMethod, encodeRangeRequest({ ...all, ...form })));
-  assert.deepEqual(rig.takeReplies(), [], "the first slice does not suffice");
+  assert.deepEqual(rig.takeReplies(), [], "the range does not fit in the first slice");
   let turns = 1;
   for (rig.calls.beginTurn(), rig.calls.work(); rig.calls.hasWork; turns++) {
     rig.follow({ put: { key: Buffer.from("between"), value: Buffer.from("slices") } });
@@ -96,23 +96,33 @@ const descend = { sortOrder: SortOrder.DESCEND };
 /** Forms of a range over all keys, what comes of each, and how often 512 keys must be looked at at least. */
 const longForms: readonly { name: string; form: RangeRequestInit; kvs: number; turnsMin: number }[] = [
   { name: "keys only", form: { keysOnly: true }, kvs: keyCount, turnsMin: 5 },
-  { name: "a limit by value", form: { sortTarget: SortTarget.VALUE, ...descend, limit: 2 }, kvs: 2, turnsMin: 5 },
-  { name: "by creation", form: { sortTarget: SortTarget.CREATE, ...descend }, kvs: keyCount, turnsMin: 10 },
-  { name: "keys only, downwards", form: { keysOnly: true, ...descend }, kvs: keyCount, turnsMin: 10 },
-  { name: "a filter that one key passes", form: { minModRevision: keyCount + 1 }, kvs: 1, turnsMin: 5 },
-  { name: "a filter that none passes", form: { maxCreateRevision: 1, limit: 1 }, kvs: 0, turnsMin: 5 },
+  {
+    name: "sorted by value with a limit",
+    form: { sortTarget: SortTarget.VALUE, ...descend, limit: 2 },
+    kvs: 2,
+    turnsMin: 5,
+  },
+  {
+    name: "sorted by create revision",
+    form: { sortTarget: SortTarget.CREATE, ...descend },
+    kvs: keyCount,
+    turnsMin: 10,
+  },
+  { name: "keys only, descending", form: { keysOnly: true, ...descend }, kvs: keyCount, turnsMin: 10 },
+  { name: "a filter that matches one key", form: { minModRevision: keyCount + 1 }, kvs: 1, turnsMin: 5 },
+  { name: "a filter that matches no key", form: { maxCreateRevision: 1, limit: 1 }, kvs: 0, turnsMin: 5 },
 ];
 
 for (const { name, form, kvs, turnsMin } of longForms) {
-  test(`a long range goes in slices with puts between them: ${name}`, async () => {
+  test(`a long range is read in slices with puts in between: ${name}`, async () => {
     const { turns, response } = inSlices(await filledRig(), form);
     assert.ok(turns >= turnsMin, `${turns} turns`);
     assert.equal(response.kvs.length, kvs);
-    assert.equal(response.count, keyCount, "of the revision at which it began");
+    assert.equal(response.count, keyCount, "the count is for the revision at which the read started");
   });
 }
 
-test("counting takes no slices", async () => {
+test("counting keys at the current revision needs no extra slices", async () => {
   const rig = await filledRig();
   const rest = rangeOf(rig.range({ ...all, limit: 2 }));
   assert.deepEqual([rest.count, rest.kvs.length, rest.more], [keyCount, 2, true]);
@@ -120,7 +130,7 @@ test("counting takes no slices", async () => {
   assert.equal(rangeOf(rig.takeReplies()[0]!).count, keyCount);
 });
 
-test("what lived long ago is counted in slices, of many more keys", async () => {
+test("keys at an old revision are counted in slices, which are larger than those for reading", async () => {
   const keys = 30_000;
   const rig = await filledRig(1, keys);
   // The first key came with revision 2.
@@ -129,7 +139,7 @@ test("what lived long ago is counted in slices, of many more keys", async () => 
   assert.ok(turns >= 2 && turns <= 20, `${turns} turns`);
   assert.deepEqual([response.count, response.kvs.length], [revision - 1, 0]);
   const filtered = inSlices(rig, { countOnly: true, maxModRevision: 2, revision });
-  assert.equal(filtered.response.count, revision - 1, "the filters of records do not change the count");
+  assert.equal(filtered.response.count, revision - 1, "revision filters do not change the count");
   assert.ok(filtered.turns <= 20, `${filtered.turns} turns`);
 });
 
@@ -146,21 +156,21 @@ test("a long sorted range is merged in slices", async () => {
   assert.equal(created.more, true);
   assert.equal(created.count, keyCount);
   const ties = rangeOf(rig.range({ ...target, sortTarget: SortTarget.VERSION }));
-  assert.deepEqual(names(ties), names(ties).toSorted(), "ties keep the keys' order, across runs too");
+  assert.deepEqual(names(ties), names(ties).toSorted(), "ties stay in key order, even across sorted runs");
   const keysOnly = rangeOf(rig.range({ ...target, keysOnly: true, limit: 2 }));
   assert.deepEqual(names(keysOnly), ["k002999", "k002998"]);
   assert.equal(keysOnly.kvs[0]!.value.length, 0);
   assert.equal(keysOnly.kvs[0]!.version, 1);
 });
 
-test("an order of NONE by another target sorts the first limit + 1 keys only", async () => {
+test("sort order NONE with a non-key target sorts only the first limit + 1 keys", async () => {
   const rig = await filledRig();
   const response = rangeOf(rig.range({ ...all, sortTarget: SortTarget.VALUE, limit: 3 }));
   assert.deepEqual(names(response), ["k000003", "k000002", "k000001"]);
   assert.equal(response.more, true);
 });
 
-test("a long transaction of ranges is read in slices at the revision at which it began", async () => {
+test("a long read-only transaction is read in slices at its starting revision", async () => {
   const rig = await filledRig();
   const request = encodeTxnRequest({
     compare: [{ ...all, target: 0, result: 0, targetUnion: { case: "version", value: 1 } }],
@@ -187,7 +197,7 @@ test("a long transaction of ranges is read in slices at the revision at which it
   assert.equal(counted?.count, keyCount);
 });
 
-test("a read waits until its index is applied, and for no other read", async () => {
+test("a read waits until its index is applied, but not for other reads", async () => {
   const rig = await Rig.open();
   const request = encodeRangeRequest({ key: Buffer.from("a") });
   rig.accept(callRecord(3, rangeMethod, request), { minAppliedIndex: 3 });
@@ -210,7 +220,7 @@ test("a read waits until its index is applied, and for no other read", async () 
   assert.equal(rig.calls.pendingCalls, 0);
 });
 
-test("a turn answers a bounded number of calls; the others are kept and answered next", async () => {
+test("a turn serves a bounded number of calls and queues the rest", async () => {
   const rig = await Rig.open();
   rig.follow({ put: { key: Buffer.from("a") } });
   const request = encodeRangeRequest({ key: Buffer.from("a") });
@@ -227,7 +237,7 @@ test("a turn answers a bounded number of calls; the others are kept and answered
   assert.equal(rig.calls.pendingCalls, 0);
 });
 
-test("calls beyond the bound are refused, each once, and who is gone is not served behind its going", async () => {
+test("rejects each call over the queue limit once, and still honors cancellations", async () => {
   const rig = await filledRig(1, 20);
   rig.calls.beginTurn();
   const short = encodeRangeRequest({ key: Buffer.from("a") });
@@ -243,19 +253,19 @@ test("calls beyond the bound are refused, each once, and who is gone is not serv
       refused.push(reply.callId);
     }
   }
-  assert.ok(refused.length > 10 && refused.length < 20, `${refused.length} refused`);
+  assert.ok(refused.length > 10 && refused.length < 20, `${refused.length} rejected`);
   rig.accept(callRecord(1001, 0, new Uint8Array(0), CallKind.Cancel));
   assert.deepEqual(rig.finishReads(), []);
   assert.equal(rig.calls.pendingCalls + refused.length, 80);
 });
 
-test("main's own questions are answered however much waits: nobody would hear of a refusal", async () => {
+test("never rejects the main thread's internal calls, even when the queue is full", async () => {
   const rig = await Rig.open();
   const wait = (bytes: number): void =>
     rig.accept(callRecord(1, rangeMethod, encodeRangeRequest({ key: Buffer.alloc(bytes) })), { minAppliedIndex: 1000 });
   for (let i = 0; i < 64; i++) wait(1 << 20);
   for (let bytes = 1 << 19; bytes >= 1; bytes /= 2) wait(bytes);
-  assert.ok(rig.takeReplies().length > 0, "there is no room for more");
+  assert.ok(rig.takeReplies().length > 0, "the queue is full");
   const question = new JudgedCallWriter();
   question.appendCall(0, JudgedOp.Barrier, 0, 0, 0, 7);
   rig.accept(question.bytes.subarray(0, question.length), { minAppliedIndex: 1 });
@@ -264,7 +274,7 @@ test("main's own questions are answered however much waits: nobody would hear of
   assert.deepEqual(rig.events, [{ type: "barrier", token: 7 }]);
 });
 
-test("while clients leave too much lying pages are read one after another, and whole lists wait", async () => {
+test("while too many replies are unread, paginated ranges run one at a time and unpaginated ones wait", async () => {
   const rig = await filledRig(20, keyCount, { pendingReplyBytes: () => 300 << 20 });
   for (const [i, limit] of [0, 500, 600, 10_001].entries())
     rig.accept(callRecord(i + 1, rangeMethod, encodeRangeRequest({ ...all, limit })));
@@ -278,7 +288,7 @@ test("while clients leave too much lying pages are read one after another, and w
   assert.equal(rig.calls.pendingCalls, 2);
 });
 
-test("a cancelled long read is dropped", async () => {
+test("a canceled long read is dropped", async () => {
   const rig = await filledRig();
   for (let callId = 1; callId <= 4; callId++) rig.accept(callRecord(callId, rangeMethod, encodeRangeRequest(all)));
   rig.calls.beginTurn();
@@ -290,14 +300,14 @@ test("a cancelled long read is dropped", async () => {
   for (const reply of replies) assert.equal(rangeOf(reply).kvs.length, keyCount);
 });
 
-test("a compacted or future revision is refused", async () => {
+test("rejects a compacted or future revision", async () => {
   const rig = await Rig.open();
   const reply = rig.range({ key: Buffer.from("a"), revision: 2 });
   assert.equal(reply.code, 11);
   assert.equal(reply.text, "etcdserver: mvcc: required revision is a future revision");
 });
 
-test("Status, MemberList and HashKV tell of this member", async () => {
+test("Status, MemberList and HashKV report this member's state", async () => {
   const rig = await Rig.open();
   rig.follow({ put: { key: Buffer.from("a") } });
   rig.accept(callRecord(1, methods.indexOf("/etcdserverpb.Maintenance/Status"), new Uint8Array(0)), {

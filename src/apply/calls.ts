@@ -437,7 +437,7 @@ export class Calls {
 
   /** The request is `bytes[start, end)`; `length`: of the answer, where it is known. Returns how long it took, in ms. */
   #ended(
-    { method, began, startMs }: Pick<LongRead, "method" | "began" | "startMs">,
+    { method, began, startMs }: Pick<LongRead, "method" | "startedAt" | "startMs">,
     outcome: ReadOutcome,
     length: number | null,
     bytes: Uint8Array,

@@ -328,7 +328,7 @@ export class Rig {
     const entry = encodeInternalRaftRequest({ ...request, header: { ...request.header, ID: 77n } });
     const callId = this.#nextCall++;
     const replies = this.applyEntries([entry], [callId]);
-    if (replies.length !== 1 || replies[0]!.callId !== callId) throw new Error("not exactly one answer");
+    if (replies.length !== 1 || replies[0]!.callId !== callId) throw new Error("expected exactly one response");
     return replies[0]!;
   }
 
@@ -348,7 +348,7 @@ export class Rig {
       [encodeInternalRaftRequest({ ...request, header: { ...request.header, ID: 77n } })],
       [0],
     );
-    if (replies.length !== 0) throw new Error("an answer to nobody");
+    if (replies.length !== 0) throw new Error("unexpected response to an entry without a call");
   }
 
   /** Hands records over as main would. */
@@ -360,7 +360,7 @@ export class Rig {
   /** Runs turns until nothing is left to do; returns all answers. */
   finishReads(turnsMax = 100_000): Reply[] {
     for (let turn = 0; this.calls.hasWork; turn++) {
-      if (turn === turnsMax) throw new Error("reads do not end");
+      if (turn === turnsMax) throw new Error("reads did not finish");
       this.calls.beginTurn();
       this.calls.work();
     }
@@ -373,7 +373,7 @@ export class Rig {
     this.calls.beginTurn();
     this.accept(callRecord(callId, methods.indexOf(method), message));
     const replies = this.finishReads();
-    if (replies.length !== 1 || replies[0]!.callId !== callId) throw new Error("not exactly one answer");
+    if (replies.length !== 1 || replies[0]!.callId !== callId) throw new Error("expected exactly one response");
     return replies[0]!;
   }
 

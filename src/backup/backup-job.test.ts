@@ -54,7 +54,7 @@ test("stores the last entries when it is stopped", async () => {
   await assertCurrent(cluster);
 });
 
-test("throttles the log unless files fill quickly", async (t) => {
+test("throttles log file writes unless the files fill quickly", async (t) => {
   const pausesFor = async (megabytes: number, waitedMs: number): Promise<number> => {
     const cluster = await backedUp();
     const sleep = t.mock.method(cluster, "sleep");
@@ -97,7 +97,7 @@ describe("the same history", () => {
     await assertCurrent(cluster);
   });
 
-  test("continues a backup that has no head, and gives it one", async () => {
+  test("continues a backup that has no head, and writes one", async () => {
     const cluster = await backedUp();
     cluster.store.files.delete(cluster.store.named(".json")[0]!);
     await write(cluster.elect(1), 1);
@@ -106,7 +106,7 @@ describe("the same history", () => {
   });
 
   for (const isSameTerm of [true, false]) {
-    test(`an early build's snapshot that is ahead of its log is ${isSameTerm ? "" : "not "}proof`, async () => {
+    test(`an early version's snapshot that is ahead of the stored log is ${isSameTerm ? "" : "not "}proof of ownership`, async () => {
       const cluster = await backedUp();
       if (!isSameTerm) cluster.elect(1);
       const logs = cluster.store.named(".log");
@@ -186,7 +186,7 @@ describe("another history", () => {
     await assertCurrent(stranger);
   });
 
-  test("of two clones that continue one backup, the first to write keeps it", async () => {
+  test("when two clones continue one backup, the first to write keeps it", async () => {
     const cluster = await backedUp();
     const clone = cluster.copy(cluster.store).start();
     await clone.poll(0);
@@ -265,7 +265,7 @@ describe("store faults", () => {
     });
   }
 
-  test("a file that is read back wrong is retried with the same entries", async () => {
+  test("a file that fails read-back verification is retried with the same entries", async () => {
     const cluster = await backedUp();
     const names = new Set<string>();
     cluster.store.after = (call, name) => {
@@ -297,7 +297,7 @@ describe("store faults", () => {
     await assertCurrent(cluster);
   });
 
-  test("a failing snapshot is retried less and less often", async (t) => {
+  test("a failing snapshot is retried with backoff", async (t) => {
     const cluster = await backedUp();
     cluster.store.before = failing((call, name) => call === "write" && name.endsWith(".db"));
     const snapshot = t.mock.method(cluster, "snapshot");

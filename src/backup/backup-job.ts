@@ -445,7 +445,8 @@ export class BackupJob {
       yield chunk;
     }
     for (let polls = 0; (await this.#flush(history)).head.endIndex < index; polls++)
-      if (polls === catchUpPollsMax) throw new BackupError(`the log did not reach the snapshot at entry ${index}`);
+      if (polls === catchUpPollsMax)
+        throw new BackupError(`the stored Raft log did not reach the snapshot at entry ${index}`);
     yield hash.copy().digest();
   }
 

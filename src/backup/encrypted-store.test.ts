@@ -113,7 +113,7 @@ test("reads key files as editors and Windows save them", async () => {
   for (const variant of variants) assert.deepEqual(await readKeys(variant), [first, second]);
 });
 
-test("names what is wrong with a key file without quoting it", async () => {
+test("explains what is wrong with a key file without quoting its content", async () => {
   const cases: readonly (readonly [string | Buffer, RegExp])[] = [
     ["", /contains no key; create one with age-keygen$/],
     ["# only a comment\n", /contains no key/],

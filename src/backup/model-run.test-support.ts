@@ -118,9 +118,15 @@ class ModelRun {
       if (conflict !== null) this.counts.conflicts++;
       const hasOthers = [...this.#directories()].some((name) => this.#writers.get(name) !== cluster);
       const isHealthy = !this.#enabled.damage && !this.#enabled.strangers;
-      if (isHealthy) assert.deepEqual(cluster.damage.filter(isFileDamage), [], "damage is reported without a cause");
+      if (isHealthy)
+        assert.deepEqual(
+          cluster.damage.filter(isFileDamage),
+          [],
+          "file problems are reported although no fault was injected",
+        );
       assert.ok(!hasOthers || conflict !== null || own !== undefined, "a conflict is not reported");
-      if (!this.#enabled.strangers) assert.ok(conflict?.isRefused !== true, "the only cluster is refused");
+      if (!this.#enabled.strangers)
+        assert.ok(conflict?.isRefused !== true, "the only cluster is blocked from writing its backup");
       if (conflict?.isRefused === true) continue;
       const { state } = await restore(this.#disk, {}, own![0]);
       assert.deepEqual(state, cluster.last, "the backup does not catch up");
@@ -260,7 +266,7 @@ class ModelRun {
     this.#uploads.set(cluster.job, uploads);
     const [first] = indexesOf(name);
     uploads.set(first, (uploads.get(first) ?? 0) + 1);
-    if (uploads.get(first)! > 2) this.#violation ??= "entries are uploaded again and again";
+    if (uploads.get(first)! > 2) this.#violation ??= "entries are uploaded more than twice";
   }
 
   async #tryRestore(target: RestoreTarget, directory: string | undefined): Promise<Restored | null> {

@@ -70,7 +70,7 @@ const mutations: readonly Mutation[] = [
     firstSeed: 1,
   },
   {
-    bug: "cluster ID and index are taken for proof of the same history",
+    bug: "cluster ID and index are accepted as proof of the same history",
     edits: [["ownership", "|| own.contradicts(tail.lineage))", ') return "foreign"; else return "own"; if (false)']],
     foundAs: /changed the backup of another history/,
     firstSeed: 1,
@@ -136,7 +136,7 @@ const mutations: readonly Mutation[] = [
         "this.#recent = recent; await this.#delete(recent.map(({ name }) => name)); this.#recent = [];",
       ],
     ],
-    foundAs: /uploaded again and again/,
+    foundAs: /uploaded more than twice/,
     firstSeed: 7,
   },
 ];

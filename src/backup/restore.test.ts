@@ -40,7 +40,7 @@ const logEndingAt = (store: MemoryStore, revision: number): string =>
 const errorsOf = async (store: MemoryStore): Promise<string> =>
   (await verifyHistory(store, (await readHistories(store))[0]!)).errors.join("\n");
 
-test("restores every revision, and refuses one that the backup does not cover", async () => {
+test("restores every revision, and rejects one that the backup does not cover", async () => {
   const { store, log } = await backedUp();
   store.files.set("lost+found/x", new Uint8Array()).set("8e9e05c52164694d.db.partial", new Uint8Array());
   for (let revision = 1; revision <= 13; revision++) {
@@ -65,7 +65,7 @@ test("restores the last write at or before a time, and reports that write", asyn
     await assert.rejects(restore(store, { timeMs: outside }), /the backup covers/);
 });
 
-test("refuses a time that occurred twice, even within one log file", async () => {
+test("rejects a time that occurred twice, even within one log file", async () => {
   const cluster = await backedUp();
   const twiceMs = cluster.clock.wallMs + 500;
   cluster.clock.advance(1000);
@@ -104,7 +104,7 @@ test("detects a truncated listing, whether or not it includes the head", async (
   }
 });
 
-test("detects a log file that was cut between two batches", async () => {
+test("detects a log file that was truncated between two batches", async () => {
   const { store } = await backedUp();
   const name = logEndingAt(store, 13);
   const bytes = store.files.get(name)!;
@@ -184,7 +184,7 @@ test("rejects a log file that a clone wrote into the same directory", async () =
   await assert.rejects(restore(cluster.store), /belongs to another history/);
 });
 
-test("restore and verification follow files that the leader merges during them", async () => {
+test("restore and verification follow files that the leader merges concurrently", async () => {
   const cluster = await backedUp();
   const [before, { revision }] = [new Map(cluster.store.files), cluster.last];
   await write(cluster, 60);

@@ -61,7 +61,7 @@ function contentFault(ends: FileEnds, { index, revision }: StoredSnapshot, term:
     const foundRevision = retainedRevision(file) ?? revision;
     return foundRevision === revision ? null : `it holds revision ${foundRevision}, not ${revision}`;
   } catch (error) {
-    if (error instanceof NotRetainedError) return "a backup did not write it";
+    if (error instanceof NotRetainedError) return "it was not written by a backup";
     if (error instanceof BoltError) return error.message;
     throw error;
   }

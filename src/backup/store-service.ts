@@ -37,7 +37,7 @@ class Upload {
   }
 
   async cancel(): Promise<void> {
-    this.#chunks.destroy(new BackupError("the upload was cancelled"));
+    this.#chunks.destroy(new BackupError("the upload was canceled"));
     await this.#written.catch(() => {});
   }
 }

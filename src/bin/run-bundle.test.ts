@@ -28,7 +28,7 @@ const cacheFile = (): string =>
     readdirSync(folder).find((name) => name.endsWith(".cache"))!,
   );
 
-test("a bundle runs from its compiled functions, and without them", () => {
+test("runs a bundle with and without a code cache", () => {
   assert.equal(load().add(2, 3), 5);
   compileBundles(folder);
   const cachedData = readFileSync(cacheFile());
@@ -37,8 +37,8 @@ test("a bundle runs from its compiled functions, and without them", () => {
   assert.match(load().bundleUrl, /^file:.*sum\.code\.js$/);
 });
 
-test("compiled functions are for one release of Node.js, and left aside when V8 refuses them", () => {
+test("a code cache is specific to one Node.js release, and is ignored if V8 rejects it", () => {
   assert.ok(cacheFile().includes(process.version));
-  writeFileSync(cacheFile(), "of other flags");
+  writeFileSync(cacheFile(), "built with other flags");
   assert.equal(load().add(2, 3), 5);
 });

@@ -12,7 +12,7 @@ async function listening(t: TestContext, server: Server): Promise<string> {
   return `127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 
-test("an endpoint that takes connections and says nothing is passed over, and let go", async (t) => {
+test("skips an endpoint that accepts connections but stays silent, and closes its connection", async (t) => {
   const silent = createServer();
   const held = once(silent, "connection") as Promise<[Socket]>;
   const closing = createServer((socket) => socket.destroy());

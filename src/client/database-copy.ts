@@ -24,7 +24,7 @@ export async function copyDatabase(client: GrpcClient, path: string): Promise<vo
       await file.writeFile(known);
       held = held.subarray(known.length);
     }
-    if (!held.equals(hash.digest())) throw new Error("the snapshot's digest is wrong");
+    if (!held.equals(hash.digest())) throw new Error("the snapshot does not match its SHA-256 digest");
     await file.sync();
   } finally {
     await file.close();

@@ -16,7 +16,7 @@ async function listening(t: TestContext, server: Server): Promise<string> {
   return `127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 
-test("a connection whose server has gone without a word is left once a call was given up", within, async (t) => {
+test("drops the connection to a silently dead server after a call is canceled", within, async (t) => {
   const emptySettings = Buffer.from([0, 0, 0, 4, 0, 0, 0, 0, 0]);
   const gone = createServer((socket) => socket.on("error", () => {}).write(emptySettings));
   const serving = createHttp2Server().on("stream", (stream) => {

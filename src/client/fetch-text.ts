@@ -13,7 +13,7 @@ export async function fetchText(url: string, tls: TlsOptions | undefined): Promi
   const secure = dialer && { protocol: "http:", createConnection: () => dialer.connect(url).setTimeout(silentMs) };
   const response = await new Promise<IncomingMessage>((resolve, reject) => {
     const request = get(url, { timeout: silentMs, ...secure }, resolve);
-    request.once("timeout", () => request.destroy(new Error(`${url}: no answer in time`)));
+    request.once("timeout", () => request.destroy(new Error(`${url}: timed out waiting for a response`)));
     request.once("error", reject);
   });
   const pieces: Buffer[] = [];

@@ -36,7 +36,7 @@ export class GrpcClient {
   async unary(path: string, request: Uint8Array, options: RequestOptions = {}): Promise<Uint8Array> {
     let answer: Uint8Array | undefined;
     for await (const message of this.stream(path, request, options)) answer ??= message;
-    if (answer === undefined) throw errorOf(GrpcCode.Internal, `${path}: an answer without a message`);
+    if (answer === undefined) throw errorOf(GrpcCode.Internal, `${path}: the response has no message`);
     return answer;
   }
 
@@ -52,7 +52,7 @@ export class GrpcClient {
     const heard = (headers: IncomingHttpHeaders): void => void (head = headers);
     call.on("response", heard);
     call.on("trailers", heard);
-    call.setTimeout(this.#timeoutMs, () => call.destroy(new Error("no answer in time")));
+    call.setTimeout(this.#timeoutMs, () => call.destroy(new Error("timed out waiting for a response")));
     call.end(isGzipped ? gzipFramed(request) : framed(request));
     try {
       yield* messagesOf(call);

@@ -42,7 +42,7 @@ export async function* messagesOf(
     pieces = [rest];
     gathered = rest.length;
   }
-  if (gathered > 0) throw new Error("the answer ends in the midst of a message");
+  if (gathered > 0) throw new Error("the response ended in the middle of a message");
 }
 
 export class MessageTooLongError extends Error {

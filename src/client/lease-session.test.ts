@@ -26,12 +26,12 @@ function silentCluster(TTL: number) {
         },
       };
     },
-    leave: () => {},
+    failOver: () => {},
   };
   return { client: client as unknown as EtcdClient, open: () => open };
 }
 
-test("a lease counts as ended once nobody has answered for as long as it lives, and is renewed no more", async () => {
+test("treats a lease as expired and stops renewing it after a whole TTL without a response", async () => {
   const { client, open } = silentCluster(1);
   const session = await LeaseSession.open(client, 1);
   assert.ok(session.isAlive);
@@ -40,7 +40,7 @@ test("a lease counts as ended once nobody has answered for as long as it lives, 
   assert.equal(open(), 0);
 });
 
-test("a lease may live longer than Node's timers reach", async () => {
+test("supports a TTL longer than the maximum delay of Node's timers", async () => {
   const monthSeconds = 30 * 24 * 3600;
   const session = await LeaseSession.open(silentCluster(monthSeconds).client, monthSeconds);
   assert.equal(await Promise.race([session.ended, delay(20, "alive")]), "alive");
@@ -48,7 +48,7 @@ test("a lease may live longer than Node's timers reach", async () => {
   await session.ended;
 });
 
-test("who asks for one renewal waits for it, and is not told that the lease is gone", async (t) => {
+test("a single renewal waits indefinitely instead of reporting the lease as expired", async (t) => {
   t.mock.timers.enable({ apis: ["setTimeout"] });
   const over = new AbortController();
   const answer = renewals(silentCluster(1).client, 7n, { isOnce: true, over }).next();

@@ -57,7 +57,7 @@ test(
   },
 );
 
-test("more jobs than threads wait for their turn", async (t) => {
+test("queues jobs when there are more jobs than threads", async (t) => {
   const { jobs } = poolOf(t);
   const checks = Array.from({ length: 12 }, () =>
     assert.rejects(jobs.checkSnapshot("/nowhere", position), /ENOENT|no such file/),
@@ -65,11 +65,11 @@ test("more jobs than threads wait for their turn", async (t) => {
   await Promise.all(checks);
 });
 
-test("a job that dies with the store in hand is fatal", async (t) => {
+test("the death of a job that has the database open is fatal", async (t) => {
   const { jobs, death } = poolOf(t);
   const { port1, port2 } = new MessageChannel();
   jobs.snapshots("/nowhere", port2);
   port1.postMessage({ type: "file", job: 1 });
-  assert.match(await death, /a job on the store failed: snapshots .*ENOENT/);
+  assert.match(await death, /a database job failed: snapshots .*ENOENT/);
   port1.close();
 });

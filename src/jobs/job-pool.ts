@@ -118,7 +118,7 @@ export class JobPool {
     return (await this.#run({ kind: "hash", password: Buffer.from(password), cost })) as string;
   }
 
-  async fitsPassword(password: string, hash: Uint8Array): Promise<boolean> {
+  async verifyPassword(password: string, hash: Uint8Array): Promise<boolean> {
     return (await this.#run({ kind: "fits", password: Buffer.from(password), hash })) as boolean;
   }
 
@@ -135,7 +135,7 @@ export class JobPool {
       await running;
     } catch (error) {
       const { message, stack } = error as Error;
-      this.#options.fatal(`a job on the store failed: ${kind}`, { error: message, stack });
+      this.#options.fatal(`a database job failed: ${kind}`, { error: message, stack });
     }
   }
 

@@ -9,13 +9,13 @@ import type { JobPool } from "./job-pool.js";
 const waitingMax = 1000;
 
 export class Passwords {
-  readonly #jobs: Pick<JobPool, "hashPassword" | "fitsPassword">;
+  readonly #jobs: Pick<JobPool, "hashPassword" | "verifyPassword">;
   readonly #cost: number;
   #waiting = 0;
   #last: Promise<unknown> = Promise.resolve();
 
   /** `cost`: --bcrypt-cost. */
-  constructor(jobs: Pick<JobPool, "hashPassword" | "fitsPassword">, cost: number) {
+  constructor(jobs: Pick<JobPool, "hashPassword" | "verifyPassword">, cost: number) {
     this.#jobs = jobs;
     this.#cost = cost;
   }
@@ -27,7 +27,7 @@ export class Passwords {
 
   /** Whether the password has that hash. */
   fits(password: string, hash: Uint8Array): Promise<boolean> {
-    return this.#queue(() => this.#jobs.fitsPassword(password, hash));
+    return this.#queue(() => this.#jobs.verifyPassword(password, hash));
   }
 
   #queue<T>(run: () => Promise<T>): Promise<T> {

@@ -60,7 +60,7 @@ async function crash(point: string, dbPath: string, file: string | undefined): P
   process.stdout.write("flushed\n");
   if (file === undefined) await backend.defragment();
   else await backend.finishInstall(await backend.beginInstall(file), () => {});
-  assert.fail(`never came to ${point}`);
+  assert.fail(`never reached ${point}`);
 }
 
 const [, program, point, dbPath, file] = process.argv;

@@ -74,7 +74,7 @@ function twinOf(entries: number, bytes: number): MemoryBackend {
 /** Entries of the test below, with those that it writes while the store is copied. */
 const writtenMeanwhileMax = 12_000;
 
-test("the file shrinks, and what is written meanwhile is in it", async (t) => {
+test("defragmentation shrinks the file and keeps concurrent writes", async (t) => {
   const dbPath = folderOf(t);
   const backend = openIn(dbPath);
   let index = 0;
@@ -109,7 +109,7 @@ test("the file shrinks, and what is written meanwhile is in it", async (t) => {
   assert.ok(after < 2 << 20, `${before} → ${after} bytes free`);
   const fileBytes = statSync(dbPath).size;
   // Of the file's pages a few are LMDB's own.
-  assert.ok(fileBytes <= backend.sizes().total + (8 << 12), `${fileBytes} bytes, told ${backend.sizes().total}`);
+  assert.ok(fileBytes <= backend.sizes().total + (8 << 12), `${fileBytes} bytes, reported ${backend.sizes().total}`);
   await backend.close();
   assert.deepEqual(readdirSync(dirname(dbPath)).toSorted(), ["db", "db-lock"]);
   const again = openIn(dbPath);
@@ -118,7 +118,7 @@ test("the file shrinks, and what is written meanwhile is in it", async (t) => {
   await again.close();
 });
 
-test("one after another, with a reader that keeps the old file, records compressed", async (t) => {
+test("defragments a compressed database repeatedly while a reader keeps the old file open", async (t) => {
   const dbPath = folderOf(t);
   await prepareCompressed(dbPath);
   const backend = openIn(dbPath, true);
@@ -148,7 +148,7 @@ test("one after another, with a reader that keeps the old file, records compress
   await again.close();
 });
 
-test("a stop in the midst of it leaves the store as it was", async (t) => {
+test("closing the backend during a rebuild leaves the database unchanged", async (t) => {
   const dbPath = folderOf(t);
   const backend = openIn(dbPath);
   for (let index = 1; index <= 3000; index++) applyEntry(backend, index, 3000);
@@ -161,7 +161,7 @@ test("a stop in the midst of it leaves the store as it was", async (t) => {
   await again.close();
 });
 
-test("without room for the copy nothing is touched", async (t) => {
+test("changes nothing if there is not enough disk space for the copy", async (t) => {
   const dbPath = folderOf(t);
   const backend = openIn(dbPath);
   applyEntry(backend, 1, 10);
@@ -181,7 +181,7 @@ test("without room for the copy nothing is touched", async (t) => {
   await backend.close();
 });
 
-test("a copy for which a nearly full disk has room is made on one with more room, too", async (t) => {
+test("the disk space check is monotonic: more free space never makes a copy fail", async (t) => {
   const dbPath = folderOf(t);
   const backend = openIn(dbPath);
   applyEntry(backend, 1, 10);
@@ -222,7 +222,7 @@ function runToCrash(...args: string[]): void {
 }
 
 for (const point of points) {
-  test(`killed when it has ${point}, one whole store is there`, (t) => {
+  test(`a kill at the "${point}" point leaves one complete database`, (t) => {
     const dbPath = folderOf(t);
     runToCrash(point, dbPath);
     const backend = openIn(dbPath);
@@ -263,7 +263,7 @@ function finish<T>(steps: Generator<unknown, T>): T {
   }
 }
 
-test("killed at each step of an installation, the old store is there whole, or the new one", async (t) => {
+test("a kill at any step of a snapshot installation leaves either the old or the new database intact", async (t) => {
   const files = await snapshotsIn(dirname(folderOf(t)));
   const expected = contentsOf(twinOf(crashEntries, crashEntryBytes));
   const points = ["started", "flushed", "replaced", "ended"];
@@ -286,7 +286,7 @@ test("killed at each step of an installation, the old store is there whole, or t
   }
 });
 
-test("a large former file stays whole for its reader, and then goes piece by piece", async (t) => {
+test("a large replaced file stays intact for its reader, and is then freed incrementally", async (t) => {
   const dbPath = folderOf(t);
   const backend = openIn(dbPath);
   for (let index = 1; index <= 100; index++) applyEntry(backend, index, 300_000);

@@ -74,7 +74,7 @@ export class SnapshotClient {
     const file = this.#files.get(transfer);
     this.#files.delete(transfer);
     file?.outgoing?.end(error);
-    if (file?.outgoing === null) file.reject(new Error(error ?? "the snapshot was ended"));
+    if (file?.outgoing === null) file.reject(new Error(error ?? "the snapshot was canceled"));
   }
 
   /** Sends a snapshot as the answer of a call. False: too many are under way. */

@@ -138,7 +138,7 @@ let rig: Rig;
 beforeEach(() => (rig = new Rig()));
 afterEach(() => rig.thread.handle({ type: "stop" }));
 
-test("a snapshot is the store at the commit at which it began", async () => {
+test("a snapshot holds the state of the commit at which it started", async () => {
   rig.reads = false;
   await rig.start();
   await once(rig, "sent");
@@ -160,7 +160,7 @@ test("a snapshot is the store at the commit at which it began", async () => {
   assert.deepEqual(meta, ["consistent_index", "storageVersion", "term"]);
 });
 
-test("messages of 32 KiB with what remains and the schema's version, then the digest", async () => {
+test("sends 32 KiB messages with the remaining bytes and the storage version, then the digest", async () => {
   for (const version of ["3.6.0", ""]) {
     if (version === "") backend.delete("meta", storageVersion);
     else backend.put("meta", storageVersion, Buffer.from(version));
@@ -195,7 +195,7 @@ test("messages of 32 KiB with what remains and the schema's version, then the di
   backend.put("meta", storageVersion, Buffer.from("3.7.0"));
 });
 
-test("a store that was replaced: who began before it goes on with the old one, the next has the new one", async () => {
+test("after a rebuild, a running snapshot keeps reading the old database and the next one reads the new database", async () => {
   rig.reads = false;
   await rig.start();
   await once(rig, "sent");
@@ -214,7 +214,7 @@ test("a store that was replaced: who began before it goes on with the old one, t
   assert.equal(rig.entries("key", 1).length, count);
 });
 
-test("no more than a window is sent before the client has taken it", async () => {
+test("sends at most one window until the client has consumed it", async () => {
   rig.reads = false;
   await rig.start();
   for (let windows = 1; windows <= 3; windows++) {
@@ -226,7 +226,7 @@ test("no more than a window is sent before the client has taken it", async () =>
   }
 });
 
-test("a client that takes nothing is sent away", async () => {
+test("aborts the snapshot of a client that stops reading", async () => {
   rig = new Rig({ stallMsMax: 5 });
   rig.reads = false;
   await rig.start();
@@ -235,7 +235,7 @@ test("a client that takes nothing is sent away", async () => {
   assert.deepEqual([end.code, end.text], [unavailable, "etcdserver: snapshot is not being read"]);
 });
 
-test("so is one that takes for ever", async () => {
+test("aborts a snapshot that exceeds the time limit", async () => {
   rig = new Rig({ transferMsMax: 0 });
   await rig.start();
   await rig.ended();
@@ -243,7 +243,7 @@ test("so is one that takes for ever", async () => {
   assert.deepEqual([end.code, end.text], [unavailable, "etcdserver: snapshot took too long"]);
 });
 
-test("a client that goes is not answered", async () => {
+test("sends nothing more after the client cancels", async () => {
   rig.reads = false;
   await rig.start();
   await once(rig, "sent");
@@ -253,7 +253,7 @@ test("a client that goes is not answered", async () => {
   assert.equal(rig.replies.length, sent);
 });
 
-test("several at a time, by turns; a stop ends them", async () => {
+test("interleaves concurrent snapshots, and a stop ends all of them", async () => {
   rig.reads = false;
   for (const transfer of [1, 2, 3]) await rig.start(transfer);
   while (rig.replies.filter(({ asks }) => asks).length < 3) await once(rig, "sent");

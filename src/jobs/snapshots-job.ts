@@ -159,7 +159,7 @@ export class SnapshotsJob {
     } catch (error) {
       if (!(error instanceof TransferEnded)) throw error;
       if (error.reason === null) return null;
-      this.#log("warn", "ended a database snapshot", { error: error.reason });
+      this.#log("warn", "aborted a database snapshot", { error: error.reason });
       if (transfer.callId === null) return error.reason;
       transfer.replies.clear();
       transfer.replies.status(transfer.callId, unavailable, `etcdserver: ${error.reason}`);

@@ -11,7 +11,7 @@ const read = (text: string, pieceBytes: number): { reader: AnswerReader; body: s
   return { reader, body };
 };
 
-test("a body comes whole, in whatever pieces the answer comes", () => {
+test("reassembles the body however the response is split", () => {
   const chunked = "HTTP/1.1 200 OK\r\nX-A: b:c\r\nTransfer-Encoding: chunked\r\n\r\n";
   const withLength = "HTTP/1.1 412 Precondition Failed\r\ncontent-length: 4\r\n\r\n";
   for (let pieceBytes = 1; pieceBytes < 100; pieceBytes++) {
@@ -26,7 +26,7 @@ test("a body comes whole, in whatever pieces the answer comes", () => {
   assert.deepEqual(read("HTTP/1.0 200 OK\r\n\r\nall", 7).body, "all");
 });
 
-test("what is no answer is refused, and nothing grows meanwhile", () => {
+test("rejects malformed responses without buffering unbounded input", () => {
   const chunked = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n";
   for (const text of ["SSH-2.0\r\n\r\n", "x".repeat(70_000), `${chunked}x\r\n`, `${chunked}${"0".repeat(100)}`])
     for (const pieceBytes of [1, 50, 100_000]) assert.throws(() => read(text, pieceBytes), AnswerError);

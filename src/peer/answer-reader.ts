@@ -7,7 +7,7 @@ const headBytesMax = 64 << 10;
 const [lineFeed, lineBytesMax] = [0x0a, 64];
 
 export class AnswerError extends Error {
-  override readonly name = "AnswerError";
+  override readonly name = "HttpResponseError";
 }
 
 export interface AnswerHead {
@@ -54,7 +54,7 @@ export class AnswerReader {
     this.#text += latin1Of(bytes);
     const end = this.#text.indexOf("\r\n\r\n");
     if (end === -1) {
-      if (this.#text.length > headBytesMax) throw new AnswerError("the answer's head is too long");
+      if (this.#text.length > headBytesMax) throw new AnswerError("HTTP response headers are too long");
       return bytes.length;
     }
     const [status = "", ...fields] = this.#text.slice(0, end).split("\r\n");

@@ -193,7 +193,7 @@ after(async () => {
 });
 
 describe("members on real sockets", () => {
-  test("messages arrive once and in order, also many in one turn", async () => {
+  test("delivers messages once and in order, even many in one turn", async () => {
     const [a, b] = await pair();
     await connected(a, b);
     const count = 3000;
@@ -208,7 +208,7 @@ describe("members on real sockets", () => {
     assert.notEqual(a.network.activeSince(b.memberId), null);
   });
 
-  test("a member that ends and returns is found again; what was lost meanwhile is told", async () => {
+  test("reports a peer that exits as unreachable, and reconnects when it restarts", async () => {
     const [a, b] = await pair();
     await connected(a, b);
     assert.deepEqual(a.ends.all, []);
@@ -224,7 +224,7 @@ describe("members on real sockets", () => {
     clearInterval(sending);
   });
 
-  test("a peer whose port refuses has not exited while the streams that it dialled are open", async () => {
+  test("does not report a peer as exited while the streams that it dialed are open, even if its port is closed", async () => {
     const [a, b] = [await start(1n), await start(2n)];
     const proxy = await proxyTo(b.port);
     a.network.setMembers([{ ...b.member, peerURLs: [proxy.url] }]);
@@ -267,7 +267,7 @@ describe("members on real sockets", () => {
     assert.deepEqual(await renew(), { value: 9 });
   });
 
-  test("a member whose port refuses, and that is heard all the same, has ended once", async () => {
+  test("reports a peer's exit only once, even if it still sends messages while its port is closed", async () => {
     const [a, b] = await pair();
     await connected(a, b);
     await b.network.close();
@@ -284,7 +284,7 @@ describe("members on real sockets", () => {
     assert.deepEqual(a.ends.all, [2n]);
   });
 
-  test("unix sockets serve as well, by their relative or whole paths", async (t) => {
+  test("works over Unix sockets with relative or absolute paths", async (t) => {
     const folder = mkdtempSync(join(tmpdir(), "etcd-ts-peer-"));
     t.after(() => rmSync(folder, { recursive: true }));
     const [a, b] = [await start(1n), new TestMember(2n)];
@@ -299,7 +299,7 @@ describe("members on real sockets", () => {
     }
   });
 
-  test("who takes nothing costs a bounded number of bytes, and others nothing", async () => {
+  test("bounds the memory for a peer that reads nothing, without affecting other peers", async () => {
     const [a, b] = await pair();
     // Speaks no HTTP, and reads nothing.
     const mute = createServer((socket) => socket.pause()).listen(0, host);
@@ -312,12 +312,12 @@ describe("members on real sockets", () => {
     for (let index = 1; index <= 100; index++)
       a.network.send([{ ...append(a, b, index, large), to: 3n }, heartbeat(a, b, index)]);
     await b.received.until((all) => all.some(({ commit }) => commit === 100));
-    assert.ok(a.unreached.all.includes(3n), "Raft hears that messages were dropped");
+    assert.ok(a.unreached.all.includes(3n), "dropped messages are reported to Raft");
     a.network.setMembers([b.member]);
     mute.close();
   });
 
-  test("a snapshot's file arrives whole behind its message", async () => {
+  test("delivers a snapshot's complete file after its message", async () => {
     const [a, b] = await pair();
     const pieces = Array.from({ length: 64 }, (_, i) => Buffer.alloc(100_000, i));
     const snapshot = { index: 9, term: 1, confState: { ...emptyConfState, voters: [1n] }, data: Buffer.from("{}") };
@@ -331,7 +331,7 @@ describe("members on real sockets", () => {
     assert.ok(got!.bytes.equals(Buffer.concat(pieces)));
   });
 
-  test("a member that was removed is told so, whichever way it comes", async () => {
+  test("notifies a removed member of its removal, and ignores its messages", async () => {
     const [a, b] = await pair();
     b.removedIds = [1n];
     a.network.send([heartbeat(a, b, 1)]);
@@ -339,7 +339,7 @@ describe("members on real sockets", () => {
     assert.deepEqual(b.received.all, []);
   });
 
-  test("who has missed that a member was replaced cannot reach it, and does not take itself for removed", async (t) => {
+  test("a member that missed a peer's replacement finds the peer unreachable, and does not consider itself removed", async (t) => {
     const [a, b] = await pair();
     const missed = { ...b.member, id: 3n };
     a.network.setMembers([missed]);
@@ -358,7 +358,7 @@ describe("members on real sockets", () => {
     assert.deepEqual(a.removals.all, []);
   });
 
-  test("who was a member and still calls is reached, but counts for no quorum", async () => {
+  test("can reach a previous member that still sends requests, but does not count it as active", async () => {
     const [a, b] = await pair();
     await connected(a, b);
     b.network.setMembers([]);
@@ -372,7 +372,7 @@ describe("members on real sockets", () => {
     assert.equal(b.network.activeSince(a.memberId), null);
   });
 
-  test("questions and answers", async () => {
+  test("peer RPCs round-trip their requests and responses", async () => {
     const [a, b] = await pair();
     const ask = <T extends PeerTopic>(question: PeerQuestion<T>): Promise<PeerAnswer<T>> =>
       new Promise((resolve) => a.network.ask(b.member, question, resolve));
@@ -407,10 +407,10 @@ describe("members on real sockets", () => {
     b.answers = { hashKv: { error: new ErrCompacted() } };
     const refused = await ask({ topic: "hashKv", revision: 1 });
     assert.ok(refused !== null && "error" in refused && refused.error instanceof ErrCompacted);
-    assert.equal(await ask({ topic: "renewLease", id: 1n }), null, "a member that does not lead cannot tell");
+    assert.equal(await ask({ topic: "renewLease", id: 1n }), null, "a member that is not the leader cannot respond");
   });
 
-  test("only who says so with its last stream takes LMDB's files", async () => {
+  test("sends LMDB snapshots only to a peer whose latest stream advertised support", async () => {
     const [a, b] = await pair();
     await a.network.close();
     for (const says of ["", "lmdb", ""]) {
@@ -423,7 +423,7 @@ describe("members on real sockets", () => {
     }
   });
 
-  test("strangers get etcd's refusals", async () => {
+  test("rejects invalid requests with etcd's status codes and messages", async () => {
     const [, b] = await pair();
     const get = async (path: string, headers: Record<string, string>, method = "GET"): Promise<[number, string]> => {
       const asked = request({ host, port: b.port, path, headers, method, agent: false });
@@ -454,7 +454,7 @@ describe("members on real sockets", () => {
   });
 });
 
-test("who has lost its store gets that of another member, whole or not at all", async () => {
+test("a member that lost its database fetches a peer's, completely or not at all", async () => {
   const a = await start(1n);
   const asker = await startLost(2n, a);
   const fetched = async (): Promise<number> => {
@@ -463,7 +463,11 @@ test("who has lost its store gets that of another member, whole or not at all", 
     return length;
   };
   assert.equal(await fetched(), 300_000);
-  assert.equal((await fetch(`${a.member.peerURLs[0]}/members/snapshot`)).status, 404, "who is no member gets none");
+  assert.equal(
+    (await fetch(`${a.member.peerURLs[0]}/members/snapshot`)).status,
+    404,
+    "a non-member cannot fetch the database",
+  );
   a.store = piecesOf(3, true);
   await assert.rejects(fetched());
   // Two at a time, neither of which ends before both have begun.
@@ -478,7 +482,7 @@ test("who has lost its store gets that of another member, whole or not at all", 
   assert.deepEqual(await Promise.all([fetched(), fetched()]), [300_000, 300_000]);
 });
 
-test("who is asked for a hash has longer to answer than who is asked for what it knows", async (t) => {
+test("a hash request has a longer timeout than a request for the member list", async (t) => {
   const a = await start(1n);
   const asker = new TestMember(2n);
   started.push(asker.network);
@@ -492,7 +496,7 @@ test("who is asked for a hash has longer to answer than who is asked for what it
   assert.equal(await ask({ topic: "members" }), null);
 });
 
-test("a member is replaced by who is asked, or its refusal comes back as the error that it was", async () => {
+test("a peer replaces a member on request, or returns the original error", async () => {
   const a = await start(1n);
   const asker = await startLost(2n, a);
   const { peerURLs } = asker.member;
@@ -508,10 +512,10 @@ test("a member is replaced by who is asked, or its refusal comes back as the err
   };
   assert.deepEqual(await replace(), { value: 0xfedc_ba98_7654_3210n });
   assert.deepEqual(a.asked.at(-1), { topic: "replaceMember", peerURLs });
-  assert.equal(await replace(), null, "once it is complete, only a listed member may repeat it");
+  assert.equal(await replace(), null, "after a completed replacement, only a listed member may request another");
 });
 
-test("a caller that is not the member it claims to be gets no store and replaces no member", async () => {
+test("a caller that impersonates a member can neither fetch the database nor replace a member", async () => {
   const a = await start(1n);
   const impostor = await startLost(3n, a);
   const member = await startLost(2n, a);

@@ -8,7 +8,7 @@ import { silentLogger } from "../platform/base/index.js";
 import { Registry } from "../platform/metrics/index.js";
 import { listenToPeers } from "./listen.js";
 
-test("what a killed member has left at the path of its unix socket gives way", async (t) => {
+test("replaces a stale file at the path of a Unix socket", async (t) => {
   const folder = mkdtempSync(join(tmpdir(), "etcd-ts-listen-"));
   t.after(() => rmSync(folder, { recursive: true }));
   const path = join(folder, "peer.sock");

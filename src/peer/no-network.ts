@@ -21,12 +21,12 @@ export class NoNetwork implements PeerNetwork {
     for (const { to } of messages) {
       if (this.#warned.has(to)) continue;
       this.#warned.add(to);
-      this.#logger.warn("messages without a peer: this version does not reach other members", { to: memberIdText(to) });
+      this.#logger.warn("dropped messages to a peer: peer networking is disabled", { to: memberIdText(to) });
     }
   }
 
   sendSnapshot({ to }: Message, _file: SnapshotBytes, done: (error: Error | null) => void): void {
-    queueMicrotask(() => done(new Error(`no way to member ${memberIdText(to)}`)));
+    queueMicrotask(() => done(new Error(`cannot reach member ${memberIdText(to)}: peer networking is disabled`)));
   }
 
   ask<T extends PeerTopic>(_member: Member, _question: PeerQuestion<T>, done: PeerAnswerDone<T>): void {

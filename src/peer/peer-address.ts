@@ -9,7 +9,7 @@ export function peerAddressOf(url: string): PeerAddress {
   if (url.startsWith("unix://")) return { path: url.slice("unix://".length) };
   const { protocol, hostname, port } = new URL(url);
   if (protocol !== "http:" && protocol !== "https:")
-    throw new TypeError(`no way to ${url}: its scheme is neither http nor https`);
+    throw new TypeError(`cannot connect to ${url}: the scheme must be http or https`);
   const usual = protocol === "http:" ? 80 : 443;
   return { host: hostname.replace(/^\[|\]$/g, ""), port: port === "" ? usual : Number(port) };
 }

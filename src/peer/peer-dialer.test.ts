@@ -20,7 +20,7 @@ async function heard(answer: string | Uint8Array): Promise<string> {
   return error.message;
 }
 
-test("who dials by TLS in vain hears why in etcd's words", async () => {
+test("reports a failed TLS handshake in etcd's wording", async () => {
   assert.equal(await heard("HTTP/1.1 400 Bad Request\r\n\r\n"), "tls: first record does not look like a TLS handshake");
   // A fatal alert.
   assert.equal(await heard(Buffer.from([21, 3, 3, 0, 2, 2, 42])), "remote error: tls: bad certificate");

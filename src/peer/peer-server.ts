@@ -178,10 +178,7 @@ export class PeerServer {
     };
     const { requiresTenants } = this.#options.streams;
     if (requiresTenants && !saysTenants(headers)) {
-      this.#options.logger.warn(
-        "refused a member that does not know tenants' settings, which this cluster has",
-        fields,
-      );
+      this.#options.logger.warn("rejected a peer that does not support this cluster's tenant settings", fields);
       return incompatibleVersion;
     }
     const isTooOld = compareMajorMinor(server, parseVersion(minClusterVersion)!) < 0;
@@ -235,7 +232,7 @@ export class PeerServer {
     if (request.method !== "GET") return methodNotAllowed("GET");
     const { callers } = this.#options;
     if (!(await callers.isMember(member, request))) return unconfirmedCaller(callers, request);
-    if (this.#stores >= storesMax) return refusal(503, "too many members are being sent the store");
+    if (this.#stores >= storesMax) return refusal(503, "too many concurrent database downloads");
     this.#stores++;
     try {
       const store = await member.openStore();
@@ -243,7 +240,7 @@ export class PeerServer {
       await pipeline(store, answer);
       return null;
     } catch (error) {
-      this.#options.logger.warn("failed to send the store to another member", { error: (error as Error).message });
+      this.#options.logger.warn("failed to send the database to a peer", { error: (error as Error).message });
       answer.destroy();
       return null;
     } finally {

@@ -128,6 +128,6 @@ function answerOf(request: ClientRequest): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
     request.once("response", resolve);
     request.once("error", reject);
-    request.once("close", () => reject(new Error("the connection was closed before an answer came")));
+    request.once("close", () => reject(new Error("the connection was closed before a response arrived")));
   });
 }

@@ -11,7 +11,7 @@ import { PeerDialer } from "./peer-dialer.js";
 import { PeerTls } from "./peer-tls.js";
 import { Prober } from "./prober.js";
 
-test("whatever answers in a member's place, the member counts as unhealthy", async (t) => {
+test("reports a peer as unhealthy if another server responds at its URL", async (t) => {
   t.mock.timers.enable({ apis: ["setInterval", "setTimeout"] });
   const answers: [status: number, body: string][] = [
     [404, "404 page not found\n"],

@@ -25,7 +25,7 @@ export class Prober {
   #reports: NodeJS.Timeout;
   #roundTripMs = 0;
   #driftMs = 0;
-  #error: string | null = "no answer yet";
+  #error: string | null = "no response yet";
 
   /** `via` has the pool that other requests use, in which the probes keep one connection open. */
   constructor(

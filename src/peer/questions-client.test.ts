@@ -5,7 +5,7 @@ import { OwnRequests } from "./caller-proof.js";
 import { PeerAgent, type PeerDialer } from "./peer-dialer.js";
 import { askPeer } from "./questions-client.js";
 
-test("a member that nobody can connect to is given up before it could have hashed its store", async (t) => {
+test("a hash request to an unreachable peer fails at the connection timeout, not at the longer work timeout", async (t) => {
   t.mock.timers.enable({ apis: ["setTimeout"] });
   const dialer = { connect: () => Object.assign(new Socket(), { connecting: true }) } as unknown as PeerDialer;
   const limits = { timeoutMs: 2000, workTimeoutMs: 7000 };

@@ -45,40 +45,40 @@ export interface LeaseStatus {
 
 /** By topic: what the question says, and what its answer tells. */
 interface Topics {
-  version: { readonly says: object; readonly tells: MemberVersions };
-  members: { readonly says: object; readonly tells: ClusterMembers };
+  version: { readonly request: object; readonly response: MemberVersions };
+  members: { readonly request: object; readonly response: ClusterMembers };
   /** `revision` 0: the present one. Refused by ErrCompacted, ErrFutureRevision and ErrClusterIdMismatch. */
-  hashKv: { readonly says: { readonly revision: number }; readonly tells: PeerHash };
+  hashKv: { readonly request: { readonly revision: number }; readonly response: PeerHash };
   /** POST /members/promote/ID, at the leader: tells the members after it. `token`: that of whoever asks for it. */
   promote: {
-    readonly says: {
+    readonly request: {
       readonly id: bigint;
       readonly token?: string | undefined;
       /** Set by the receiver if the caller is not a confirmed member, which would have authorized its client itself. */
       readonly needsAdmin?: boolean;
     };
-    readonly tells: readonly Member[];
+    readonly response: readonly Member[];
   };
   /** POST /leases, at the leader: tells the lease's TTL in seconds; null: there is no such lease (404). */
-  renewLease: { readonly says: { readonly id: bigint }; readonly tells: number | null };
+  renewLease: { readonly request: { readonly id: bigint }; readonly response: number | null };
   /** At the leader; null: there is no such lease (404). */
   leaseTimeToLive: {
-    readonly says: { readonly id: bigint; readonly withKeys: boolean };
-    readonly tells: LeaseStatus | null;
+    readonly request: { readonly id: bigint; readonly withKeys: boolean };
+    readonly response: LeaseStatus | null;
   };
   /**
    * POST /members/replace, which no etcd knows: the member with these URLs has lost its data. Tells the ID of the learner
    * that takes its place.
    */
-  replaceMember: { readonly says: { readonly peerURLs: readonly string[] }; readonly tells: bigint };
+  replaceMember: { readonly request: { readonly peerURLs: readonly string[] }; readonly response: bigint };
   /** GET /downgrade/enabled, after a linearizable read. */
-  downgradeEnabled: { readonly says: object; readonly tells: boolean };
+  downgradeEnabled: { readonly request: object; readonly response: boolean };
 }
 export type PeerTopic = keyof Topics;
 
 /** A question of one topic, or of any: `{ topic: "hashKv", revision: 7 }`. */
 export type PeerQuestion<T extends PeerTopic = PeerTopic> = {
-  [K in T]: { readonly topic: K } & Topics[K]["says"];
+  [K in T]: { readonly topic: K } & Topics[K]["request"];
 }[T];
 
 /**
@@ -86,7 +86,7 @@ export type PeerQuestion<T extends PeerTopic = PeerTopic> = {
  * cannot tell, as one that does not lead; somebody else, or the same one later, may.
  */
 export type PeerAnswer<T extends PeerTopic = PeerTopic> =
-  | { readonly value: Topics[T]["tells"] }
+  | { readonly value: Topics[T]["response"] }
   | { readonly error: EtcdError }
   | null;
 export type PeerAnswerDone<T extends PeerTopic = PeerTopic> = (answer: PeerAnswer<T>) => void;

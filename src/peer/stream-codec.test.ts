@@ -62,7 +62,7 @@ const plain = (m: Message): object => ({
 });
 
 describe("streams between members", () => {
-  test("a first append is a whole message, those that follow on it are entries alone", () => {
+  test("encodes the first append as a full message, and consecutive ones as entries only", () => {
     const bytes = streamOf("msgapp", append(2, 0x67, 0x67, batchOf(2, 0x68, "abc")), append(2, 0x68, 0x68));
     assert.equal(
       bytes.toString("hex"),
@@ -77,14 +77,14 @@ describe("streams between members", () => {
     );
   });
 
-  test("an append of many batches, as a member that was away gets it, arrives as it was sent", () => {
+  test("round-trips an append with many batches, as a lagging follower receives it", () => {
     const batches = Array.from({ length: 40 }, (_, i) => batchOf(2, 8 + i, `entry ${i}`.padEnd(5 + 7 * (i % 9), ".")));
     const sent = append(2, 7, 7, ...batches);
     for (const kind of ["msgapp", "message"] as const)
       assert.deepEqual(read(kind, [streamOf(kind, sent)]).map(plain), [plain(sent)]);
   });
 
-  test("a stream's signs of life are etcd's, and nobody's message", () => {
+  test("link heartbeats match etcd's encoding and are not delivered as messages", () => {
     for (const [kind, hex] of [
       ["msgapp", "00"],
       ["message", "00000000000000020808"],
@@ -97,21 +97,21 @@ describe("streams between members", () => {
     }
   });
 
-  test("a message that older members write, zeros included, is the same one", () => {
+  test("decodes a message with explicit zero fields, as older etcd versions encode it", () => {
     const bytes = Buffer.from("080810011802200028003000400050005800", "hex");
     const heartbeat = message({ type: MessageType.Heartbeat, to: 1n, from: 2n });
     assert.deepEqual(decodeMessage(bytes), heartbeat);
     assert.deepEqual(decodeMessage(encodeMessage(heartbeat, new EncodedEntries())), heartbeat);
   });
 
-  test("a snapshot's message keeps what Raft needs", () => {
+  test("round-trips a snapshot message", () => {
     const confState = { ...emptyConfState, voters: [1n, from], learners: [7n] };
     const snapshot = { index: 9, term: 2, confState, data: Uint8Array.of(1, 2) };
     const sent = message({ type: MessageType.Snap, from, to, term: 3, snapshot });
     assert.deepEqual(decodeMessage(encodeMessage(sent, new EncodedEntries())), sent);
   });
 
-  test("whatever the pieces, the messages come whole and in order", () => {
+  test("decodes complete messages in order however the stream is split", () => {
     const prng = new SeededPrng(7);
     const sent: Message[] = [];
     let index = 5;
@@ -138,12 +138,12 @@ describe("streams between members", () => {
     }
   });
 
-  test("proposals, which have no place in the log yet, stay together", () => {
+  test("round-trips proposals, whose entries have no index yet", () => {
     const sent = message({ type: MessageType.Prop, from, to, entries: [batchOf(0, 0, "a", "", "c")] });
     assert.deepEqual(read("message", [streamOf("message", sent)]).map(plain), [plain(sent)]);
   });
 
-  test("what is no such stream ends it, before it costs memory", () => {
+  test("rejects a malformed stream before allocating memory for it", () => {
     const long = Buffer.from("ffffffffffffffff", "hex");
     const cases: readonly (readonly [StreamKind, Buffer])[] = [
       ["message", long],

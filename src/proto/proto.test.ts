@@ -31,12 +31,12 @@ import {
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
 const fromHex = (text: string): Uint8Array => new Uint8Array(Buffer.from(text, "hex"));
 
-test("proto3: zeros are left out, absent fields are zero", () => {
+test("proto3: omits zeros, and decodes absent fields as zero", () => {
   assert.equal(encodePutRequest({ key: Buffer.from("k"), lease: 0n, prevKv: false }).length, 3);
   assert.deepEqual(decodePutRequest(new Uint8Array(0)), newPutRequest());
 });
 
-test("proto2: undefined is not written, zero is", () => {
+test("proto2: encodes zero but not undefined", () => {
   assert.equal(hex(encodeRaftHardState({ term: 1, vote: 0n, commit: 1 })), "080110001801");
   assert.equal(hex(encodeRaftConfChange({ type: 0, nodeId: 5n })), "10001805");
   assert.deepEqual(decodeRaftHardState(fromHex("0801")), { term: 1, vote: undefined, commit: undefined });
@@ -51,7 +51,7 @@ test("numbers saturate, IDs do not", () => {
   assert.equal(decodePutRequest(encodePutRequest({ lease: -(2n ** 63n) })).lease, -(2n ** 63n));
 });
 
-test("repeated numbers: packed in proto3, not in proto2, both read", () => {
+test("repeated numbers are packed in proto3 but not in proto2, and both forms decode", () => {
   assert.equal(hex(encodeRaftConfState({ voters: [1n, 300n], autoLeave: false })), "080108ac022800");
   assert.deepEqual(decodeRaftConfState(fromHex("0a0301ac020802")).voters, [1n, 300n, 2n]);
   assert.equal(hex(encodeWatchCreateRequest({ filters: [0, 1] })), "2a020001");
@@ -81,7 +81,7 @@ test("writes into a buffer at an offset, and reads from within one", () => {
   assert.equal(read.value.buffer, bytes.buffer, "bytes fields are views");
 });
 
-test("entries have the bytes that etcd writes", () => {
+test("encodes Raft entries byte for byte as etcd does", () => {
   const put = encodeInternalRaftRequest({
     header: { ID: 0x1234n },
     put: { key: Buffer.from("foo"), value: Buffer.from("bar") },
@@ -91,7 +91,7 @@ test("entries have the bytes that etcd writes", () => {
   assert.equal(hex(version), "a206020801a251070a05332e372e30");
 });
 
-test("malformed bytes are refused", () => {
+test("rejects malformed bytes", () => {
   for (const bytes of ["0a", "0a0261", "0c", "00", "0e", "18", "18ffffffffffffffffff02", "13"]) {
     assert.throws(() => decodePutRequest(fromHex(bytes)), ProtoError, bytes);
     assert.equal(validate(PutRequestDescriptor, fromHex(bytes)), "proto: cannot parse invalid wire-format data");
@@ -99,7 +99,7 @@ test("malformed bytes are refused", () => {
   assert.equal(validate(PutRequestDescriptor, fromHex("0a01ff")), undefined, "bytes need not be UTF-8");
 });
 
-test("txns are written as Go writes them: a oneof's field last", () => {
+test("encodes oneof fields last, as Go does", () => {
   const compare = {
     key: Buffer.from("k"),
     targetUnion: { case: "version", value: 0 },
@@ -115,7 +115,7 @@ test("the method table has every RPC once", () => {
   assert.equal(methods.filter(({ service }) => service.startsWith("etcdserverpb.")).length, 6 + 1 + 5 + 5 + 8 + 17);
 });
 
-test("requests of the log have InternalRaftRequest's field numbers, and one is ours", () => {
+test("RequestField has the field numbers of InternalRaftRequest, plus one extension", () => {
   const pascal = (name: string): string => name.replace(/(?:^|_)([a-z])/g, (_, letter: string) => letter.toUpperCase());
   const fields = InternalRaftRequestDescriptor.fields.filter(({ name }) => name !== "ID");
   assert.deepEqual(RequestField, {

@@ -24,7 +24,7 @@ export function handleAppend(raft: Raft, m: Message): StepResult {
   if (conflict !== 0) {
     // The entries follow on from m.index, so none that is committed is replaced whatever the leader sends (§5.4).
     if (conflict <= log.committed) fail("conflict with a committed entry", { conflict, committed: log.committed });
-    if (conflict <= log.lastIndex) raft.logger.info("replaces conflicting entries", { index: conflict });
+    if (conflict <= log.lastIndex) raft.logger.info("replacing conflicting entries", { index: conflict });
     log.append(m.entries, conflict);
   }
   const lastNew = m.entries.length === 0 ? m.index : m.entries.at(-1)!.lastIndex;
@@ -80,7 +80,7 @@ function restore(raft: Raft, snapshot: Snapshot): boolean {
   const { voters, learners, votersOutgoing } = snapshot.confState;
   // Much assumes that this member is in its own configuration.
   if (![voters, learners, votersOutgoing].some((ids) => ids.includes(raft.id))) {
-    raft.logger.warn("snapshot of a configuration without this member", { index: snapshot.index });
+    raft.logger.warn("ignoring a snapshot whose configuration does not include this member", { index: snapshot.index });
     return false;
   }
   if (log.matches(snapshot.index, snapshot.term)) {

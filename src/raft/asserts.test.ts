@@ -204,7 +204,8 @@ const broken: Readonly<Record<string, () => unknown>> = {
 
 /** Rules that hold by what is written a few lines away, and are asserted for whoever changes that. */
 const unreachable: Readonly<Record<string, string>> = {
-  "raft: a leader has its own vote": "only becomeCandidate makes a candidate, and votes; castVote changes no vote",
+  "raft: a leader has its own vote":
+    "only becomeCandidate creates a candidate, and it votes for itself; castVote never changes a vote",
 };
 
 /** File and rule of each assertion in the compiled code. */
@@ -224,7 +225,7 @@ function assertions(): string[] {
   return found.sort();
 }
 
-test("every assertion is listed here, and stands once", () => {
+test("every assertion is listed here and appears only once", () => {
   assert.deepEqual(assertions(), [...Object.keys(broken), ...Object.keys(unreachable)].sort());
 });
 
@@ -242,6 +243,6 @@ for (const [name, act] of Object.entries(broken)) {
   });
 }
 
-test("what is used as localAppendThread can never be a member", () => {
+test("the ID reserved for localAppendThread cannot be a member ID", () => {
   assert.throws(() => new RawNode(config({}, { id: localAppendThread })), { name: "RaftConfigError" });
 });

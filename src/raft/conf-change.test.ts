@@ -33,7 +33,7 @@ function randomChange(prng: Prng): ConfChangeV2 {
   return { transition: prng.below(3) as ConfChangeTransition, changes };
 }
 
-test("whatever is asked for, a configuration stays well formed and majorities overlap (thesis §4.1, §4.3)", () => {
+test("random changes keep the configuration well formed and majorities overlapping (thesis §4.1, §4.3)", () => {
   const prng = new SeededPrng(5);
   let confState = change(emptyConfState, add(1n));
   let refused = 0;
@@ -56,12 +56,12 @@ test("whatever is asked for, a configuration stays well formed and majorities ov
     }
     const joined = confState.voters.filter((id) => !before.voters.includes(id)).length;
     const left = before.voters.filter((id) => !confState.voters.includes(id)).length;
-    assert.ok(joined + left <= 1, "a simple change moves one voter");
+    assert.ok(joined + left <= 1, "a simple change adds or removes at most one voter");
   }
-  assert.ok(refused > 1000 && refused < 19_000, `${refused} of 20000 refused`);
+  assert.ok(refused > 1000 && refused < 19_000, `${refused} of 20000 rejected`);
 });
 
-test("a voter that is demoted stays a voter of the outgoing half until it goes (thesis §4.3)", () => {
+test("a demoted voter stays in the outgoing voters until the joint configuration ends (thesis §4.3)", () => {
   const three = { ...emptyConfState, voters: [1n, 2n, 3n] };
   const joint = change(three, learn(3n), add(4n));
   assert.deepEqual(joint, {
@@ -81,12 +81,12 @@ test("the last voter cannot be removed", () => {
   assert.throws(() => changeConf(one, leave), ConfChangeError);
 });
 
-test("a change that the host refuses, node ID 0, does nothing", () => {
+test("a change with node ID 0 (rejected by the host) is a no-op", () => {
   const one = { ...emptyConfState, voters: [1n] };
   assert.deepEqual(change(one, add(0n)), one);
 });
 
-test("a configuration from elsewhere is put in order or refused", () => {
+test("restoreConfState sorts a valid configuration and rejects an invalid one", () => {
   const mixed = { ...emptyConfState, voters: [3n, 1n, 2n], learners: [9n, 8n] };
   assert.deepEqual(restoreConfState(mixed).voters, [1n, 2n, 3n]);
   const bad: Partial<ConfState>[] = [
@@ -108,17 +108,17 @@ test("a configuration from elsewhere is put in order or refused", () => {
   }
 });
 
-test("whether an encoded change leaves a joint configuration", () => {
+test("detects whether an encoded change leaves a joint configuration", () => {
   const v1 = EntryType.ConfChange;
   const v2 = EntryType.ConfChangeV2;
   assert.equal(isEmptyConfChange(v2, new Uint8Array(0)), true);
   assert.equal(isEmptyConfChange(v1, new Uint8Array(0)), false);
-  assert.equal(isEmptyConfChange(v2, Uint8Array.of(0x08, 2)), true, "a transition alone");
+  assert.equal(isEmptyConfChange(v2, Uint8Array.of(0x08, 2)), true, "only a transition field");
   assert.equal(isEmptyConfChange(v2, Uint8Array.of(0x1a, 2, 0x12, 0)), true, "a context that looks like a change");
   assert.equal(isEmptyConfChange(v2, Uint8Array.of(0x12, 4, 0x08, 0, 0x10, 3)), false);
   assert.equal(isEmptyConfChange(v2, Uint8Array.of(0x12)), null);
   assert.equal(isEmptyConfChange(v2, Uint8Array.of(0x12, 5, 0)), null);
-  assert.equal(isEmptyConfChange(v2, Uint8Array.of(0x0b)), null, "a group");
+  assert.equal(isEmptyConfChange(v2, Uint8Array.of(0x0b)), null, "a protobuf group");
   const huge = Uint8Array.of(0x12, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f);
   assert.equal(isEmptyConfChange(v2, huge), null);
   const prng = new SeededPrng(1);

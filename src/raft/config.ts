@@ -90,6 +90,6 @@ export function checkConfig(config: RawNodeConfig): void {
     config.maxSizePerMessage, "max inflight bytes must be >= max message size");
   require(config.checkQuorum ||
     config.readOnlyOption !== "leaseBased", "CheckQuorum must be enabled when ReadOnlyOption is ReadOnlyLeaseBased");
-  require(config.preVote || config.takesTurns !== true, "PreVote must be enabled when followers take turns");
+  require(config.preVote || config.takesTurns !== true, "PreVote must be enabled when elections are staggered");
   require((config.maxApplyingSize ?? 1) > 0, "max applying size must be greater than 0");
 }

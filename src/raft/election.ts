@@ -52,7 +52,7 @@ export function hup(raft: Raft, type: CampaignType): void {
     raft.logger.warn("cannot campaign: configuration changes are pending", fields);
     return;
   }
-  raft.logger.info("starts an election", fields);
+  raft.logger.info("starting a new election", fields);
   campaign(raft, type);
 }
 

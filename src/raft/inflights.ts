@@ -19,7 +19,7 @@ export class Inflights {
 
   /** `bytesMax` is soft: a message that crosses it is let through. */
   constructor(countMax: number, bytesMax: number) {
-    if (countMax <= 0) fail("inflights: no room for any message", { countMax });
+    if (countMax <= 0) fail("inflights: the message limit must be positive", { countMax });
     this.#countMax = countMax;
     this.#bytesMax = bytesMax;
   }

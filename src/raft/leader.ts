@@ -146,7 +146,7 @@ function handleTransfer(raft: Raft, member: Progress): void {
   if (raft.leadTransferee === member.id) return;
   raft.leadTransferee = none;
   if (member.id === raft.id) return;
-  raft.logger.info("starts to transfer leadership", { to: member.id.toString(16), term: raft.term });
+  raft.logger.info("starting leadership transfer", { to: member.id.toString(16), term: raft.term });
   // It must be done within one election timeout.
   raft.electionElapsed = 0;
   raft.leadTransferee = member.id;
@@ -155,7 +155,7 @@ function handleTransfer(raft: Raft, member: Progress): void {
 }
 
 function sendTimeoutNow(raft: Raft, member: Progress): void {
-  raft.logger.info("sends MsgTimeoutNow", { to: member.id.toString(16), term: raft.term });
+  raft.logger.info("sending MsgTimeoutNow", { to: member.id.toString(16), term: raft.term });
   raft.send({ type: MessageType.TimeoutNow, to: member.id });
 }
 

@@ -82,7 +82,7 @@ function randomBatches(prng: Prng, index: number, term: number): EntryBatch[] {
   return batches;
 }
 
-test("the log of batches equals a log of entries", () => {
+test("the batched log behaves like a plain array of entries", () => {
   const prng = new SeededPrng(29);
   for (let run = 0; run < 40; run++) {
     const log = emptyLog();
@@ -135,11 +135,11 @@ function compare(prng: Prng, log: RaftLog, model: PlainLog): void {
     const more = log.entriesFrom(first, Number.POSITIVE_INFINITY);
     const next = plain(more).at(plain(taken).length)!;
     const nextSize = encodedSize([batchOf(next.term, next.index, [next.data])]);
-    assert.ok(plain(taken).length >= 1 && size + nextSize > sizeMax, "stopped although there was room");
+    assert.ok(plain(taken).length >= 1 && size + nextSize > sizeMax, "stopped although the next entry would have fit");
   }
 }
 
-test("sizes are those of raftpb", () => {
+test("encoded sizes match raftpb", () => {
   // 08 type is left out for a normal entry; 10 term, 18 index, 22 length data.
   assert.equal(encodedSize([batchOf(1, 1, [""])]), 4);
   assert.equal(encodedSize([batchOf(1, 1, ["abc"])]), 9);
@@ -149,7 +149,7 @@ test("sizes are those of raftpb", () => {
   assert.equal(encodedSize([change]), 6);
 });
 
-test("a log is up to date by last term, then by length (§5.4.1)", () => {
+test("isUpToDate compares the last term first, then the length (§5.4.1)", () => {
   const log = logOf([1, 2], [3, 2]);
   assert.equal(log.isUpToDate(4, 3), true);
   assert.equal(log.isUpToDate(3, 3), false);
@@ -168,7 +168,7 @@ test("committed entries never change (§5.4)", () => {
   assert.throws(() => log.commitTo(5));
 });
 
-test("replaced entries are no longer durable, and an answer about them counts for nothing (thesis §10.2.1)", () => {
+test("replaced entries are no longer durable, and a stale write acknowledgment is ignored (thesis §10.2.1)", () => {
   const log = logOf([1, 3]);
   log.acceptUnstable();
   log.append([batchOf(2, 2, ["b", "b"])], 2);
@@ -184,7 +184,7 @@ test("replaced entries are no longer durable, and an answer about them counts fo
   assert.equal(log.stable, 2);
 });
 
-test("only durable entries are applied unless allowed", () => {
+test("applies only durable entries unless unstable ones are allowed", () => {
   const log = logOf([1, 4]);
   log.commitTo(4);
   assert.equal(log.hasNextCommitted(false), false);
@@ -197,7 +197,7 @@ test("only durable entries are applied unless allowed", () => {
   );
 });
 
-test("what is being applied is limited", () => {
+test("limits the size of the entries being applied", () => {
   const log = emptyLog(30);
   log.append([batchOf(1, 1, ["a".repeat(10), "b".repeat(10), "c".repeat(10)])], 1);
   log.commitTo(3);
@@ -207,7 +207,7 @@ test("what is being applied is limited", () => {
     [1],
   );
   log.acceptApplying(first, true);
-  assert.equal(log.hasNextCommitted(true), false, "the next would cross the limit");
+  assert.equal(log.hasNextCommitted(true), false, "the next entry would cross the limit");
   log.appliedTo(1, encodedSize(first));
   assert.deepEqual(
     plain(log.nextCommitted(true)).map((e) => e.index),
@@ -234,7 +234,7 @@ test("a snapshot replaces the log and is applied before any entry (§7)", () => 
   );
 });
 
-test("compaction is only for what is applied and durable", () => {
+test("compacts only entries that are applied and durable", () => {
   const log = logOf([1, 4]);
   log.commitTo(4);
   log.appliedTo(3, 0);

@@ -187,7 +187,8 @@ export class RaftLog {
   /** Replaces the whole log by a snapshot (paper §7). */
   restore(snapshot: Snapshot): void {
     const { index, term } = snapshot;
-    if (index <= this.#committed) fail("snapshot behind the commit index", { index, committed: this.#committed });
+    if (index <= this.#committed)
+      fail("snapshot is at or before the commit index", { index, committed: this.#committed });
     this.#entries.reset(index, term);
     this.#committed = index;
     this.#stable = index;

@@ -10,7 +10,7 @@ function progress(match: number, next: number, inflightMessagesMax = 4): Progres
   return made;
 }
 
-test("the window equals a plain queue", () => {
+test("Inflights behaves like a plain queue", () => {
   const prng = new SeededPrng(11);
   const window = new Inflights(40, 1000);
   const plain: { index: number; bytes: number }[] = [];
@@ -36,18 +36,18 @@ test("the window equals a plain queue", () => {
   }
 });
 
-test("adding to a full window is a programmer's error", () => {
+test("adding to a full window fails an assertion", () => {
   const window = new Inflights(1, Number.POSITIVE_INFINITY);
   window.add(1, 1);
   assert.throws(() => window.add(2, 1));
 });
 
-test("probe: one append at a time, until a rejection or an answer", () => {
+test("probe: sends one append at a time and waits for its response", () => {
   const member = progress(0, 10);
   member.sentEntries(3, 30);
   assert.equal(member.paused, true);
   assert.equal(member.next, 10);
-  assert.equal(member.maybeDecrementTo(5, 2), false, "a late rejection of another probe");
+  assert.equal(member.maybeDecrementTo(5, 2), false, "a stale rejection of an earlier probe");
   assert.equal(member.paused, true);
   assert.equal(member.maybeDecrementTo(9, 4), true);
   assert.deepEqual([member.next, member.paused], [5, false]);
@@ -72,7 +72,7 @@ test("replicate: appends are pipelined, and stop when the window is full", () =>
   assert.equal(member.maybeUpdate(14), false);
 });
 
-test("replicate: a rejection falls back to what matches, unless it is old", () => {
+test("replicate: a rejection resets next to match + 1, unless it is stale", () => {
   const member = progress(9, 20);
   member.state = ProgressState.Replicate;
   assert.equal(member.maybeDecrementTo(9, 3), false);
@@ -80,7 +80,7 @@ test("replicate: a rejection falls back to what matches, unless it is old", () =
   assert.equal(member.next, 10);
 });
 
-test("snapshot: nothing is sent; afterwards probes start behind it", () => {
+test("snapshot: sends nothing, then probes from the entry after the snapshot", () => {
   const member = progress(1, 2);
   member.becomeSnapshot(100);
   assert.equal(member.paused, true);
@@ -89,11 +89,11 @@ test("snapshot: nothing is sent; afterwards probes start behind it", () => {
   assert.deepEqual([member.next, member.state, member.paused], [101, ProgressState.Probe, false]);
 });
 
-test("a commit index is sent only when it can tell something new", () => {
+test("sends a commit index only if it can advance the follower's", () => {
   const member = progress(5, 8);
   member.sentCommit = 4;
   assert.equal(member.canBumpCommit(4), false);
   assert.equal(member.canBumpCommit(6), true);
   member.sentCommit = 7;
-  assert.equal(member.canBumpCommit(9), false, "it already covers all that was sent");
+  assert.equal(member.canBumpCommit(9), false, "sentCommit already covers every entry that was sent");
 });

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { SeededPrng } from "../platform/base/index.js";
 import { jointIndex, jointVote, majorityIndex, majorityVote, VoteResult, type Ballot } from "./quorum.js";
 
-test("a majority's index equals what counting one by one gives (§5.3)", () => {
+test("majorityIndex agrees with a brute-force count (§5.3)", () => {
   const prng = new SeededPrng(3);
   for (let round = 0; round < 2000; round++) {
     const indexes = Array.from({ length: prng.below(8) + 1 }, () => prng.below(12));
@@ -22,7 +22,7 @@ test("joint consensus needs both halves (thesis §4.3)", () => {
   assert.equal(jointVote([undefined, undefined], [false]), VoteResult.Lost);
 });
 
-test("a vote is decided once no missing ballot can turn it (§5.2)", () => {
+test("a vote is decided once the missing ballots cannot change the result (§5.2)", () => {
   const cases: [Ballot[], VoteResult][] = [
     [[], VoteResult.Won],
     [[true], VoteResult.Won],

@@ -103,7 +103,7 @@ export class Raft {
     let term = prevTerm;
     for (const batch of entries) {
       if (batch.firstIndex !== index + 1) throw new RaftStateError(`log gap after entry ${index}`);
-      if (batch.term < term) throw new RaftStateError(`term goes back at entry ${batch.firstIndex}`);
+      if (batch.term < term) throw new RaftStateError(`term decreases at entry ${batch.firstIndex}`);
       index = batch.lastIndex;
       term = batch.term;
     }
@@ -241,14 +241,14 @@ export class Raft {
 
   castVote(candidate: bigint): void {
     if (this.#vote !== none && this.#vote !== candidate) {
-      fail("one vote a term (§5.2)", { vote: this.#vote.toString(16), candidate: candidate.toString(16) });
+      fail("a member votes once per term (§5.2)", { vote: this.#vote.toString(16), candidate: candidate.toString(16) });
     }
     this.#vote = candidate;
   }
 
   /** A message of this term that may go out at once. */
   send(fields: MessageFields): void {
-    assert(fields.to !== this.id, "message to this member itself");
+    assert(fields.to !== this.id, "message addressed to this member itself");
     this.messages.push(messageFrom(this.id, this.#term, fields));
   }
 
@@ -262,7 +262,7 @@ export class Raft {
 
   /** Entries of this leader's own; it acknowledges them to itself when they are durable (thesis §10.2.1). */
   appendOwn(batches: readonly EntryBatch[]): void {
-    if (this.#role !== Role.Leader) fail("only a leader appends on its own", { role: roleNames[this.#role] });
+    if (this.#role !== Role.Leader) fail("only a leader appends new entries", { role: roleNames[this.#role] });
     const stamped: EntryBatch[] = [];
     let next = this.log.lastIndex + 1;
     for (const batch of batches) {

@@ -86,8 +86,8 @@ export class RawNode {
     const { term, firstIndex, count } = entries;
     const { lastIndex } = raft.log;
     if (lastIndex !== 0) fail("bootstrap of a log that is not empty", { lastIndex });
-    if (term !== 1 || firstIndex !== 1) fail("bootstrap entries start the log", { term, firstIndex });
-    if (count !== voters.length) fail("bootstrap needs one entry a voter", { count, voters: voters.length });
+    if (term !== 1 || firstIndex !== 1) fail("bootstrap entries must start at term 1, index 1", { term, firstIndex });
+    if (count !== voters.length) fail("bootstrap needs one entry per voter", { count, voters: voters.length });
     this.#lastHardState = { term: 0, vote: none, commit: 0 };
     raft.becomeFollower(1, none);
     raft.log.append([entries], 1);
@@ -144,7 +144,7 @@ export class RawNode {
     const result = validateMessage(this.#raft, m);
     if (result === "ok") return step(this.#raft, m);
     if (result === "invalidMessage") {
-      this.#raft.logger.warn("refused an invalid message", { type: m.type, from: m.from.toString(16), term: m.term });
+      this.#raft.logger.warn("rejected an invalid message", { type: m.type, from: m.from.toString(16), term: m.term });
     }
     return result;
   }
@@ -181,7 +181,7 @@ export class RawNode {
   stepDown(): void {
     const raft = this.#raft;
     if (raft.role !== Role.Leader) return;
-    raft.logger.info("steps down on its host's word", { term: raft.term });
+    raft.logger.info("stepping down at the server's request", { term: raft.term });
     raft.becomeFollower(raft.term, none);
   }
 

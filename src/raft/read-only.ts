@@ -42,7 +42,7 @@ export class ReadOnly {
   }
 
   add(read: PendingRead): void {
-    assert(!this.full, "read-only: too many reads wait");
+    assert(!this.full, "read-only: too many pending reads");
     this.#waiting.push(read);
   }
 

@@ -32,19 +32,19 @@ export function maybeSendAppend(raft: Raft, to: Progress, sendIfEmpty: boolean):
 function maybeSendSnapshot(raft: Raft, to: Progress): boolean {
   const member = to.id.toString(16);
   if (!to.recentActive) {
-    raft.logger.debug("no snapshot for a member that is not active", { member });
+    raft.logger.debug("not sending a snapshot: member is not recently active", { member });
     return false;
   }
   const snapshot = raft.config.snapshot();
   if (snapshot === null) {
-    raft.logger.debug("no snapshot is available now", { member });
+    raft.logger.debug("not sending a snapshot: none is available", { member });
     return false;
   }
   const { index } = snapshot;
   const { committed, prevIndex } = raft.log;
-  if (index <= 0 || index > committed) fail("snapshot of what is not committed", { index, committed });
-  if (index < prevIndex) fail("snapshot from which the log cannot go on", { index, prevIndex });
-  raft.logger.debug("sends snapshot", { member, index, term: snapshot.term, match: to.match });
+  if (index <= 0 || index > committed) fail("snapshot index is not committed", { index, committed });
+  if (index < prevIndex) fail("snapshot is older than the start of the log", { index, prevIndex });
+  raft.logger.debug("sending snapshot", { member, index, term: snapshot.term, match: to.match });
   to.becomeSnapshot(index);
   raft.send({ type: MessageType.Snap, to: to.id, snapshot });
   return true;

@@ -126,7 +126,7 @@ function started(): Host {
   return host;
 }
 
-test("first start: etcd's first records, then a leader of term 2", () => {
+test("first start: writes the same initial records as etcd, then becomes leader in term 2", () => {
   const host = new Host(new RawNode(config()));
   host.node.bootstrap(bootstrapEntry, [id]);
   const first = host.take();
@@ -145,7 +145,7 @@ test("first start: etcd's first records, then a leader of term 2", () => {
   assert.equal(host.node.role, Role.Candidate);
   const vote = host.take();
   assert.deepEqual(vote.hardState, { term: 2, vote: id, commit: 1 });
-  assert.equal(host.node.role, Role.Candidate, "its own vote counts when it is durable (§3.8)");
+  assert.equal(host.node.role, Role.Candidate, "its own vote counts only once it is durable (§3.8)");
   host.settle();
   assert.equal(host.node.role, Role.Leader);
   assert.equal(host.node.commitIndex, 2);
@@ -153,7 +153,7 @@ test("first start: etcd's first records, then a leader of term 2", () => {
   assert.deepEqual(host.applied, [""]);
 });
 
-test("a time-out elects it without being told", () => {
+test("a single voter elects itself after the election timeout", () => {
   const host = new Host(new RawNode(config()));
   host.node.bootstrap(bootstrapEntry, [id]);
   host.settle();
@@ -162,7 +162,7 @@ test("a time-out elects it without being told", () => {
   assert.equal(host.node.role, Role.Leader);
 });
 
-test("it does not campaign before the configuration changes that are committed are applied", () => {
+test("does not campaign while committed configuration changes are unapplied", () => {
   const host = new Host(new RawNode(config()));
   host.node.bootstrap(bootstrapEntry, [id]);
   host.take();
@@ -211,7 +211,7 @@ test("writes, fsyncs and applies overlap (thesis §10.2.1)", () => {
   assert.deepEqual(host.applied, ["", "a", "b", "c", "d"]);
 });
 
-test("a read is answered at once at the commit index", () => {
+test("responds to a read immediately with the commit index", () => {
   const host = started();
   const context = text.encode("read 1");
   host.node.readIndex(context);
@@ -220,7 +220,7 @@ test("a read is answered at once at the commit index", () => {
   assert.equal(ready.append, null);
 });
 
-test("a restarted leader answers no read before its first commit, so that acknowledged writes are seen", () => {
+test("a restarted leader serves no read before its first commit, so reads see acknowledged writes", () => {
   // Entries 3 and 4 were acknowledged; the commit index on disk is older.
   const entries = [bootstrapEntry, batch("").at(2, 2), batch("x", "y").at(2, 3)];
   const confState = { ...emptyConfState, voters: [id] };
@@ -239,7 +239,7 @@ test("a restarted leader answers no read before its first commit, so that acknow
   assert.deepEqual(host.applied, ["x", "y", ""]);
 });
 
-test("a restart applies only what the state machine does not hold", () => {
+test("a restart applies only the entries that the state machine lacks", () => {
   const entries = [bootstrapEntry, batch("").at(2, 2), batch("x", "y", "z").at(2, 3)];
   const confState = { ...emptyConfState, voters: [id] };
   const hardState = { term: 2, vote: id, commit: 2 };
@@ -254,7 +254,7 @@ test("a restart applies only what the state machine does not hold", () => {
   assert.equal(host.node.term, 3);
 });
 
-test("state from disk that cannot be is refused with a typed error", () => {
+test("rejects inconsistent state from disk with RaftStateError", () => {
   const confState = { ...emptyConfState, voters: [id] };
   const lost = { hardState: { term: 2, vote: id, commit: 9 }, confState, entries: [bootstrapEntry] };
   assert.throws(() => new RawNode(config(lost)), RaftStateError);
@@ -264,12 +264,12 @@ test("state from disk that cannot be is refused with a typed error", () => {
   assert.throws(() => new RawNode(config({ confState, entries: back })), RaftStateError);
 });
 
-test("a config that cannot work is refused", () => {
+test("rejects an invalid config", () => {
   assert.throws(() => new RawNode({ ...config(), id: 0n }), RaftConfigError);
   assert.throws(() => new RawNode({ ...config(), electionTicks: 1 }), RaftConfigError);
 });
 
-test("a configuration change is proposed as an entry and only one at a time (thesis §4.1)", () => {
+test("appends a configuration change as an entry, and only one at a time (thesis §4.1)", () => {
   const host = started();
   const change = Uint8Array.of(0x10, 0, 0x18, 9);
   assert.equal(host.node.proposeConfChange(EntryType.ConfChange, change), "ok");
@@ -284,7 +284,7 @@ test("a configuration change is proposed as an entry and only one at a time (the
   );
 });
 
-test("the log in memory ends where it was compacted", () => {
+test("the in-memory log starts after the compacted index", () => {
   const host = started();
   for (let i = 0; i < 10; i++) {
     host.node.propose(batch(`${i}`, `${i}`));

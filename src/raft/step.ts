@@ -113,7 +113,7 @@ function appliedTo(raft: Raft, index: number, size: number): void {
   // If the proposal is dropped in a leadership transfer, the next applied entry or the next leader repeats it.
   const leave = EntryBatch.single({ term: 0, index: 0, type: EntryType.ConfChangeV2, data: new Uint8Array(0) });
   const result = step(raft, message({ type: MessageType.Prop, to: none, from: raft.id, entries: [leave] }));
-  raft.logger.info("leaves the joint configuration", { result });
+  raft.logger.info("leaving the joint configuration", { result });
 }
 
 /** Time passes by one tick. */

@@ -141,7 +141,7 @@ class Pair {
         return { ...rest, messages: this.#isOwn(method) ? [] : messages.map(comparable) };
       }),
     )) as unknown as [Answer, Answer];
-    const what = `step ${step}: ${by ?? "nobody"} ${path ?? `${service}/${method}`} ${JSON.stringify(request)}`;
+    const what = `step ${step}: ${by ?? "anonymous"} ${path ?? `${service}/${method}`} ${JSON.stringify(request)}`;
     assert.deepEqual(ours, etcd, this.both.about(what));
     return etcd;
   }
@@ -160,7 +160,7 @@ class Pair {
     };
     const tokens = this.#tokens.get(by)!;
     const [etcd, ours] = await Promise.all(this.both.sides.map((side, i) => ask(side, tokens[i]!)));
-    assert.deepEqual(ours, etcd, this.both.about(`${by} watches ${JSON.stringify(request)} by WebSocket`));
+    assert.deepEqual(ours, etcd, this.both.about(`${by} watches ${JSON.stringify(request)} over WebSocket`));
     return etcd!;
   }
 
@@ -198,7 +198,7 @@ async function nextOn(stream: GrpcStream, request?: JsonObject): Promise<JsonObj
   return comparable(decodeMessage("etcdserverpb.WatchResponse", message!).plain);
 }
 
-describe("auth is turned on", { skip }, () => {
+describe("enabling authentication", { skip }, () => {
   let both: Both;
   let pair: Pair;
 
@@ -208,7 +208,7 @@ describe("auth is turned on", { skip }, () => {
   });
   after(() => both?.stop());
 
-  test("a watch goes on, and what its stream asks next is judged", async (t) => {
+  test("an existing watch continues, and new requests on its stream are authorized", async (t) => {
     const streams = both.sides.map(({ port }) => new GrpcStream(port, "/etcdserverpb.Watch/Watch"));
     t.after(() => streams.forEach((stream) => stream.close()));
     const alike = async (request?: JsonObject): Promise<JsonObject> => {
@@ -225,7 +225,7 @@ describe("auth is turned on", { skip }, () => {
   });
 
   // CVE-2026-33413: lists of members, alarms, leases and compactions were open to everybody.
-  test("no kind of call forgets to ask who makes it", async () => {
+  test("every RPC checks its caller", async () => {
     const calls = new AuthCalls(new Prng(seed));
     const made = new Set<string>();
     for (const by of [null, stranger, userWithoutRole]) {
@@ -243,7 +243,7 @@ describe("auth is turned on", { skip }, () => {
   });
 
   // GHSA-xg4h-6gfc-h4m8: who might read one key could watch all behind it.
-  test("a watch sees no more than its user may read, by gRPC and by WebSocket", async () => {
+  test("a watch is limited to the keys that its user may read, over gRPC and WebSocket", async () => {
     const [by, role, key] = [userWithoutRole, "one-key", base64("a")];
     await pair.asRoot("RoleAdd", { name: role });
     await pair.asRoot("RoleGrantPermission", { name: role, perm: { permType: 0, key } });
@@ -288,7 +288,7 @@ async function compareCalls(
   return denied;
 }
 
-test("random users, roles and calls: allowed, denied and answered alike", { skip }, async (t) => {
+test("random users, roles and calls are authorized as in etcd and get the same responses", { skip }, async (t) => {
   t.diagnostic(`SEED=${seed}`);
   const both = await Both.start({ etcd: cache, seed, flags: ["--bcrypt-cost=4"] });
   t.after(() => both.stop());
@@ -299,16 +299,16 @@ test("random users, roles and calls: allowed, denied and answered alike", { skip
     for (const name of users) await pair.logIn(name, "one");
   };
   const denied = await compareCalls(pair, new Prng(seed), { steps: operations, before });
-  t.diagnostic(`${operations} calls, ${denied} of them refused`);
+  t.diagnostic(`${operations} calls, ${denied} of them rejected`);
   await pair.call({ by: "root", service: "Maintenance", method: "HashKV", request: {} });
 });
 
-test("each member of a cluster judges alike", { skip }, async (t: TestContext) => {
+test("every member of a cluster authorizes calls as etcd does", { skip }, async (t: TestContext) => {
   if (cache.kind === "skipped") return;
   const prng = new Prng(seed);
   const clusters = await Clusters.start(cache.binaries.etcd, prng);
   t.after(() => clusters.stop());
   const steps = Math.ceil(operations / 4);
   const denied = await compareCalls(new Pair(clusters), prng, { steps, before: () => clusters.choose() });
-  t.diagnostic(`${steps} calls, ${denied} of them refused`);
+  t.diagnostic(`${steps} calls, ${denied} of them rejected`);
 });

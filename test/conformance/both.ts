@@ -70,7 +70,7 @@ export class Side {
       ...(limit !== undefined && { messagesMax: limit }),
     });
     const messages = reply.messages.map((message) => decodeMessage(types.response, message));
-    for (const { canonical } of messages) assert.ok(canonical, `${method} is not written as Go writes it`);
+    for (const { canonical } of messages) assert.ok(canonical, `${method} response is not encoded as Go encodes it`);
     return { status: reply.status, text: reply.message, messages: messages.map(({ plain }) => plain) };
   }
 

@@ -111,7 +111,7 @@ class Side {
       // A member that has just started to follow may not be taken yet.
       if (leader !== member) await leader.call("Maintenance/MoveLeader", { targetID: id }).catch(() => {});
       return leader === member;
-    }, `${member.name} leads`);
+    }, `${member.name} is the leader`);
     await Promise.all(this.#places.map((place) => this.#catchUp(place)));
     const status = await member.ask("Maintenance/Status");
     this.#term = String(status["raftTerm"]);

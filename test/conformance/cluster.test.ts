@@ -20,7 +20,7 @@ async function compare(t: TestContext, seed: number): Promise<string | null> {
   const pair = await ClusterPair.start([cache.binaries.etcd], ourCommand(), seed);
   try {
     const { mismatches, counts, statuses } = await runSeed(pair, seed, operations);
-    t.diagnostic(`${JSON.stringify(counts)}, etcd answered ${JSON.stringify(statuses)}`);
+    t.diagnostic(`${JSON.stringify(counts)}, etcd returned ${JSON.stringify(statuses)}`);
     if (mismatches.length === 0) return "";
     return (await pair.haveKeptLeaders()) ? `${mismatches.map(report).join("\n")}\n${pair.otherLog()}` : null;
   } finally {
@@ -28,11 +28,11 @@ async function compare(t: TestContext, seed: number): Promise<string | null> {
   }
 }
 
-test("a cluster answers by each of its members as etcd's does", { skip }, async (t) => {
+test("every member of a cluster responds as in an etcd cluster", { skip }, async (t) => {
   const seed = chooseSeed();
   process.stdout.write(`conformance of clusters: SEED=${seed}\n`);
   let found: string | null = null;
   for (let tries = 0; found === null && tries < triesMax; tries++) found = await compare(t, seed);
-  assert.notEqual(found, null, `SEED=${seed}: leaders were lost each time`);
+  assert.notEqual(found, null, `SEED=${seed}: the leader changed in every attempt`);
   assert.equal(found, "", `SEED=${seed} OPERATIONS=${operations}\n${found}`);
 });

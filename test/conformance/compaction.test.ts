@@ -91,52 +91,56 @@ const checkStream = async (both: Both, request: JsonObject): Promise<number> => 
   return parts.length;
 };
 
-test(`RangeStream sends what Range does, in etcd's messages (seed ${seed})`, { skip }, async () => {
-  const prng = new Prng(seed + 1);
-  const both = await Both.start({ etcd: cache, seed, flags: ["--max-request-bytes=200000"] });
-  try {
-    for (let n = 0; n < 800; n++) {
-      const length = prng.weighted({ none: 1, short: 4, middle: 3, long: 1 });
-      const bytes = { none: 0, short: 100, middle: 3000, long: 30_000 }[length];
-      const key = base64(`s${String(prng.below(700)).padStart(4, "0")}`);
-      await both.call("KV", "Put", { key, value: Buffer.alloc(bytes, n).toString("base64") });
+test(
+  `RangeStream returns the same data as Range, split into the same messages as in etcd (seed ${seed})`,
+  { skip },
+  async () => {
+    const prng = new Prng(seed + 1);
+    const both = await Both.start({ etcd: cache, seed, flags: ["--max-request-bytes=200000"] });
+    try {
+      for (let n = 0; n < 800; n++) {
+        const length = prng.weighted({ none: 1, short: 4, middle: 3, long: 1 });
+        const bytes = { none: 0, short: 100, middle: 3000, long: 30_000 }[length];
+        const key = base64(`s${String(prng.below(700)).padStart(4, "0")}`);
+        await both.call("KV", "Put", { key, value: Buffer.alloc(bytes, n).toString("base64") });
+      }
+      const all = { key: base64("s"), range_end: base64("t") };
+      assert.ok((await checkStream(both, all)) > 5);
+      for (let n = 0; n < 40; n++) {
+        await checkStream(both, {
+          ...(prng.oneIn(4) ? { key: base64("s0100"), range_end: prng.oneIn(2) ? "" : base64("\0") } : all),
+          ...(prng.oneIn(2) ? { limit: prng.pick([1, 9, 10, 11, 100, 600, 5000, "9223372036854775807"]) } : {}),
+          ...(prng.oneIn(2) ? { revision: prng.pick([-3, 1, 2, 50, 400, 801, 802]) } : {}),
+          ...(prng.oneIn(4) ? { keys_only: true } : {}),
+          ...(prng.oneIn(6) ? { count_only: true } : {}),
+          ...(prng.oneIn(3) ? { serializable: true } : {}),
+        });
+      }
+      await both.call("KV", "Compact", { revision: 300, physical: true });
+      for (const revision of [299, 300, 0]) await checkStream(both, { ...all, revision });
+      // Each message sorted by a target without an order: revisions, and values of no more keys than Go sorts stably.
+      for (const sorted of [
+        { sort_target: 2 },
+        { sort_target: 3, keys_only: true },
+        { sort_target: 3, limit: 35 },
+        { sort_target: 2, limit: 7 },
+        { sort_target: 3, limit: -1, keys_only: true },
+        { sort_target: 4, limit: 9 },
+        { sort_target: 4, limit: 10, keys_only: true },
+      ]) {
+        const { status } = await both.call("KV", "RangeStream", { ...all, ...sorted });
+        assert.equal(status, 0);
+      }
+      for (const refused of [
+        {},
+        { ...all, sort_order: 2 },
+        { ...all, min_mod_revision: 1 },
+        { ...all, sort_target: 9 },
+      ]) {
+        await both.call("KV", "RangeStream", refused);
+      }
+    } finally {
+      await both.stop();
     }
-    const all = { key: base64("s"), range_end: base64("t") };
-    assert.ok((await checkStream(both, all)) > 5);
-    for (let n = 0; n < 40; n++) {
-      await checkStream(both, {
-        ...(prng.oneIn(4) ? { key: base64("s0100"), range_end: prng.oneIn(2) ? "" : base64("\0") } : all),
-        ...(prng.oneIn(2) ? { limit: prng.pick([1, 9, 10, 11, 100, 600, 5000, "9223372036854775807"]) } : {}),
-        ...(prng.oneIn(2) ? { revision: prng.pick([-3, 1, 2, 50, 400, 801, 802]) } : {}),
-        ...(prng.oneIn(4) ? { keys_only: true } : {}),
-        ...(prng.oneIn(6) ? { count_only: true } : {}),
-        ...(prng.oneIn(3) ? { serializable: true } : {}),
-      });
-    }
-    await both.call("KV", "Compact", { revision: 300, physical: true });
-    for (const revision of [299, 300, 0]) await checkStream(both, { ...all, revision });
-    // Each message sorted by a target without an order: revisions, and values of no more keys than Go sorts stably.
-    for (const sorted of [
-      { sort_target: 2 },
-      { sort_target: 3, keys_only: true },
-      { sort_target: 3, limit: 35 },
-      { sort_target: 2, limit: 7 },
-      { sort_target: 3, limit: -1, keys_only: true },
-      { sort_target: 4, limit: 9 },
-      { sort_target: 4, limit: 10, keys_only: true },
-    ]) {
-      const { status } = await both.call("KV", "RangeStream", { ...all, ...sorted });
-      assert.equal(status, 0);
-    }
-    for (const refused of [
-      {},
-      { ...all, sort_order: 2 },
-      { ...all, min_mod_revision: 1 },
-      { ...all, sort_target: 9 },
-    ]) {
-      await both.call("KV", "RangeStream", refused);
-    }
-  } finally {
-    await both.stop();
-  }
-});
+  },
+);

@@ -21,7 +21,7 @@ const kv = (key: string, version: string): JsonObject => ({ key, version });
 const differ = (request: JsonObject, etcd: JsonObject, ours: JsonObject): boolean =>
   compareOutcomes(rangeOf(request), outcome([etcd]), outcome([ours])).length > 0;
 
-test("an absent field differs from a default one, and a wrong status, message or header is seen", () => {
+test("detects an absent field in place of a default value, and a wrong status, message or header", () => {
   const operation = rangeOf({});
   const base = outcome([{ count: "1" }]);
   assert.equal(compareOutcomes(operation, base, outcome([{ count: "1" }])).length, 0);
@@ -32,7 +32,7 @@ test("an absent field differs from a default one, and a wrong status, message or
   assert.equal(compareOutcomes(operation, base, { ...base, canonical: false }).length, 1);
 });
 
-test("ties of a sorted range are a set, the order of the groups is not", () => {
+test("ignores the order of ties in a sorted range, but not the order of the groups", () => {
   const byVersion = { sort_target: 1, sort_order: 2 };
   const etcd = { kvs: [kv("a", "2"), kv("b", "1"), kv("c", "1")] };
   assert.equal(differ(byVersion, etcd, { kvs: [kv("a", "2"), kv("c", "1"), kv("b", "1")] }), false);
@@ -41,7 +41,7 @@ test("ties of a sorted range are a set, the order of the groups is not", () => {
   assert.equal(differ({}, etcd, { kvs: [kv("a", "2"), kv("c", "1"), kv("b", "1")] }), true);
 });
 
-test("of a cut answer only the last group may hold other ties", () => {
+test("in a truncated response, only the last group may contain different ties", () => {
   const byVersion = { sort_target: 1, limit: "3" };
   const etcd = { more: true, kvs: [kv("a", "1"), kv("b", "2"), kv("c", "2")] };
   assert.equal(differ(byVersion, etcd, { more: true, kvs: [kv("a", "1"), kv("d", "2"), kv("b", "2")] }), false);
@@ -49,7 +49,7 @@ test("of a cut answer only the last group may hold other ties", () => {
   assert.equal(differ(byVersion, etcd, { kvs: [kv("a", "1"), kv("b", "2"), kv("c", "2")] }), true);
 });
 
-test("an answer cut to one key may hold any of the ties", () => {
+test("a response truncated to one key may contain any of the ties", () => {
   const byVersion = { sort_target: 1, limit: "1" };
   const etcd = { more: true, kvs: [kv("a", "1")] };
   assert.equal(differ(byVersion, etcd, { more: true, kvs: [kv("b", "1")] }), false);
@@ -57,7 +57,7 @@ test("an answer cut to one key may hold any of the ties", () => {
   assert.equal(differ(byVersion, { kvs: [kv("a", "1")] }, { kvs: [kv("b", "1")] }), true);
 });
 
-test("ties inside a txn are found by the branch that was taken", () => {
+test("ties inside a txn are determined by the branch that was executed", () => {
   const range = (kvs: JsonObject[]): JsonObject => ({ succeeded: true, responses: [{ response_range: { kvs } }] });
   const operation: RequestOperation = {
     kind: "grpc",
@@ -69,7 +69,7 @@ test("ties inside a txn are found by the branch that was taken", () => {
   assert.notEqual(compareOutcomes(operation, outcome([etcd]), outcome([range([kv("b", "1")])])).length, 0);
 });
 
-test("a watch's history is one list, wherever it is cut; what is told otherwise keeps its place", () => {
+test("ignores how a watch's history is split, but not the position of other responses", () => {
   const operation: RequestOperation = { kind: "watch", rpc: "etcdserverpb.Watch/Watch", request: {} };
   const created = { created: true };
   const events = (...keys: string[]): JsonObject => ({
@@ -86,7 +86,7 @@ test("a watch's history is one list, wherever it is cut; what is told otherwise 
   assert.notEqual(differences(created, events("a"), { ...events("b", "c"), fragment: true }), 0);
 });
 
-test("of watches that stay each one's events are compared, in order", () => {
+test("compares the events of each long-lived watch in order", () => {
   const operation: RequestOperation = { kind: "live", rpc: "etcdserverpb.Watch/Watch", creates: [] };
   const events = (...keys: string[]): JsonObject => ({ header: {}, events: keys.map((key) => ({ key })) });
   const etcd = outcome({ "0": [events("a", "b")], "1": [events("c")] });
@@ -97,7 +97,7 @@ test("of watches that stay each one's events are compared, in order", () => {
   assert.notEqual(differences({ "0": [events("a", "b")], "1": [events("c"), { canceled: true }] }), 0);
 });
 
-test("what is left of a lease may differ a little, that there is none, and its keys, may not", () => {
+test("tolerates a small difference in a lease's TTL, but none in its existence or its keys", () => {
   const operation: RequestOperation = { kind: "grpc", rpc: "etcdserverpb.Lease/LeaseTimeToLive", request: {} };
   const answer = (TTL: string, ...keys: string[]): Outcome => outcome([{ TTL, grantedTTL: "9003000", keys }]);
   const differences = (ours: Outcome): number => compareOutcomes(operation, answer("9002990", "a", "b"), ours).length;

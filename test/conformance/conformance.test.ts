@@ -58,13 +58,13 @@ const writeShrunk = async (seed: number, result: RunResult, t: TestContext): Pro
   const short = await shrink(programs(), result.operations.slice(0, first.index + 1), shrinkBudgetMs);
   const file = join(tmpdir(), `etcd-ts-conformance-${seed}.json`);
   writeFileSync(file, JSON.stringify(short, null, 2));
-  t.diagnostic(`the first mismatch needs ${short.length} operations: ${file}`);
+  t.diagnostic(`the first mismatch reproduces with ${short.length} operations: ${file}`);
 };
 
 const checkSeed = async (t: TestContext, seed: number, operations: number): Promise<void> => {
   const result = await withPair((pair) => runSeed(pair, seed, operations));
   t.diagnostic(`seed ${seed}: ${result.executed} operations, ${JSON.stringify(result.counts)}`);
-  t.diagnostic(`etcd answered ${JSON.stringify(result.statuses)}`);
+  t.diagnostic(`etcd returned ${JSON.stringify(result.statuses)}`);
   if (result.mismatches.length === 0) return;
   keepSeed(seed, result.executed);
   const text = result.mismatches.map(report).join("\n");
@@ -110,23 +110,23 @@ const quotaOperations = async (pair: Pair): Promise<Operation[]> => {
   return [...writes.slice(0, 2), get("/health"), ...writes, ...repeated, disarm, ...writes, restart, ...writes];
 };
 
-test("every kind of bad input is answered as etcd does", { skip }, async () => {
+test("responds to every kind of bad input as etcd does", { skip }, async () => {
   const operations = [...everyHttp(), ...everyRaw({ prng: new Prng(1), current: 1 })];
   const mismatches = await withPair((pair) => runOperations(pair, operations));
   assert.equal(mismatches.length, 0, mismatches.map(report).join("\n"));
 });
 
-test("other limits are kept as etcd keeps them", { skip }, async (t) => {
+test("enforces non-default limits as etcd does", { skip }, async (t) => {
   const limits = { requestBytes: 20_000, txnOps: 5 };
   const seed = chooseSeed();
-  process.stdout.write(`conformance, other limits: SEED=${seed}\n`);
+  process.stdout.write(`conformance, non-default limits: SEED=${seed}\n`);
   const flags = [`--max-request-bytes=${limits.requestBytes}`, `--max-txn-ops=${limits.txnOps}`];
   const result = await withPair((pair) => runSeed(pair, seed, 1000, limits), flags);
-  t.diagnostic(`etcd answered ${JSON.stringify(result.statuses)}`);
+  t.diagnostic(`etcd returned ${JSON.stringify(result.statuses)}`);
   assert.equal(result.mismatches.length, 0, `SEED=${seed}\n${result.mismatches.map(report).join("\n")}`);
 });
 
-test("a quota that is used up is refused, raised and lifted as by etcd", { skip }, async () => {
+test("rejects writes over the quota, and raises and clears the alarm, as etcd does", { skip }, async () => {
   const mismatches = await withPair(
     (pair) => quotaOperations(pair).then((operations) => runOperations(pair, operations)),
     ["--quota-backend-bytes=1"],
@@ -140,7 +140,7 @@ if (process.env["SEED"] === undefined) {
   }
 }
 
-test("a random sequence is answered as etcd does", { skip }, async (t) => {
+test("responds to a random sequence as etcd does", { skip }, async (t) => {
   const seed = chooseSeed();
   process.stdout.write(`conformance: SEED=${seed}\n`);
   await checkSeed(t, seed, Number(process.env["OPERATIONS"] ?? operationsDefault));

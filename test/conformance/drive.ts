@@ -58,7 +58,7 @@ const signature = (operation: Operation, differences: readonly Difference[]): st
 };
 
 const failed = (error: unknown): Difference => ({
-  path: "(no answer)",
+  path: "(no response)",
   etcd: null,
   ours: error instanceof Error ? error.message : String(error),
 });

@@ -50,7 +50,7 @@ const call = async (
 
 const store = async (): Promise<JsonObject> => {
   const { body, status } = await call("KV/Range", { key: base64("\0"), range_end: base64("\0") });
-  assert.equal(status, 0, "still serves");
+  assert.equal(status, 0, "the server is still serving");
   return body;
 };
 
@@ -59,18 +59,18 @@ const hash = async (): Promise<unknown> => (await call("Maintenance/HashKV", {})
 const expectRefused = async (method: string, request: JsonObject): Promise<void> => {
   const before = [await store(), await hash()];
   const { status } = await call(method, request);
-  assert.notEqual(status, 0, `${method} was not refused`);
-  assert.deepEqual([await store(), await hash()], before, "nothing was done");
+  assert.notEqual(status, 0, `${method} was not rejected`);
+  assert.deepEqual([await store(), await hash()], before, "the store is unchanged");
 };
 
-test("an Alarm request with an unknown action", async () => {
+test("rejects an Alarm request with an unknown action", async () => {
   await call("KV/Put", { key: base64("k"), value: base64("v") });
   for (const action of [3, 99, -1]) await expectRefused("Maintenance/Alarm", { action });
   await expectRefused("Maintenance/Alarm", { action: 3, memberID: "1", alarm: 1 });
 });
 
 for (const option of ["ignore_value", "ignore_lease"]) {
-  test(`a txn that deletes a key with an open end and then puts it with ${option}`, async () => {
+  test(`rejects a txn that deletes an open-ended range and then puts a key in it with ${option}`, async () => {
     await call("KV/Put", { key: base64("k"), value: base64("v") });
     const remove = { request_delete_range: { key: base64("\0"), range_end: base64("\0") } };
     const keep = { request_put: { key: base64("k"), [option]: true } };

@@ -140,7 +140,7 @@ const damagedJson = (prng: Prng): HttpOperation => {
   const body = '{"key":"YQ==","range_end":"eg==","limit":"3","sort_order":"DESCEND","keys_only":true}';
   const at = prng.below(body.length);
   const changed = prng.pick(["", '"', "}", "{", ",", ":", "\\", "\u0001", "0", "x", " ", "]"]);
-  return http("damaged body", "POST", rangePath, body.slice(0, at) + changed + body.slice(at + 1));
+  return http("corrupted body", "POST", rangePath, body.slice(0, at) + changed + body.slice(at + 1));
 };
 
 const paths: readonly (readonly [string, string])[] = [

@@ -61,7 +61,7 @@ const lengthDelimited = (number: number, bytes: Buffer): Buffer =>
 
 /** Changes that leave a message readable, by Go's rules, or break it: which of the two is etcd's to say. */
 const oddities: Readonly<Record<string, (prng: Prng, message: Buffer) => Buffer>> = {
-  "cut short": (prng, m) => m.subarray(0, prng.below(m.length + 1)),
+  truncated: (prng, m) => m.subarray(0, prng.below(m.length + 1)),
   "one byte changed": (prng, m) => {
     const copy = Buffer.from(m);
     if (copy.length > 0) copy[prng.below(copy.length)] = prng.below(256);
@@ -187,8 +187,8 @@ const compressed = ({ prng }: Context): RawOperation => {
   const read = smallRead();
   const variants: readonly (readonly [string, Buffer, string])[] = [
     ["gzip", gzipSync(read), "gzip"],
-    ["gzip, damaged", gzipSync(read).fill(7, 12, 14), "gzip"],
-    ["gzip, cut", gzipSync(read).subarray(0, 15), "gzip"],
+    ["gzip, corrupt", gzipSync(read).fill(7, 12, 14), "gzip"],
+    ["gzip, truncated", gzipSync(read).subarray(0, 15), "gzip"],
     ["gzip, not compressed at all", read, "gzip"],
     ["gzip, unpacks over the limit", gzipSync(Buffer.alloc(3_000_000)), "gzip"],
     ["gzip, flagged but called identity", gzipSync(read), "identity"],

@@ -38,7 +38,7 @@ const start = (): Promise<Both> => Both.start({ etcd: cache, seed, comparable })
 const timeToLive = async (both: Both, request: JsonObject): Promise<Answer> => {
   const [etcd, ours] = await both.ask("Lease", "LeaseTimeToLive", request);
   const [left, ourLeft] = [etcd, ours].map(({ messages }) => Number(messages[0]?.["TTL"]));
-  assert.ok(Math.abs(left! - ourLeft!) <= tolerance, both.about(`${left} s left at etcd, ${ourLeft} s at ours`));
+  assert.ok(Math.abs(left! - ourLeft!) <= tolerance, both.about(`${left} s left on etcd, ${ourLeft} s on etcd-ts`));
   assert.equal(left === -1, ourLeft === -1);
   const without = ({ messages, ...rest }: Answer): unknown => ({ ...rest, messages: [{ ...messages[0], TTL: "0" }] });
   assert.deepEqual(without(ours), without(etcd), both.about(`LeaseTimeToLive ${JSON.stringify(request)}`));
@@ -94,7 +94,7 @@ const inRandomWays = async (both: Both, prng: Prng, steps: number): Promise<void
 
 const text = (value: Json): string => JSON.stringify(value);
 
-test("random leases and keys: the same answers, before and after restarts", { skip }, async () => {
+test("random lease and key operations get the same responses, before and after restarts", { skip }, async () => {
   const both = await start();
   try {
     await inRandomWays(both, new Prng(seed), 1500);
@@ -103,7 +103,7 @@ test("random leases and keys: the same answers, before and after restarts", { sk
   }
 });
 
-test("leases that end take their keys along, and others keep theirs", { skip }, async () => {
+test("an expired lease deletes its keys and no others", { skip }, async () => {
   const both = await start();
   try {
     const began = performance.now();
@@ -121,7 +121,7 @@ test("leases that end take their keys along, and others keep theirs", { skip }, 
       await until(async () => {
         const { messages } = await side.call("KV", "Range", { key: base64("11-9") });
         return Number(messages[0]?.["count"] ?? 0) === 0;
-      }, "the end of a lease");
+      }, "the lease to expire");
       return performance.now() - began;
     };
     const [etcd, ours] = await Promise.all(both.sides.map(gone));
@@ -135,7 +135,7 @@ test("leases that end take their keys along, and others keep theirs", { skip }, 
   }
 });
 
-test("alarms and a used-up quota refuse grants, CORRUPT refuses revokes too", { skip }, async () => {
+test("NOSPACE and CORRUPT alarms reject grants, and CORRUPT also rejects revokes", { skip }, async () => {
   const both = await start();
   try {
     await both.call("Lease", "LeaseGrant", { ID: "5", TTL: "100" });

@@ -105,7 +105,8 @@ export class LiveWatches {
     let askedMs = -Infinity;
     for (const endMs = performance.now() + hangMs; !isOver();) {
       const nowMs = performance.now();
-      if (stream.end !== null || nowMs > endMs) throw new Error("the open watches came to no end");
+      if (stream.end !== null || nowMs > endMs)
+        throw new Error("the watch stream ended or timed out before the watches were synced");
       if (asks && nowMs - askedMs >= askEveryMs) {
         askedMs = nowMs;
         this.#send(stream, { progress_request: {} });

@@ -82,7 +82,7 @@ class Side {
     const reply = await this.client.unary(path, encodeMessage(types.request, this.#withIds(request)), headers);
     const first = reply.messages[0];
     const message = first === undefined ? null : decodeMessage(types.response, first);
-    if (message !== null) assert.ok(message.canonical, `${method} is not written as Go writes it`);
+    if (message !== null) assert.ok(message.canonical, `${method} response is not encoded as Go encodes it`);
     return { status: reply.status, text: reply.message, message: message?.plain ?? null };
   }
 
@@ -153,7 +153,7 @@ async function same(sides: Sides, what: string, ask: (side: Side) => Promise<Ans
     sides.map((side) =>
       ask(side).catch((error: unknown) => {
         throw new Error(
-          `${what}: no answer of ${side.member.options.command.join(" ")}\n${side.member.log.slice(-15).join("\n")}`,
+          `${what}: no response from ${side.member.options.command.join(" ")}\n${side.member.log.slice(-15).join("\n")}`,
           { cause: error },
         );
       }),
@@ -253,7 +253,7 @@ class Random {
 }
 
 for (const flags of [[], ["--max-learners=3", "--initial-election-tick-advance=false"]]) {
-  test(`${flags.join(" ") || "defaults"}: 300 random calls are answered alike (SEED=${seed})`, { skip }, () =>
+  test(`${flags.join(" ") || "defaults"}: 300 random calls get the same responses (SEED=${seed})`, { skip }, () =>
     onBoth(flags, async (sides) => {
       const random = new Random(new Prng(seed + flags.length));
       const prng = new Prng(seed + 100);
@@ -270,7 +270,7 @@ for (const flags of [[], ["--max-learners=3", "--initial-election-tick-advance=f
   );
 }
 
-test("each odd URL is taken or refused alike, and written alike", { skip }, () =>
+test("accepts, rejects and formats unusual URLs as etcd does", { skip }, () =>
   onBoth(["--max-learners=100"], async (sides) => {
     for (const url of oddUrls) {
       const request = { peerURLs: [url], isLearner: true };
@@ -279,7 +279,7 @@ test("each odd URL is taken or refused alike, and written alike", { skip }, () =
   }),
 );
 
-test("without strict checks, learners are removed and voters' changes judged when applied", { skip }, () =>
+test("without --strict-reconfig-check, promotions and removals are validated when applied, as in etcd", { skip }, () =>
   onBoth(["--strict-reconfig-check=false"], async (sides) => {
     await same(sides, "add", (side) =>
       side.call("Cluster", "MemberAdd", { peerURLs: ["http://127.0.0.2:1"], isLearner: true }),
@@ -291,7 +291,7 @@ test("without strict checks, learners are removed and voters' changes judged whe
   }),
 );
 
-test("downgrades are judged, begun and taken back alike", { skip }, () =>
+test("validates, enables and cancels downgrades as etcd does", { skip }, () =>
   onBoth([], async (sides) => {
     const ask = (action: number, version: string): Promise<Answer> =>
       same(sides, `${action} ${version}`, (side) => side.call("Maintenance", "Downgrade", { action, version }));
@@ -329,7 +329,7 @@ test("downgrades are judged, begun and taken back alike", { skip }, () =>
         let seen: Json = null;
         await until(
           async () => ((seen = await info(side)) as JsonObject)["storageVersion"] === target,
-          () => `storage of ${target}: ${JSON.stringify(seen)}`,
+          () => `storage version ${target}: ${JSON.stringify(seen)}`,
         );
         assert.deepEqual(seen, { downgradeInfo: expected, storageVersion: target }, side.member.options.dataDir);
       }
@@ -338,7 +338,7 @@ test("downgrades are judged, begun and taken back alike", { skip }, () =>
   }),
 );
 
-test("a voter that never comes takes the quorum away: what is answered then", { skip }, () =>
+test("responds as etcd does after losing quorum to an added voter that never starts", { skip }, () =>
   onBoth([], async (sides) => {
     const put = { key: base64("k"), value: base64("v") };
     await same(sides, "put before", (side) => side.call("KV", "Put", put));
@@ -355,13 +355,13 @@ test("a voter that never comes takes the quorum away: what is answered then", { 
       ["put", (side) => side.call("KV", "Put", put)],
       ["get", (side) => side.call("KV", "Range", { key: put.key })],
       ["serializable get", (side) => side.call("KV", "Range", { key: put.key, serializable: true })],
-      ["put that wants a leader", (side) => side.call("KV", "Put", put, noLeader)],
+      ["put that requires a leader", (side) => side.call("KV", "Put", put, noLeader)],
       ["grant", (side) => side.call("Lease", "LeaseGrant", { ID: "78", TTL: "600" })],
       ["revoke", (side) => side.call("Lease", "LeaseRevoke", { ID: "77" })],
       ["time to live", (side) => side.call("Lease", "LeaseTimeToLive", { ID: "77" })],
       ["keepalive", (side) => side.call("Lease", "LeaseKeepAlive", { ID: "77" })],
-      ["keepalive that wants a leader", (side) => side.call("Lease", "LeaseKeepAlive", { ID: "77" }, noLeader)],
-      ["watch that wants a leader", (side) => side.call("Watch", "Watch", {}, noLeader)],
+      ["keepalive that requires a leader", (side) => side.call("Lease", "LeaseKeepAlive", { ID: "77" }, noLeader)],
+      ["watch that requires a leader", (side) => side.call("Watch", "Watch", {}, noLeader)],
       ["leases", (side) => side.call("Lease", "LeaseLeases", {})],
       ["members", (side) => side.call("Cluster", "MemberList", {})],
       ["members, linearizable", (side) => side.call("Cluster", "MemberList", { linearizable: true })],

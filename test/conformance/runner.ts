@@ -120,7 +120,8 @@ const watchOutcome = async (port: number, { request }: WatchOperation): Promise<
   try {
     send({ create_request: request });
     for (const end = performance.now() + hangMs; !isOver;) {
-      if (stream.end !== null || performance.now() > end) throw new Error("the watch came to no end");
+      if (stream.end !== null || performance.now() > end)
+        throw new Error("the watch stream ended or timed out before the watch was synced");
       await stream.changed(askEveryMs);
       for (const bytes of stream.take()) {
         const decoded = decodeMessage("etcdserverpb.WatchResponse", bytes);

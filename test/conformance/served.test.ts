@@ -25,7 +25,7 @@ after(async () => {
   await cleanUp();
 });
 
-test("every RPC of the .proto files is served: it reads what it is sent", async () => {
+test("every RPC in the .proto files is implemented and decodes its request", async () => {
   const client = new GrpcClient(member?.port ?? 0);
   for (const { path, clientStreams, serverStreams } of methods) {
     const reply = await client.unary(path, cutShort);

@@ -84,7 +84,7 @@ class Side {
       assert.equal(this.streams[stream]!.end, null, "the stream has ended");
       assert.ok(
         performance.now() < deadline,
-        `no answer in ${answerMsMax} ms: ${responses.length} others, at last ${JSON.stringify(responses.at(-1) ?? null).slice(0, 500)}`,
+        `no matching response in ${answerMsMax} ms: ${responses.length} others, the last being ${JSON.stringify(responses.at(-1) ?? null).slice(0, 500)}`,
       );
       // An answer that is only late must not be asked for again: it would be taken for the next one.
       if (ask === null || performance.now() - asked < askAgainMs) continue;
@@ -271,7 +271,7 @@ test(`random watches and changes (SEED=${seed})`, { skip }, async () => {
   assert.ok(generator.revision > 100);
 });
 
-test("2,500 revisions of history come a thousand a response", { skip }, async () => {
+test("replays 2,500 revisions of history at 1,000 per response", { skip }, async () => {
   const stream = sides[0]!.streams.length;
   for (const side of sides) side.open();
   const { body } = await both((side) => side.call("KV/Put", { key: base64("h") }) as Promise<JsonObject>, "a put");
@@ -294,7 +294,7 @@ test("2,500 revisions of history come a thousand a response", { skip }, async ()
   );
 });
 
-test("fragments are cut where etcd cuts them", { skip }, async () => {
+test("splits fragments at the same points as etcd", { skip }, async () => {
   const stream = sides[0]!.streams.length;
   for (const side of sides) side.open();
   const create = { key: base64("f"), range_end: base64("g"), fragment: true };
@@ -325,20 +325,23 @@ test("fragments are cut where etcd cuts them", { skip }, async () => {
   }, "fragments")) as unknown as Record<string, JsonObject[]>;
   assert.ok(
     groups["1"]!.some((response) => response["fragment"] === true),
-    "nothing was cut",
+    "no response was fragmented",
   );
 });
 
-test("progress is notified on its own", { skip }, async () => {
+test("sends periodic progress notifications", { skip }, async () => {
   const stream = sides[0]!.streams.length;
   for (const side of sides) side.open();
   for (const side of sides) side.request(stream, { create_request: { key: base64("q"), progress_notify: true } });
   const isNotice = (response: JsonObject): boolean =>
     response["created"] === undefined && response["events"] === undefined;
-  await both(async (side) => (await side.until(stream, isNotice, null)).slice(0, 2) as unknown as Json, "a notice");
+  await both(
+    async (side) => (await side.until(stream, isNotice, null)).slice(0, 2) as unknown as Json,
+    "a progress notification",
+  );
 });
 
-test("bad messages, half-closed streams and unknown requests", { skip }, async () => {
+test("handles malformed messages, half-closed streams and unknown requests as etcd does", { skip }, async () => {
   const stream = sides[0]!.streams.length;
   for (const side of sides) side.open();
   for (const side of sides) {
@@ -353,7 +356,7 @@ test("bad messages, half-closed streams and unknown requests", { skip }, async (
   await both(
     async (side) =>
       byWatch(await side.until(stream, (each) => each["watch_id"] === undefined, null)) as unknown as JsonObject,
-    "answers",
+    "responses",
   );
   await both((side) => side.call("KV/Put", { key: base64("half") }) as Promise<JsonObject>, "a put");
   await both(

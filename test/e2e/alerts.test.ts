@@ -141,7 +141,7 @@ async function fillSlowDisk(cluster: Cluster): Promise<void> {
   load(cluster, member.clientPort, 1, {});
 }
 
-test("alerts fire on clusters that are broken on purpose", async (t) => {
+test("alerts fire on deliberately broken clusters", async (t) => {
   if (!hasStrace) return t.skip("strace is missing");
   const program = await alertsProgram();
   if (program === null) return t.skip("Go is missing");
@@ -156,6 +156,6 @@ test("alerts fire on clusters that are broken on purpose", async (t) => {
   const targets = [...targetsOf(three, "etcd-three"), ...targetsOf(one, "etcd-one")];
   const prometheus = new Prometheus(program, targets, (end) => t.after(end));
   await Promise.all([loseQuorum(three, prometheus), fillSlowDisk(one)]);
-  await until(() => prometheus.isDone, "an end");
+  await until(() => prometheus.isDone, "all alerts have fired or the deadline has passed");
   assert.deepEqual(prometheus.missing, []);
 });

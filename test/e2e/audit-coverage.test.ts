@@ -60,7 +60,7 @@ test("requests of every size and encoding are matched, and rejected ones are log
     client.raw({ path: "/etcdserverpb.KV/Put", body, headers });
   const put = encode("etcdserverpb.KV", "Put", { key: secret });
 
-  await t.test("a key after the first 16 KiB of a transaction, by gRPC and JSON", async () => {
+  await t.test("a key after the first 16 KiB of a transaction, over gRPC and JSON", async () => {
     const others = Array.from({ length: 20 }, (_, i) => putOp(`/other/${i}`, 2000));
     await callAt(member.port, "KV/Txn", { success: others });
     const txn = { success: [...others, { request_txn: { failure: [putOp("/secret/a")] } }] };
@@ -121,7 +121,7 @@ test("requests of every size and encoding are matched, and rejected ones are log
   });
 });
 
-test("the first message of a stream names its user, by gRPC and JSON", async (t) => {
+test("the line for a stream's first message includes the user, over gRPC and JSON", async (t) => {
   const { member, path } = await start(t);
   await callAt(member.port, "Auth/UserAdd", { name: "root", password: "pass" });
   await callAt(member.port, "Auth/UserGrantRole", { user: "root", role: "root" });
@@ -142,7 +142,7 @@ test("the first message of a stream names its user, by gRPC and JSON", async (t)
   }
 });
 
-test("a tenant change names the setting", async (t) => {
+test("the line for a tenant change includes the setting", async (t) => {
   const { member, path } = await start(t);
   const setting = (name: string, fields: JsonObject): JsonObject => ({ setting: [{ [name]: [fields] }] });
   const changes: readonly (readonly [string, JsonObject])[] = [
@@ -167,7 +167,7 @@ test("a tenant change names the setting", async (t) => {
   );
 });
 
-test("calls that are in flight at shutdown are logged, by gRPC and JSON", async (t) => {
+test("calls that are in flight at shutdown are logged, over gRPC and JSON", async (t) => {
   const { member, path } = await start(t);
   for (const ID of ["1", "2", "3"]) await callAt(member.port, "Lease/LeaseGrant", { ID, TTL: "9000" });
   const name = base64("lock");

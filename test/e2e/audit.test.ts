@@ -21,7 +21,7 @@ import {
 } from "../support/index.js";
 import { waitForLine, type AuditLine } from "./audited-member.js";
 
-describe("a member with an audit log and a collector", () => {
+describe("a member with an audit log and a trace collector", () => {
   let folder: Awaited<ReturnType<typeof temporaryFolder>>;
   let server: Member;
   const spans: { name: string; traceId: string }[] = [];
@@ -71,7 +71,7 @@ describe("a member with an audit log and a collector", () => {
   const lineOf = (matches: (line: AuditLine) => boolean): Promise<AuditLine> =>
     waitForLine(join(folder.path, "audit.log"), matches);
 
-  test("a call is told with its client, keys and result, by gRPC and by JSON; other keys are not told of", async () => {
+  test("logs a call's client, keys and result over gRPC and JSON, and skips keys outside the audited prefixes", async () => {
     await call("KV/Put", { key: base64("other"), value: base64("v") });
     await call("KV/Put", { key: base64("shop/a"), value: base64("secret") });
     const http = new HttpClient(server.port);
@@ -91,7 +91,7 @@ describe("a member with an audit log and a collector", () => {
     assert.ok((await readMetric(server.port, "etcd_audit_lines_total")) >= 2);
   });
 
-  test("a call whose client traces it has spans up to its answer, in that client's trace", async () => {
+  test("adds spans for a traced call to the client's trace", async () => {
     const traceId = "0af7651916cd43dd8448eb211c80319c";
     const traceparent = `00-${traceId}-b7ad6b7169203331-01`;
     await call("KV/Put", { key: base64("shop/c"), value: base64("v") }, { traceparent });
@@ -103,7 +103,7 @@ describe("a member with an audit log and a collector", () => {
     assert.ok(spans.every((span) => span.traceId === traceId));
   });
 
-  test("users are named, and what they may not do is told as well", async () => {
+  test("logs the user name, and calls that are denied", async () => {
     for (const name of ["root", "bob"]) await call("Auth/UserAdd", { name, password: "pass" });
     await call("Auth/UserGrantRole", { user: "root", role: "root" });
     await call("Auth/AuthEnable", {});

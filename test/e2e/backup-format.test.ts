@@ -56,7 +56,7 @@ test("restores the newest state, a revision and a time, and prints what it resto
   await assertRestores(3, location, "--to-time", "2026-12-26 11:15:30+01:00");
 });
 
-test("requires --history where a location has several", async () => {
+test("requires --history when a location has several histories", async () => {
   await assertFails(new RegExp(`holds 2 histories; choose one:\n  --history ${history} covers revisions 1 `), fixture);
   await assertRestores(2, fixture, "--history", history, "--to-revision", "2");
   const { code, stdout } = await etcdutl("snapshot", "verify", fixture, "-w", "json");
@@ -85,7 +85,7 @@ test("a snapshot that was replaced by another counts as corrupt", async () => {
   await assertRestores(5, location);
 });
 
-test("explains a history's own directory, and a renamed one", async () => {
+test("explains the error when given a history's own directory, or a location with a renamed history", async () => {
   const { location } = copyOfHistory();
   await assertFails(new RegExp(`use its parent, ${location}\n`), `${join(location, history)}/`);
   cpSync(join(location, history), join(location, "old"), { recursive: true });

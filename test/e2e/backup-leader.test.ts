@@ -36,9 +36,9 @@ async function assertFollowerWarns(t: TestContext, leaderCommand: readonly strin
   await until(async () => !(await isLate()), "the metric is cleared");
 }
 
-test("a follower warns while a member without --backup-to leads", (t) => assertFollowerWarns(t, ourCommand()));
+test("a follower warns while the leader runs without --backup-to", (t) => assertFollowerWarns(t, ourCommand()));
 
-etcdTest("a follower warns while etcd leads", (t, { etcd }) => assertFollowerWarns(t, [etcd]));
+etcdTest("a follower warns while the leader is an etcd member", (t, { etcd }) => assertFollowerWarns(t, [etcd]));
 
 test("a restarted leader reports a corrupt or missing snapshot, and takes a new one", async (t) => {
   const [cluster, backup] = await startWith(t, []);

@@ -20,7 +20,7 @@ import {
 import { Bucket } from "../../src/backup/bucket.test-support.js";
 import { runProgram } from "./pair.js";
 
-const skip = process.platform === "linux" ? false : "needs more addresses than one";
+const skip = process.platform === "linux" ? false : "needs several loopback addresses";
 const net = `127.${1 + (process.pid % 250)}.${1 + (Math.floor(process.pid / 250) % 250)}`;
 const PATH = `${join(packageRoot, "dist", "bin")}:${process.env["PATH"]}`;
 const serving: Member[] = [];
@@ -114,7 +114,7 @@ const noteMoment = async (client: GrpcClient): Promise<void> => {
   const [{ hash, revision }, besides] = [await hashNow(client), await besidesKeys(client)];
   const now = Date.now();
   moments.push({ hash, revision, besides, time: new Date(now).toISOString() });
-  await until(() => Date.now() > now, "the clock goes on");
+  await until(() => Date.now() > now, "the clock advances");
   await callOn(client, "Maintenance/Alarm", { action: "DEACTIVATE", ...alarm });
 };
 
@@ -170,18 +170,18 @@ after(async () => {
   await folder?.remove();
 });
 
-test("the backup tells what can be restored, and the server how far it is", { skip }, async () => {
+test("etcdutl lists the restorable range, and the metrics report the backup's progress", { skip }, async () => {
   let said = "";
   const isRestorable = /^etcd_backup_restorable_timestamp_seconds 1\.\d+e\+09$/m;
   // The metrics follow the files by a second.
-  await until(async () => isRestorable.test((said = await type(commands[1]!))), "the metrics tell of it");
+  await until(async () => isRestorable.test((said = await type(commands[1]!))), "the metrics report the backup");
   assert.match(said, new RegExp(`│ +${lastRevision} │ +2\\S+Z │ +1 │`));
   assert.match(said, /^etcd_backup_late 0$/m);
   assert.match(said, /^etcd_backup_conflict 0$/m);
   assert.match(await type(commands[2]!), new RegExp(`│ +${lastRevision} │`));
 });
 
-test("each revision and each time is restored as it was", { skip }, async () => {
+test("restores the exact state at each revision and time", { skip }, async () => {
   for (const [i, { revision, time, hash, besides }] of moments.entries()) {
     const target = i % 2 === 0 ? `--to-revision ${revision}` : `--to-time ${time}`;
     await type(`etcdutl snapshot restore /mnt/backup/etcd ${target} --data-dir /var/lib/at${i}`);
@@ -200,7 +200,7 @@ test("each revision and each time is restored as it was", { skip }, async () => 
   assert.match(await type(never), /cannot restore revision 1000000: the backup covers revisions \d+ \(.*Z\) to \d+ /);
 });
 
-test("a killed member goes on with its backup, and one that stops leaves nothing out", { skip }, async () => {
+test("a killed member resumes its backup, and a graceful shutdown backs up the last writes", { skip }, async () => {
   await member.kill();
   member = await serve(commands[0]!);
   await member.waitForLog("the backup has a snapshot");
@@ -213,7 +213,7 @@ test("a killed member goes on with its backup, and one that stops leaves nothing
   );
 });
 
-test("one member is restored, to an earlier state as well, and keeps its backup in a bucket", { skip }, async () => {
+test("restores a single member, also to an earlier state, and backs it up to an S3 bucket", { skip }, async () => {
   const [restore = "", start = ""] = commands[3]!.split("\n");
   await type(restore);
   await type(commands[4]!);
@@ -230,7 +230,7 @@ test("one member is restored, to an earlier state as well, and keeps its backup 
   assert.match(await type("etcdutl hashkv /var/lib/again -w json"), new RegExp(`"hashRevision":${String(revision)},`));
 });
 
-test("a cluster is restored, and its backup goes on without a gap when the leader is killed", { skip }, async () => {
+test("restores a cluster, whose backup continues without a gap when the leader is killed", { skip }, async () => {
   const [variables = "", restore = "", start = ""] = commands.slice(5);
   const hosts = [1, 2, 3];
   const on = (host: number, command: string): string =>
@@ -241,13 +241,13 @@ test("a cluster is restored, and its backup goes on without a gap when the leade
   assert.deepEqual((members as JsonObject[]).map(({ name }) => name).toSorted(), ["n1", "n2", "n3"]);
   await until(async () => (await ranges("etcd-2")).length === 1, "the new cluster has a backup");
   const { header } = await callHere("KV/Put", { key: base64("next") });
-  await until(() => isStored(Number((header as JsonObject)["revision"]), "etcd-2"), "its log is there, too");
+  await until(() => isStored(Number((header as JsonObject)["revision"]), "etcd-2"), "the put is in the backup");
   let leader = -1;
   await until(async () => {
     const states = await Promise.all(hosts.map((host) => callHere("Maintenance/Status", {}, host)));
     leader = states.findIndex(({ leader: id, header }) => id === (header as JsonObject)["member_id"]);
     return leader !== -1;
-  }, "one of them leads");
+  }, "there is a leader");
   await started[leader]!.kill();
   let revision = 0;
   const isPut = async (): Promise<boolean> => {
@@ -255,8 +255,8 @@ test("a cluster is restored, and its backup goes on without a gap when the leade
     revision = Number((answer?.["header"] as JsonObject | undefined)?.["revision"] ?? 0);
     return answer !== null;
   };
-  await until(isPut, "another member leads");
-  await until(() => isStored(revision, "etcd-2"), "it goes on with the backup");
+  await until(isPut, "there is a new leader");
+  await until(() => isStored(revision, "etcd-2"), "the new leader resumes the backup");
   assert.equal((await ranges("etcd-2")).length, 1);
   await Promise.all(started.map((each) => each.kill()));
 });
@@ -275,18 +275,22 @@ test("a member continues a backup that has neither head nor lineage, as after an
   assert.equal((await ranges()).length, 1);
 });
 
-test("another history serves, reports the conflict and changes nothing in the location", { skip }, async () => {
-  const before = await checksums();
-  const metrics = "curl -s http://localhost:2379/metrics";
-  for (const dataDir of ["empty", "copy", "restored"]) {
-    await member.kill();
-    member = await serve(`etcd --data-dir /var/lib/${dataDir} --backup-to /mnt/backup/etcd --backup-retention 1s`);
-    await callHere("KV/Put", { key: base64("stranger") });
-    await member.waitForLog("the backup location belongs to another history; not backing up");
-    await until(async () => /^etcd_backup_conflict 1$/m.test(await type(metrics)), "the metric is set");
-  }
-  assert.equal(await checksums(), before);
-  await type(commands[8]!);
-  await member.waitForLog("the backup has a snapshot");
-  await until(async () => /^etcd_backup_conflict 0$/m.test(await type(metrics)), "the metric is cleared");
-});
+test(
+  "a member with a different history serves requests, reports the conflict and leaves the location unchanged",
+  { skip },
+  async () => {
+    const before = await checksums();
+    const metrics = "curl -s http://localhost:2379/metrics";
+    for (const dataDir of ["empty", "copy", "restored"]) {
+      await member.kill();
+      member = await serve(`etcd --data-dir /var/lib/${dataDir} --backup-to /mnt/backup/etcd --backup-retention 1s`);
+      await callHere("KV/Put", { key: base64("stranger") });
+      await member.waitForLog("the backup location belongs to another history; not backing up");
+      await until(async () => /^etcd_backup_conflict 1$/m.test(await type(metrics)), "the metric is set");
+    }
+    assert.equal(await checksums(), before);
+    await type(commands[8]!);
+    await member.waitForLog("the backup has a snapshot");
+    await until(async () => /^etcd_backup_conflict 0$/m.test(await type(metrics)), "the metric is cleared");
+  },
+);

@@ -40,13 +40,13 @@ const count = async (key: string, end: string): Promise<number> =>
 const written = (): Promise<number> => count(prefix, "etcd-ts-bench0");
 
 describe("a running cluster", () => {
-  test("that holds other data is not loaded unless that is wanted", async () => {
+  test("is not benchmarked without --yes if it holds other data", async () => {
     const { ended, said } = load();
     assert.deepEqual(await ended, [1, null], said());
     assert.match(said(), /holds 1 keys that are not the bench's.*--yes/s);
   });
 
-  test("is loaded, judged and left as it was", async () => {
+  test("is benchmarked, gets a diagnosis, and keeps only its original data", async () => {
     const { ended, said } = load("--yes", "--seconds=0.5");
     assert.deepEqual(await ended, [0, null], said());
     assert.match(said(), /fsync of the log, p99.*Puts a second are limited by/s);
@@ -54,9 +54,9 @@ describe("a running cluster", () => {
     assert.equal(await count("\0", "\0"), 1);
   });
 
-  test("is left as it was after Ctrl-C, too", async () => {
+  test("keeps only its original data after Ctrl-C", async () => {
     const { child, ended, said } = load("--yes", "--seconds=600");
-    await until(async () => (await written()) > 100, "the load has begun");
+    await until(async () => (await written()) > 100, "the load has started");
     child.kill("SIGINT");
     // npm passes it on a second time.
     child.kill("SIGINT");

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { etcdBinaries, packageRoot } from "../support/index.js";
 import { runProgram } from "./pair.js";
 
-test("both servers answer what a kube-apiserver asks", async (t) => {
+test("both servers handle the kube-apiserver workload", async (t) => {
   if ((await etcdBinaries()).kind === "skipped") return t.skip("skipped: Go is missing");
   const bench = join(packageRoot, "dist", "bench", "load", "main.js");
   const { code, stdout, stderr } = await runProgram(process.execPath, [bench, "--kubernetes", "--scale=0.01"]);

@@ -54,7 +54,7 @@ const fileOf = (sources: readonly BucketSource[], freeList: boolean): Buffer => 
   return Buffer.concat(parts);
 };
 
-test("bbolt finds nothing wrong with what we write, and can write on in it", async (t) => {
+test("the files we write pass bbolt's consistency check, and bbolt can write to them", async (t) => {
   const program = await goProgram("bolt-check", join(packageRoot, "test", "e2e", "bolt-check"));
   if (program === null) return t.skip("Go is missing");
   const folder = await temporaryFolder();

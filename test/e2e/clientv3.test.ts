@@ -18,7 +18,7 @@ const skip = cache.kind === "skipped" ? cache.reason : false;
 /** Each with the fewest lines that its whole course prints. */
 const courses: Readonly<Record<string, { readonly about: string; readonly linesMin: number }>> = {
   kv: { about: "puts, gets, ranges, txns, deletes and errors", linesMin: 70 },
-  kubernetes: { about: "all that a kube-apiserver asks", linesMin: 70 },
+  kubernetes: { about: "the calls that a kube-apiserver makes", linesMin: 70 },
   concurrency: { about: "sessions, mutexes, elections and STM", linesMin: 24 },
   wrappers: { about: "namespaces, ordering, leasing, mirrors and snapshots", linesMin: 9 },
 };
@@ -33,7 +33,7 @@ const buildProbe = (): Promise<string | null> =>
   goProgram("clientv3-probe", join(packageRoot, "test", "e2e", "clientv3"));
 
 for (const [course, { about, linesMin }] of Object.entries(courses)) {
-  test(`clientv3, ${course}: ${about} as against etcd`, { skip }, async (t) => {
+  test(`clientv3, ${course}: same results as with etcd for ${about}`, { skip }, async (t) => {
     if (cache.kind === "skipped") return;
     const probe = await buildProbe();
     if (probe === null) {
@@ -44,7 +44,7 @@ for (const [course, { about, linesMin }] of Object.entries(courses)) {
     try {
       const [expected, actual] = await Promise.all([pair.etcd, pair.ours].map((side) => linesOf(probe, course, side)));
       t.diagnostic(`${expected!.length} lines`);
-      assert.ok(expected!.length >= linesMin, "the probe did its whole course");
+      assert.ok(expected!.length >= linesMin, "the probe ran the whole scenario");
       assert.deepEqual(actual, expected);
     } finally {
       await pair.stop();
@@ -73,7 +73,7 @@ const acrossRestarts = (probe: string, side: PairMember): Promise<{ lines: strin
     child.once("close", () => resolve({ lines, member }));
   });
 
-test("clientv3, restarts: watches, leases, locks and elections outlive kill -9 and SIGTERM", { skip }, async (t) => {
+test("clientv3, restarts: watches, leases, locks and elections survive SIGKILL and SIGTERM", { skip }, async (t) => {
   if (cache.kind === "skipped") return;
   const probe = await buildProbe();
   if (probe === null) {

@@ -29,7 +29,7 @@ const longTtlMin = 25_000;
 function fakeClock(): { library: string } | string {
   const asked = spawnSync("faketime", ["-m", "-f", "+0s", "env"], { encoding: "utf8" });
   const library = /^LD_PRELOAD=(\S+)$/m.exec(asked.stdout ?? "")?.[1];
-  return library === undefined ? "faketime is not there" : { library };
+  return library === undefined ? "faketime is not installed" : { library };
 }
 
 const clock = fakeClock();
@@ -57,11 +57,11 @@ async function timeToLive(port: number, id: string): Promise<number> {
 /** A lease of a second ends, and takes its key along. */
 async function checkLeasesEnd(port: number, key: string): Promise<void> {
   const id = await putWithLease(port, key, 1);
-  await until(async () => (await timeToLive(port, id)) === -1, "the end of a lease of a second");
+  await until(async () => (await timeToLive(port, id)) === -1, "the one-second lease expires");
   assert.equal(await has(port, key), false);
 }
 
-test("the clock goes forward and back while the member runs, and between its runs", { skip }, async (t) => {
+test("tolerates wall clock steps in both directions, while running and between runs", { skip }, async (t) => {
   assert.ok(typeof clock !== "string");
   const folder = await temporaryFolder();
   const offset = join(folder.path, "offset");
@@ -94,7 +94,7 @@ test("the clock goes forward and back while the member runs, and between its run
   for (const days of [1, -2]) {
     setClock(days);
     await checkLeasesEnd(clientPort, `short${days}`);
-    assert.ok((await timeToLive(clientPort, long)) > longTtlMin, `${days} days: a lease ended early`);
+    assert.ok((await timeToLive(clientPort, long)) > longTtlMin, `${days} days: a lease expired early`);
   }
   for (const days of [-400, 400]) {
     await member.kill();
@@ -103,7 +103,7 @@ test("the clock goes forward and back while the member runs, and between its run
     const { ts } = JSON.parse(member.log[0]!) as { ts: string };
     const shown = (Date.parse(ts) - Date.now()) / (1000 * daySeconds);
     assert.ok(Math.abs(shown - days) < 1, `the clock shows ${ts}, not ${days} days off`);
-    assert.ok((await timeToLive(clientPort, long)) > longTtlMin, `${days} days: a lease ended early`);
+    assert.ok((await timeToLive(clientPort, long)) > longTtlMin, `${days} days: a lease expired early`);
     for (const key of ["leased", "kept"]) assert.ok(await has(clientPort, key), key);
     const after = await put(clientPort, "kept");
     assert.ok(after > revision);

@@ -46,7 +46,7 @@ async function exercise(cluster: Cluster, round: string): Promise<void> {
     revision = await put(member, `${round}/leased/${member.name}`, "x", String(ID));
     for (const other of members) {
       const { grantedTTL, keys } = await other.call("Lease/LeaseTimeToLive", { ID: String(ID), keys: true });
-      assert.deepEqual([grantedTTL, (keys as string[]).length], ["600", 1], `${other.name} asks for a lease's time`);
+      assert.deepEqual([grantedTTL, (keys as string[]).length], ["600", 1], `LeaseTimeToLive on ${other.name}`);
     }
     revision = revisionOf(await member.call("Lease/LeaseRevoke", { ID: String(ID) }));
   }
@@ -58,7 +58,7 @@ async function exercise(cluster: Cluster, round: string): Promise<void> {
 }
 
 describe("a cluster", () => {
-  test("of three serves by each member, whoever leads, and outlives its leader", async () => {
+  test("of three serves requests on every member with any leader, and survives the loss of the leader", async () => {
     const cluster = await start([ours, ours, ours]);
     for (const member of cluster.members) {
       await cluster.moveLeader(member);
@@ -75,7 +75,7 @@ describe("a cluster", () => {
     assert.equal(await get(leader, "after"), "the leader's end");
   });
 
-  etcdTest("of real etcd members takes one of ours, and ours takes etcd's", async (_, { etcd }) => {
+  etcdTest("of etcd and etcd-ts members works with either kind as the leader", async (_, { etcd }) => {
     const cluster = await start([[etcd], [etcd], ours]);
     for (const member of cluster.members) {
       await cluster.moveLeader(member);
@@ -83,15 +83,18 @@ describe("a cluster", () => {
     }
   });
 
-  testWithBoth("grows by members that need a snapshot, of either kind from either kind", async (_, { etcd }) => {
-    const cluster = await start([ours], ["--snapshot-count=20", "--snapshot-catchup-entries=5"]);
-    const [first] = cluster.members as [ClusterMember];
-    for (let i = 0; i < 100; i++) await put(first, `key ${i}`, "x".repeat(1000));
-    const foreign = await cluster.add([etcd]);
-    await exercise(cluster, "joined by etcd");
-    await cluster.moveLeader(foreign);
-    for (let i = 0; i < 100; i++) await put(foreign, `key ${i}`, "y".repeat(1000));
-    await cluster.add(ours);
-    await exercise(cluster, "joined by ours");
-  });
+  testWithBoth(
+    "adds members that need a snapshot, from etcd-ts to etcd and from etcd to etcd-ts",
+    async (_, { etcd }) => {
+      const cluster = await start([ours], ["--snapshot-count=20", "--snapshot-catchup-entries=5"]);
+      const [first] = cluster.members as [ClusterMember];
+      for (let i = 0; i < 100; i++) await put(first, `key ${i}`, "x".repeat(1000));
+      const foreign = await cluster.add([etcd]);
+      await exercise(cluster, "joined by etcd");
+      await cluster.moveLeader(foreign);
+      for (let i = 0; i < 100; i++) await put(foreign, `key ${i}`, "y".repeat(1000));
+      await cluster.add(ours);
+      await exercise(cluster, "joined by ours");
+    },
+  );
 });

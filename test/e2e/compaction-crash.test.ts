@@ -71,7 +71,7 @@ const waitForCompactions = async (port: number): Promise<void> => {
   assert.deepEqual(await call(port, "KV", "Compact", { revision: -1, physical: true }), { code: 11 });
 };
 
-test(`${kills} times kill -9 during a compaction`, async (t) => {
+test(`survives ${kills} SIGKILLs during compaction`, async (t) => {
   const seed = chooseSeed();
   t.diagnostic(`SEED=${seed}`);
   const prng = new Prng(seed);

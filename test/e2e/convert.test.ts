@@ -115,7 +115,7 @@ const saidAtEnd = ({ stderr, code }: ProgramResult): Record<string, number> => {
 };
 
 for (const version of [etcdVersion, formerEtcdVersion]) {
-  test(`data of etcd ${version} becomes ours, and etcd's again`, async (t) => {
+  test(`converts data from etcd ${version} to etcd-ts and back`, async (t) => {
     const cache = await etcdBinaries(version);
     if (cache.kind === "skipped") return t.skip(cache.reason);
     const { etcd, etcdctl }: EtcdBinaries = cache.binaries;
@@ -127,7 +127,7 @@ for (const version of [etcdVersion, formerEtcdVersion]) {
 
     const end = saidAtEnd(await convert(toOurs, name("etcd"), name("ours")));
     assert.deepEqual([end["term"], end["last-index"]], [position.raftTerm, position.raftIndex]);
-    assert.ok(end["consistent-index"]! < end["last-index"]!, "the log has entries that the database lacks");
+    assert.ok(end["consistent-index"]! < end["last-index"]!, "the WAL has entries that the database lacks");
     // Untouched by a server of ours, whose version would be the cluster's from then on.
     saidAtEnd(await convert(toEtcd, name("ours"), name("back")));
     const back = await Served.start([etcd], name("back"), etcdctl);
@@ -148,9 +148,9 @@ for (const version of [etcdVersion, formerEtcdVersion]) {
   });
 }
 
-test("damaged, cut or missing files are refused with their place, and nothing is left", async (t) => {
+test("rejects corrupt, truncated or missing files, reports where, and leaves no output", async (t) => {
   const source = at(`${etcdVersion}-etcd`);
-  if (!existsSync(source)) return t.skip("there is no etcd");
+  if (!existsSync(source)) return t.skip("etcd is not available");
   const [segment] = readdirSync(join(source, "member", "wal")).filter((name) => name.endsWith(".wal"));
   const wal = join("member", "wal", segment!);
   const database = join("member", "snap", "db");
@@ -160,7 +160,7 @@ test("damaged, cut or missing files are refused with their place, and nothing is
     writeFileSync(path, bytes);
   };
   const erased = (bytes: Buffer): Buffer => bytes.fill(0, 2 * 4096);
-  const damages: readonly [damage: (folder: string) => void, says: RegExp][] = [
+  const damages: readonly [corrupt: (dir: string) => void, expected: RegExp][] = [
     [(folder) => flip(join(folder, wal), 300), /\.wal: the record at byte \d+ is damaged/],
     [(folder) => truncateSync(join(folder, database), 5000), /the file has 5000 bytes, but \d+ pages/],
     [(folder) => writeFileSync(join(folder, database), erased(readFileSync(join(folder, database)))), /page \d+/],
@@ -179,9 +179,9 @@ test("damaged, cut or missing files are refused with their place, and nothing is
   }
 });
 
-test("check walks all of a member, of etcd or ours, and names what is damaged", async (t) => {
+test("etcdutl check verifies a whole etcd or etcd-ts data directory and reports what is corrupt", async (t) => {
   const [ofEtcd, ofOurs] = [at(`${etcdVersion}-etcd`), at(`${etcdVersion}-ours`)];
-  if (!existsSync(ofEtcd)) return t.skip("there is no etcd");
+  if (!existsSync(ofEtcd)) return t.skip("etcd is not available");
   const check = async (dataDir: string): Promise<readonly [code: number, states: string, text: string]> => {
     const { code, stdout, stderr } = await runProgram(etcdutl, ["check", "--data-dir", dataDir]);
     const states = stdout.matchAll(/^(\w+) +(ok|damaged) /gm);
@@ -221,7 +221,7 @@ test("check walks all of a member, of etcd or ours, and names what is damaged", 
   assert.match(advice, /bucket .*key[^]*replaced: member remove/);
 });
 
-test("a running etcd is left alone", async (t) => {
+test("does not touch the data directory of a running etcd", async (t) => {
   const cache = await etcdBinaries();
   if (cache.kind === "skipped") return t.skip(cache.reason);
   const { etcd, etcdctl } = cache.binaries;

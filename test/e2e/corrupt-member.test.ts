@@ -27,7 +27,7 @@ async function changeValue(member: ClusterMember, from: string, to: string): Pro
   await writeFile(path, file);
 }
 
-test("CORRUPT is raised for a member whose data differs, and who checks at its start does not join in", async (t) => {
+test("raises CORRUPT for a member whose data differs, and a peer with the initial corruption check fails to start", async (t) => {
   const cache = await etcdBinaries();
   if (cache.kind !== "ready") return t.skip(cache.reason);
   const ours = ourCommand();

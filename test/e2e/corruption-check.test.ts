@@ -16,7 +16,7 @@ const lines = [
   "finished compaction hash check",
 ];
 
-testWithBoth("a restarted member checks itself, and others when there are some", async (_, { etcd }) => {
+testWithBoth("a restarted single member runs its corruption checks and raises no alarm", async (_, { etcd }) => {
   const command = [etcd];
   const folder = await temporaryFolder();
   const [clientPort = 0, peerPort = 0] = await freePorts(2);

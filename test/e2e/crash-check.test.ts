@@ -52,7 +52,7 @@ const isTxn = ({ changes }: Write): boolean => changes.length > 1;
 const withValue = (changes: readonly Change[], value: string): Change[] =>
   changes.map((change) => (change.kind === "put" ? { ...change, value } : change));
 
-test("the history as it was passes, acknowledged or of unknown fate", async () => {
+test("accepts the true history, whether writes are acknowledged or their outcome is unknown", async () => {
   await check(writes);
   const doubtful = copy();
   for (const write of doubtful.slice(50, 60)) write.revision = null;
@@ -75,11 +75,11 @@ const falsifications: Readonly<Record<string, (list: Write[]) => Write[]>> = {
     const target = acknowledged(list, isTxn);
     return list.map((write) => (write === target ? { ...write, changes: withValue(write.changes, "other") } : write));
   },
-  "an acknowledged write that did more than was asked": (list) => {
+  "an acknowledged write that changed more than it requested": (list) => {
     const target = acknowledged(list, isTxn);
     return list.map((write) => (write === target ? { ...write, changes: write.changes.slice(0, 1) } : write));
   },
-  "a write of unknown fate applied in part": (list) => {
+  "a partially applied write with an unknown outcome": (list) => {
     const target = acknowledged(list, isTxn);
     const part = {
       ...target,
@@ -88,22 +88,22 @@ const falsifications: Readonly<Record<string, (list: Write[]) => Write[]>> = {
     };
     return list.map((write) => (write === target ? part : write));
   },
-  "a revision that nobody asked for": (list) => {
+  "a revision that no client wrote": (list) => {
     const target = acknowledged(list, isTxn);
     return list.filter((write) => write !== target);
   },
-  "one revision given twice": (list) => {
+  "a revision assigned to two writes": (list) => {
     const first = acknowledged(list, isTxn);
     return [...list, { ...first, id: "again" }];
   },
-  "a revision below one acknowledged before": (list) => {
+  "a revision lower than one acknowledged earlier": (list) => {
     const target = acknowledged(list, isTxn);
     return list.map((write) => (write === target ? { ...write, after: (write.revision ?? 0) + 1 } : write));
   },
 };
 
 for (const [name, falsify] of Object.entries(falsifications)) {
-  test(`noticed: ${name}`, async () => {
+  test(`detects ${name}`, async () => {
     await assert.rejects(check(falsify(copy())), (error) => error instanceof Error && !(error instanceof TypeError));
   });
 }
@@ -120,18 +120,18 @@ const someHistory = (): History => {
   return history;
 };
 
-const toldWrongly: Readonly<Record<string, (told: HistoryEvent[]) => HistoryEvent[]>> = {
-  "an event that was not told": (told) => told.toSpliced(1, 1),
-  "the last event not told": (told) => told.slice(0, -1),
-  "an event told twice": (told) => [told[0]!, ...told],
+const toldWrongly: Readonly<Record<string, (events: HistoryEvent[]) => HistoryEvent[]>> = {
+  "a missing event": (told) => told.toSpliced(1, 1),
+  "a missing last event": (told) => told.slice(0, -1),
+  "a duplicate event": (told) => [told[0]!, ...told],
   "events out of order": (told) => [told[1]!, told[0]!, ...told.slice(2)],
-  "an event that is not of the range": (told) => [...told, { ...told[0]!, key: "c" }],
-  "another value": (told) => told.with(0, { ...told[0]!, state: { ...told[0]!.state!, value: "x" } }),
-  "no previous value": (told) => told.with(2, { ...told[2]!, previous: undefined }),
-  "another previous value": (told) => told.with(2, { ...told[2]!, previous: { ...told[2]!.previous!, value: "x" } }),
+  "an event outside the range": (told) => [...told, { ...told[0]!, key: "c" }],
+  "a wrong value": (told) => told.with(0, { ...told[0]!, state: { ...told[0]!.state!, value: "x" } }),
+  "a missing previous value": (told) => told.with(2, { ...told[2]!, previous: undefined }),
+  "a wrong previous value": (told) => told.with(2, { ...told[2]!, previous: { ...told[2]!.previous!, value: "x" } }),
 };
 
-test("a watch that was told all passes", () => {
+test("accepts a watch that received every event", () => {
   const expected = expectedEvents(someHistory(), watched, 2);
   assert.deepEqual(
     expected.map(({ key, revision, previous }) => [key, revision, previous?.mod]),
@@ -147,7 +147,7 @@ test("a watch that was told all passes", () => {
 });
 
 for (const [name, falsify] of Object.entries(toldWrongly)) {
-  test(`noticed of a watch: ${name}`, () => {
+  test(`detects ${name} in a watch`, () => {
     const expected = expectedEvents(someHistory(), watched, 2);
     assert.throws(() => checkEvents(falsify([...expected]), expected, "watch"), assert.AssertionError);
   });

@@ -84,7 +84,7 @@ const resolveUnknown = async (
     return write;
   }
   throw new Error(
-    `revision ${revision} was made by nobody, by part of a write or by one applied twice: ${JSON.stringify(seen)}`,
+    `revision ${revision} was created by no known write, by a partial write or by one applied twice: ${JSON.stringify(seen)}`,
   );
 };
 

@@ -162,14 +162,17 @@ export class CrashWatcher {
     }
     const events = ((response["events"] ?? []) as JsonObject[]).map(eventOf);
     if (events.length === 0) {
-      assert.equal(this.#fragments.length, 0, `${this.#name}: a notice among fragments`);
+      assert.equal(this.#fragments.length, 0, `${this.#name}: a progress notification between fragments`);
       this.#noticed = Math.max(this.#noticed, revision);
       this.#next = Math.max(this.#next, revision + 1);
       return;
     }
     for (const { revision: told } of events) {
-      assert.ok(told >= this.#next, `${this.#name}: ${told} is told, though all below ${this.#next} was`);
-      assert.ok(told > this.#noticed, `${this.#name}: ${told} is told after the notice of ${this.#noticed}`);
+      assert.ok(told >= this.#next, `${this.#name}: received revision ${told} after everything below ${this.#next}`);
+      assert.ok(
+        told > this.#noticed,
+        `${this.#name}: received revision ${told} after a progress notification for ${this.#noticed}`,
+      );
     }
     this.#fragments.push(...events);
     if (response["fragment"] === true) return;

@@ -123,13 +123,13 @@ async function killUnderLoad(t: TestContext, rounds: number): Promise<void> {
       });
       for (const [name, count] of Object.entries(result)) totals[name as keyof typeof totals] += count;
       totals.watched += await checkWatchers(watchers, clientPort, history).catch((error: unknown) => {
-        throw new Error(`SEED=${seed}, round ${round}: a watch`, { cause: error });
+        throw new Error(`SEED=${seed}, round ${round}: watch check failed`, { cause: error });
       });
     }
     await member.stop();
     member = await Member.start(options);
     await checkRound(clientPort, [], history);
-    assert.ok(totals.acknowledged >= rounds, "the load did something");
+    assert.ok(totals.acknowledged >= rounds, "the load made progress");
   } finally {
     t.diagnostic(`${rounds} rounds, ${JSON.stringify(totals)}, revision ${history.revision}`);
     await member.kill();
@@ -137,6 +137,6 @@ async function killUnderLoad(t: TestContext, rounds: number): Promise<void> {
   }
 }
 
-const title = "times kill -9 under load loses nothing and applies nothing twice";
+const title = "SIGKILLs under load lose no write and apply none twice";
 test(`${basicRounds} ${title}`, (t) => killUnderLoad(t, basicRounds));
 extendedTest(`${extendedRounds} ${title}`, (t) => killUnderLoad(t, extendedRounds));

@@ -55,8 +55,8 @@ async function enableUsers({ clientPort }: ClusterMember): Promise<() => Promise
 
 const databaseOf = (member: ClusterMember): string => join(member.member!.options.dataDir, "member", "snap", "db");
 
-describe("a damaged database", () => {
-  testWithBoth("is replaced by another member's state, and the member goes on under its ID", async (_, { etcd }) => {
+describe("a corrupt database", () => {
+  testWithBoth("is repaired from a peer's snapshot, and the member keeps its ID", async (_, { etcd }) => {
     const other = [etcd];
     const cluster = await Cluster.start([ours, ours, other], steady);
     started.push(cluster);
@@ -88,7 +88,7 @@ describe("a damaged database", () => {
     assert.equal(new Set(await cluster.hashes(revision)).size, 1);
   });
 
-  test("of a member that is alone is refused, and not touched", async () => {
+  test("on a single member fails the start and is left unchanged", async () => {
     const cluster = await Cluster.start([ours]);
     started.push(cluster);
     const [member] = cluster.members as [ClusterMember];
@@ -104,8 +104,8 @@ describe("a damaged database", () => {
   });
 });
 
-describe("a member that has lost its log", () => {
-  test("never votes again: it is refused, or comes back as a new one by --rejoin-after-loss", async () => {
+describe("a member that has lost its WAL", () => {
+  test("never votes under its old ID: it fails to start, or rejoins as a new member with --rejoin-after-loss", async () => {
     const cluster = await Cluster.start([ours, ours, ours], steady);
     started.push(cluster);
     const [member, second] = cluster.members as [ClusterMember, ClusterMember];
@@ -130,7 +130,7 @@ describe("a member that has lost its log", () => {
     await disableUsers();
     assert.notEqual(await member.id(), id);
     const isVoter = (): Promise<boolean> => put(member, "c", "written afterwards").then(Boolean, () => false);
-    await until(isVoter, "the new member has its vote");
+    await until(isVoter, "the new member is a voter");
     const { members } = await second.call("Cluster/MemberList");
     assert.equal((members as JsonObject[]).length, 3);
     const hashes = await cluster.hashes(await put(member, "d", "and after that"));

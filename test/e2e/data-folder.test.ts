@@ -77,7 +77,7 @@ const unusable: readonly Unusable[] = [
     says: /data is not a folder\. Choose another --data-dir/,
   },
   {
-    name: "a folder below a file",
+    name: "a directory below a file",
     make: async (folder) => {
       await writeFile(join(folder, "file"), "");
       return join(folder, "file", "data");
@@ -85,7 +85,7 @@ const unusable: readonly Unusable[] = [
     says: /file is not a folder\. Choose another --data-dir/,
   },
   {
-    name: "a folder without the right to write",
+    name: "a directory without write permission",
     make: async (folder) => {
       await mkdir(join(folder, "data"), { mode: 0o500 });
       if (isRoot) await chown(join(folder, "data"), nobody, nobody);
@@ -101,8 +101,8 @@ const canRunAsNobody =
   !isRoot || spawnSync(ours[0]!, [...ours.slice(1), "--version"], { uid: nobody, gid: nobody }).status === 0;
 
 for (const { name, make, says, asNobody = false } of unusable) {
-  const skip = asNobody && !canRunAsNobody && "nobody may not enter this folder";
-  test(`${name} in place of the data folder ends the start with what to do`, { skip }, async () => {
+  const skip = asNobody && !canRunAsNobody && "the user nobody cannot access the program's directory";
+  test(`${name} as the data directory fails the start with advice on how to fix it`, { skip }, async () => {
     const folder = await newFolder();
     await chmod(folder, 0o755);
     const dataDir = await make(folder);
@@ -111,11 +111,11 @@ for (const { name, make, says, asNobody = false } of unusable) {
     const refused = await refusal({ ...(await newOptions(ours, dataDir)), ...user });
     assert.equal(refused.code, 1, refused.log);
     assert.match(refused.log, says);
-    assert.deepEqual(await readdir(folder, { recursive: true }), before, "nothing was made");
+    assert.deepEqual(await readdir(folder, { recursive: true }), before, "nothing was created");
   });
   // Only root can reach the cache that holds etcd.
   if (asNobody) continue;
-  etcdTest(`${name} in place of the data folder ends a real etcd with the same exit code`, async (_, { etcd }) => {
+  etcdTest(`${name} as the data directory makes a real etcd exit with the same code`, async (_, { etcd }) => {
     const dataDir = await make(await newFolder());
     assert.equal((await refusal(await newOptions([etcd], dataDir))).code, 1);
   });
@@ -148,7 +148,7 @@ const putUntil = async (port: number, prefix: string, matches: (reply: GrpcReply
     answer = `${reply.status} ${reply.message}`;
     return matches(reply);
   };
-  await until(isAnswered, () => `another answer than ${answer}`);
+  await until(isAnswered, () => `a response other than ${answer}`);
 };
 
 /** A file system of its own whose size can change; a string says why there is none. */
@@ -166,12 +166,12 @@ const fill = async (port: number, acknowledged: string[]): Promise<boolean> => {
     if (reply?.status === 0) acknowledged.push(key);
     else return reply?.message === noSpaceText;
   }
-  throw new Error("200 MiB found room where there is none");
+  throw new Error("200 MiB of puts succeeded on a full disk");
 };
 
 const noSpaceText = "etcdserver: mvcc: database space exceeded";
 
-test("on a full disk reads go on, room ends the alarm, and what was acknowledged outlives the member's end", async (t) => {
+test("on a full disk reads continue, freeing space clears the alarm, and acknowledged writes survive a fatal exit", async (t) => {
   const disk = await newDisk(1_000);
   if (typeof disk === "string") return t.skip(disk);
   const options = await newOptions(ours, join(disk.path, "data"));
@@ -191,7 +191,7 @@ test("on a full disk reads go on, room ends the alarm, and what was acknowledged
   const isAlive = await fill(clientPort, acknowledged);
   if (isAlive) await member.stop();
   const exit = await member.exited;
-  t.diagnostic(`ended with ${JSON.stringify(exit)} after ${acknowledged.length} more puts`);
+  t.diagnostic(`exited with ${JSON.stringify(exit)} after ${acknowledged.length} more puts`);
   if (!isAlive) {
     assert.equal(exit.code, 1);
     assert.match(endOf(member), /"level":"fatal".*(No space left|ENOSPC|EIO).*make room/i);
@@ -208,7 +208,7 @@ test("on a full disk reads go on, room ends the alarm, and what was acknowledged
 
 const megabytes = 100;
 for (const valueBytes of [100 << 10, 1 << 20]) {
-  const title = `a volume of ${megabytes} MB takes what fits from many clients at a time, and again once there is room`;
+  const title = `a ${megabytes} MB volume accepts concurrent puts until it is full, and again after space is freed`;
   test(`${title} (values of ${valueBytes >> 10} KiB)`, async (t) => {
     const disk = await newDisk(megabytes);
     if (typeof disk === "string") return t.skip(disk);
@@ -231,7 +231,7 @@ for (const valueBytes of [100 << 10, 1 << 20]) {
     };
     await Promise.all(Array.from({ length: 32 }, (_, name) => fillUp(name)));
     t.diagnostic(`${(stored / 2 ** 20).toFixed(0)} MiB were stored`);
-    assert.ok(stored > (megabytes << 20) / 4, `only ${stored} bytes found room`);
+    assert.ok(stored > (megabytes << 20) / 4, `only ${stored} bytes were stored`);
     assert.ok(await has(member.port, "fill 0 0"));
     const client = new GrpcClient(member.port);
     const range = { key: base64("fill"), range_end: base64("film") };

@@ -65,7 +65,7 @@ const scatter = async (): Promise<void> => {
   await until(async () => {
     const { total, inUse } = await sizes();
     return total - inUse >= 4 << 20;
-  }, "4 MiB that compaction frees");
+  }, "compaction frees 4 MiB");
 };
 
 before(async () => {
@@ -79,7 +79,7 @@ after(async () => {
   await folder.remove();
 });
 
-test("the file shrinks while everything else goes on", async () => {
+test("shrinks the file while other requests continue", async () => {
   await scatter();
   const from = revisionOf(await put("before", 1));
   const hash = await hashKv(from);
@@ -125,7 +125,7 @@ test("the file shrinks while everything else goes on", async () => {
   assert.equal(new Set(seen).size, written);
 });
 
-test("it is logged and counted as etcd does", async () => {
+test("emits the same log lines and metrics as etcd", async () => {
   const messages = member.log.map((line) => (JSON.parse(line) as { msg: string }).msg);
   const lines = ["starting defragment", "defragmenting", "finished defragmenting directory", "finished defragment"];
   assert.deepEqual(
@@ -143,7 +143,7 @@ test("it is logged and counted as etcd does", async () => {
   assert.match(metrics, /^etcd_disk_defrag_inflight 0$/m);
 });
 
-test("with StopGRPCServiceOnDefrag health checks hear of it", async () => {
+test("with StopGRPCServiceOnDefrag, health checks report NOT_SERVING during defragmentation", async () => {
   await member.stop();
   await start("--feature-gates=StopGRPCServiceOnDefrag=true");
   const stream = new GrpcStream(member.port, "/grpc.health.v1.Health/Watch");
@@ -177,7 +177,7 @@ test("with StopGRPCServiceOnDefrag health checks hear of it", async () => {
   ]);
 });
 
-testWithBoth("over the gateway, and by etcdctl", async (_, { etcdctl }) => {
+testWithBoth("works through the gateway and with etcdctl", async (_, { etcdctl }) => {
   const http = new HttpClient(member.port);
   const request = { method: "POST", path: "/v3/maintenance/defragment", headers: {}, body: Buffer.from("{}") };
   const reply = await http.send(request);
@@ -189,7 +189,7 @@ testWithBoth("over the gateway, and by etcdctl", async (_, { etcdctl }) => {
   assert.match(stdout, new RegExp(`^Finished defragmenting etcd member\\[${endpoint}\\]\\. took `));
 });
 
-test(`${kills} times kill -9 in the midst of it`, async (t) => {
+test(`survives ${kills} SIGKILLs during defragmentation`, async (t) => {
   const seed = chooseSeed();
   t.diagnostic(`SEED=${seed}`);
   const prng = new Prng(seed);
@@ -224,7 +224,7 @@ test(`${kills} times kill -9 in the midst of it`, async (t) => {
   }
 });
 
-test("at a start, when it frees enough", async () => {
+test("defragments at startup if that frees enough space", async () => {
   await scatter();
   await member.stop();
   await start("--bootstrap-defrag-threshold-megabytes=100000");
@@ -238,7 +238,7 @@ test("at a start, when it frees enough", async () => {
   assert.equal((await call("KV/Range", { key: base64("key 7"), count_only: true }))["count"], "1");
 });
 
-test("a quota of thirteen pages, etcd's own tests have it, is used up, and not after what it held is compacted", async () => {
+test("a 13-page quota, as in etcd's tests, can be exceeded and then recovered by compaction and defragmentation", async () => {
   await member.stop();
   await startIn("small", ["--quota-backend-bytes=53248"]);
   await call("KV/Put", { key: base64("small"), value: base64("a") });
@@ -249,7 +249,7 @@ test("a quota of thirteen pages, etcd's own tests have it, is used up, and not a
     for (; puts < 5000; puts++) revision = revisionOf(await put("large", puts));
   };
   await assert.rejects(fill, /mvcc: database space exceeded/);
-  assert.ok(puts >= 1, `${puts} values of a page found room`);
+  assert.ok(puts >= 1, `${puts} page-sized values were stored`);
   await assert.rejects(call("KV/Put", { key: base64("refused") }), /mvcc: database space exceeded/);
   await call("KV/Compact", { revision, physical: true });
   await call("Maintenance/Defragment", {});

@@ -41,7 +41,7 @@ async function launch(command: readonly string[], name: string, flags: readonly 
 }
 
 testWithBoth(
-  "members find each other by a token, and who comes too late is told that the cluster is full; a service may ask who they are",
+  "members discover each other by token, a late member is rejected because the cluster is full, and the service may require authentication",
   async (_, { etcd }) => {
     const ours = ourCommand();
     const other = [etcd];
@@ -82,6 +82,6 @@ testWithBoth(
   },
 );
 
-etcdTest("members find each other by DNS SRV records, also through the search list", (t, { etcd }) =>
+etcdTest("members discover each other through DNS SRV records, also using the search list", (t, { etcd }) =>
   runWithOwnDns(t, new URL("srv-cluster.js", import.meta.url), etcd),
 );

@@ -81,13 +81,13 @@ class Entries {
       const confirmed = this.pending.filter((path) => dirname(path) === directory);
       this.#confirming.set(call, confirmed);
       for (const path of confirmed.filter((each) => /\/(bootstrap|pair)$/.test(each) && this.#made.has(each)))
-        assert.ok(this.#syncedFiles.has(path), `${path} has no bytes yet`);
+        assert.ok(this.#syncedFiles.has(path), `${path} has unsynced contents`);
     } else if (createsFile(call)) {
       for (let folder = dirname(this.#paths(call)[0]!); folder.length > this.#root.length; folder = dirname(folder))
-        assert.ok(!this.#pending.has(folder), `a file is made in ${folder}, which a crash may take`);
+        assert.ok(!this.#pending.has(folder), `a file is created in ${folder}, which a crash may lose`);
     } else if (call.name.startsWith("rename")) {
       const [from = "", to = ""] = this.#paths(call);
-      if (to.endsWith(".seg")) assert.ok(this.#syncedFiles.has(from), `${to} has no bytes yet`);
+      if (to.endsWith(".seg")) assert.ok(this.#syncedFiles.has(from), `${to} has unsynced contents`);
     }
   }
 
@@ -133,7 +133,7 @@ function checkDirectories(calls: readonly SystemCall[], root: string): Entries {
       // the database meanwhile.
       const pending = isLog ? entries.pending.filter((path) => !/\/db(\.making)?(\/|$)/.test(path)) : entries.pending;
       if ((isMark && call.name.startsWith("unlink")) || isLog)
-        assert.deepEqual(pending, [], `not in the directory yet before ${call.name}(${call.args}`);
+        assert.deepEqual(pending, [], `directory entries are not durable before ${call.name}(${call.args}`);
       entries.begin(call);
     }
   }
@@ -144,7 +144,7 @@ const directoryCalls =
   "mkdir mkdirat open openat rename renameat renameat2 unlink unlinkat rmdir fsync fdatasync write".split(" ");
 
 const firstStarts: readonly { name: string; dataDir: string; walDir: string }[] = [
-  { name: "a relative data folder", dataDir: join("new", "data"), walDir: "" },
+  { name: "a relative data directory", dataDir: join("new", "data"), walDir: "" },
   { name: "a --wal-dir elsewhere", dataDir: join("new", "deep", "data"), walDir: join("log", "deep", "wal") },
 ];
 
@@ -165,7 +165,7 @@ for (const { name, dataDir, walDir } of firstStarts) {
       await traced.member.ready();
       await traced.until(() => traced.calls().some(({ args }) => args.includes("ready to serve client requests")));
       const entries = checkDirectories(traced.calls(), cwd);
-      assert.deepEqual(entries.pending, [], "not in their directories yet when clients are served");
+      assert.deepEqual(entries.pending, [], "directory entries are not durable when clients are served");
       const member = join(cwd, dataDir, "member");
       for (const path of [dirname(dirname(member)), dirname(member), member, log, join(member, "snap", "db.pair")])
         assert.ok(entries.wasMade(path), `the trace shows ${path}`);
@@ -173,7 +173,7 @@ for (const { name, dataDir, walDir } of firstStarts) {
       await traced.kill();
     }
   });
-  test(`a first start has every new directory entry on disk before it serves: ${name}`, { skip }, checksDirectories);
+  test(`a first start makes every new directory entry durable before serving: ${name}`, { skip }, checksDirectories);
 }
 
 /** Microseconds that each fdatasync takes longer, from each thread's 13th on: those of a first start are fewer. */
@@ -208,7 +208,7 @@ async function putsPastDeadline(traced: TracedMember): Promise<string[]> {
   } finally {
     client.close();
   }
-  return assert.fail(`${putsMax} puts, and none of them outlasted its deadline`);
+  return assert.fail(`none of ${putsMax} puts exceeded its deadline`);
 }
 
 /** Puts that are reset once they are in the log, until one was reset before its answer. */
@@ -234,7 +234,7 @@ async function putsCancelled(traced: TracedMember): Promise<string[]> {
   } finally {
     connection.destroy();
   }
-  return assert.fail(`${putsMax} puts, and none of them could be reset in time`);
+  return assert.fail(`none of ${putsMax} puts could be reset in time`);
 }
 
 const slowDisk = inFolder(async (folder) => {
@@ -255,7 +255,7 @@ const slowDisk = inFolder(async (folder) => {
     await traced.kill();
   }
 });
-test("a deadline or a cancel after proposing withdraws nothing", { skip }, slowDisk);
+test("a deadline or cancellation does not withdraw a proposed write", { skip }, slowDisk);
 
 /** Fails for good, as a disk does, from a thread's 20th on: those of a first start are fewer. */
 const failingSync = "fdatasync:error=EIO:when=20+";
@@ -276,7 +276,7 @@ async function putUntilItFails(port: number, lane: number): Promise<string[]> {
   } finally {
     client.close();
   }
-  return assert.fail("puts go on to be acknowledged while no fdatasync succeeds");
+  return assert.fail("puts are still acknowledged although every fdatasync fails");
 }
 
 /** All that was written to the log in the writes that an fdatasync confirmed; there is one write at a time. */
@@ -320,4 +320,4 @@ const failingDisk = inFolder(async (folder) => {
     await traced.kill();
   }
 });
-test("an fdatasync that fails ends the process, and nothing acknowledged is lost", { skip }, failingDisk);
+test("a failed fdatasync makes the process exit, and no acknowledged write is lost", { skip }, failingDisk);

@@ -133,8 +133,8 @@ const runRobustness = async (t: TestContext): Promise<void> => {
 
 // Much of their time is waiting, so they run beside each other.
 describe("etcd's own tests", { concurrency: 2, skip: !hasNamespaces && "no network namespaces" }, () => {
-  test("of its commands and features pass", (t) => run(t, "e2e"));
-  test("of all that a client may ask pass", (t) => run(t, "common"));
-  test("of snapshots between members of two versions pass", runMixed);
-  test("of clusters under faults pass", { skip: !isLong && "LONG=1 runs them" }, runRobustness);
+  test("the e2e suite passes", (t) => run(t, "e2e"));
+  test("the common suite passes", (t) => run(t, "common"));
+  test("the mixed-version snapshot tests pass", runMixed);
+  test("the robustness tests pass", { skip: !isLong && "LONG=1 runs them" }, runRobustness);
 });

@@ -159,7 +159,7 @@ test("etcdctl member, move-leader and defrag: a member joins, leads and leaves",
   assert.equal(printed.filter((text) => text.includes("status 0")).length, printed.length - 2, printed.join("\n"));
 });
 
-test("etcdctl watch: history and new changes, in every form of output", { skip }, async () => {
+test("etcdctl watch: history and new changes, in every output format", { skip }, async () => {
   const printed = await onEach(async (side) => {
     const from = (await current(side)) + 1;
     for (const [key, value] of ["wa 1", "wb 2", "wa 3"].map((each) => each.split(" ")))
@@ -198,7 +198,7 @@ test("etcdctl watch: history and new changes, in every form of output", { skip }
   assert.match(printed[0]!, /^PUT\nwa\n1\nPUT\nwb\n2\nPUT\nwa\n3\nDELETE\nwa\n/);
 });
 
-test("etcdctl watch -i: several watches, progress, and what it refuses", { skip }, async () => {
+test("etcdctl watch -i: multiple watches, progress requests and invalid input", { skip }, async () => {
   await onEach(async (side) => {
     const watching = begin(side, ["watch", "-i"]);
     watching.write("watch ia");
@@ -208,7 +208,7 @@ test("etcdctl watch -i: several watches, progress, and what it refuses", { skip 
     await until(() => {
       watching.write("progress");
       return watching.output.includes("progress notify");
-    }, "a notice of progress");
+    }, "a progress notification");
     const outputs: string[] = [];
     await run(side, "put", "ia", "1");
     await run(side, "put", "ib2", "2");
@@ -225,7 +225,7 @@ test("etcdctl watch -i: several watches, progress, and what it refuses", { skip 
   });
 });
 
-test("etcdctl watch: keys from variables, and programs that fail", { skip }, async () => {
+test("etcdctl watch: keys from environment variables, and exec commands that fail", { skip }, async () => {
   const printed = await onEach(async (side) => {
     const { stdout } = await side.command(["put", "va", "1", "-w", "json"]);
     const { revision } = (JSON.parse(stdout) as { header: { revision: number } }).header;
@@ -248,34 +248,23 @@ test("etcdctl watch: keys from variables, and programs that fail", { skip }, asy
   assert.match(printed[0]!, /signal: killed/);
 });
 
-test(
-  "etcdctl lock: one holder at a time, the next one after it, around a command and its status",
-  { skip },
-  async () => {
-    const printed = await onEach(async (side) => {
-      const first = begin(side, ["lock", "mutex"]);
-      // The key, and its empty value.
-      const outputs = [await first.printed(2)];
-      const second = begin(side, [
-        "lock",
-        "mutex",
-        "--",
-        "sh",
-        "-c",
-        "echo held $ETCD_LOCK_KEY $ETCD_LOCK_REV; exit 3",
-      ]);
-      while ((await run(side, "get", "mutex", "--prefix", "--keys-only")).split("mutex/").length < 3);
-      outputs.push(second.output, await first.end("SIGINT"), await second.end());
-      outputs.push(await run(side, "get", "mutex", "--prefix"));
-      outputs.push(await run(side, "lock", "mutex", "--ttl=5", "echo", "short"));
-      return outputs;
-    });
-    assert.equal(printed[1], "", "two hold the lock");
-    assert.match(printed[3]!, /^held mutex\/LEASE \d+/);
-  },
-);
+test("etcdctl lock: mutual exclusion, handover, and running a command and returning its status", { skip }, async () => {
+  const printed = await onEach(async (side) => {
+    const first = begin(side, ["lock", "mutex"]);
+    // The key, and its empty value.
+    const outputs = [await first.printed(2)];
+    const second = begin(side, ["lock", "mutex", "--", "sh", "-c", "echo held $ETCD_LOCK_KEY $ETCD_LOCK_REV; exit 3"]);
+    while ((await run(side, "get", "mutex", "--prefix", "--keys-only")).split("mutex/").length < 3);
+    outputs.push(second.output, await first.end("SIGINT"), await second.end());
+    outputs.push(await run(side, "get", "mutex", "--prefix"));
+    outputs.push(await run(side, "lock", "mutex", "--ttl=5", "echo", "short"));
+    return outputs;
+  });
+  assert.equal(printed[1], "", "two clients hold the lock");
+  assert.match(printed[3]!, /^held mutex\/LEASE \d+/);
+});
 
-test("etcdctl elect: a leader, its listeners, and the one who follows it", { skip }, async () => {
+test("etcdctl elect: a leader, an observer and a successor", { skip }, async () => {
   await onEach(async (side) => {
     const first = begin(side, ["elect", "vote", "one"]);
     const outputs = [await first.printed(2)];
@@ -291,7 +280,7 @@ test("etcdctl elect: a leader, its listeners, and the one who follows it", { ski
 });
 
 test(
-  "etcdctl lease: grant, keys, time to live, keepalive, list, revoke, in every form of output",
+  "etcdctl lease: grant, keys, timetolive, keep-alive, list and revoke, in every output format",
   { skip },
   async () => {
     await onEach(async (side) => {
@@ -331,7 +320,7 @@ test("etcdctl watch from a compacted revision", { skip }, async () => {
   });
 });
 
-test("etcdctl snapshot save: the file, what is said of it, and what is refused", { skip }, async () => {
+test("etcdctl snapshot save: the file, the output and errors", { skip }, async () => {
   await onEach(async (side) => {
     const folder = await temporaryFolder();
     const file = join(folder.path, "snapshot.db");
@@ -353,7 +342,7 @@ test("etcdctl snapshot save: the file, what is said of it, and what is refused",
   });
 });
 
-test("etcdctl make-mirror: keys of a prefix, and then each change of them", { skip }, async () => {
+test("etcdctl make-mirror: copies the keys under a prefix, and then each change", { skip }, async () => {
   const printed = await onEach(async (side) => {
     const copied = async (): Promise<string> => run(side, "get", "copy/", "--prefix");
     for (let i = 0; i < 3; i++) await run(side, "put", `mm/${i}`, String(i));
@@ -382,7 +371,7 @@ const verdict = (text: string): string =>
     .replace(/revision \d+/g, "revision N")
     .replace(/[\d.]+ MB/, "SIZE");
 
-test("etcdctl check: the verdicts, also of one that is interrupted, and nothing is left behind", { skip }, async () => {
+test("etcdctl check: prints verdicts, also when interrupted, and leaves no keys behind", { skip }, async () => {
   await onEach(async (side) => {
     const prefix = "/etcdctl-check-perf/";
     const check = begin(side, ["check", "perf", "--auto-compact", "--auto-defrag"], {}, "bar");
@@ -402,7 +391,7 @@ test("etcdctl check: the verdicts, also of one that is interrupted, and nothing 
   assert.equal(actual, expected);
 });
 
-test("etcdctl downgrade: validated, begun and called off", { skip }, async () => {
+test("etcdctl downgrade: validate, enable and cancel", { skip }, async () => {
   const printed = await onEach(async (side) => {
     const outputs: string[] = [];
     for (const line of ["validate 3.5", "validate 3.6", "enable 3.6", "enable 3.6", "cancel"])

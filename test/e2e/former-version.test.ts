@@ -24,7 +24,7 @@ const versionsOf = async ({ clientPort }: ClusterMember): Promise<{ etcdcluster:
 const reaches = (at: ClusterMember, version: string): Promise<void> =>
   until(async () => (await versionsOf(at)).etcdcluster === version, `the cluster's version is ${version}`);
 
-test("members of etcd 3.6 and ours are one cluster, whose version goes up and down with them", async (t) => {
+test("etcd 3.6 and etcd-ts members form one cluster, whose version follows upgrades and downgrades", async (t) => {
   const cache = await etcdBinaries(formerEtcdVersion);
   if (cache.kind !== "ready") return t.skip(cache.reason);
   const former = [cache.binaries.etcd];

@@ -7,7 +7,7 @@ const folder = await temporaryFolder();
 after(() => folder.remove());
 const command = installWithoutOptional(folder.path);
 
-test("without uWebSockets.js the server says what takes its place", async () => {
+test("without uWebSockets.js the server logs that it uses the fallback", async () => {
   const options = await optionsAlike([command], `${folder.path}/data`);
   const member = await Member.start(options);
   assert.equal((await fetch(`http://127.0.0.1:${options.clientPort}/health`)).status, 200);

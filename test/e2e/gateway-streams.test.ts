@@ -75,16 +75,21 @@ const cases: readonly Case[] = [
   { name: "a deadline", path: "/v3/watch", body: watch({ key: base64("a") }), headers: soon },
   { name: "a deadline that has passed", path: "/v3/watch", body: "", headers: { "Grpc-Timeout": "-1S" } },
   { name: "a malformed deadline", path: "/v3/watch", body: "", headers: { "Grpc-Timeout": "x" } },
-  { name: "a body that is no JSON", path: "/v3/watch", body: '{"create_request":', headers: soon },
+  { name: "a body that is not valid JSON", path: "/v3/watch", body: '{"create_request":', headers: soon },
   { name: "an empty request", path: "/v3/watch", body: "{}", headers: soon },
-  { name: "a token that nobody asks for", path: "/v3/watch", body: "{}", headers: { ...soon, Authorization: "x" } },
+  {
+    name: "a token while authentication is disabled",
+    path: "/v3/watch",
+    body: "{}",
+    headers: { ...soon, Authorization: "x" },
+  },
   { name: "an empty range", path: "/v3/watch", body: watch({ key: base64("b"), range_end: base64("a") }), lines: 1 },
   { name: "keepalive", path: "/v3/lease/keepalive", body: '{"ID":7}{"ID":"7"} {"ID":8}' },
-  { name: "keepalive of nothing", path: "/v3/lease/keepalive", body: "" },
+  { name: "keepalive with an empty body", path: "/v3/lease/keepalive", body: "" },
   { name: "keepalive, then nonsense", path: "/v3/lease/keepalive", body: '{"ID":7}nonsense{"ID":7}' },
   { name: "keepalive with a wrong type", path: "/v3/lease/keepalive", body: '{"ID":"x"}{"ID":7}' },
   { name: "keepalive of a list", path: "/v3/lease/keepalive", body: '[{"ID":7}]' },
-  { name: "a snapshot that is no JSON", path: "/v3/maintenance/snapshot", body: "{x" },
+  { name: "a snapshot request that is not valid JSON", path: "/v3/maintenance/snapshot", body: "{x" },
 ];
 
 const outcome = async ({ member }: PairMember, one: Case): Promise<object> => {
@@ -107,7 +112,7 @@ const outcome = async ({ member }: PairMember, one: Case): Promise<object> => {
   return { status: head.status, type, inner, cors, whole, lines: lines.map((line) => level(line ?? "")) };
 };
 
-test("streams over HTTP are answered line by line as etcd answers them", { skip }, async () => {
+test("HTTP streams return the same lines as in etcd", { skip }, async () => {
   const ask = (one: Case): Promise<[object, object]> => Promise.all([outcome(pair.etcd, one), outcome(pair.ours, one)]);
   for (const one of cases) {
     let [theirs, ours] = await ask(one);
@@ -120,7 +125,7 @@ test("streams over HTTP are answered line by line as etcd answers them", { skip 
   }
 });
 
-test("a snapshot over HTTP is the file and its checksum", { skip }, async () => {
+test("a snapshot over HTTP consists of the file and its checksum", { skip }, async () => {
   const stream = new LineStream({ port: pair.ours.member.port, path: "/v3/maintenance/snapshot", body: "{}" });
   const { lines, whole } = await stream.rest();
   assert.ok(whole);
@@ -171,14 +176,14 @@ const socketCases = [
   { path: "/v3/nope", messages: [] },
 ];
 
-test("streams over WebSocket are answered message by message as etcd's proxy answers them", { skip }, async () => {
+test("WebSocket streams return the same messages as etcd's WebSocket proxy", { skip }, async () => {
   for (const one of socketCases) {
     const [theirs, ours] = await Promise.all([socketOutcome(pair.etcd, one), socketOutcome(pair.ours, one)]);
     assert.deepEqual(ours, theirs, JSON.stringify(one));
   }
 });
 
-test("handshakes that are none are refused as etcd refuses them", { skip }, async () => {
+test("rejects invalid WebSocket handshakes as etcd does", { skip }, async () => {
   const key = "AAAAAAAAAAAAAAAAAAAAAA==";
   const good = { Connection: "Upgrade", Upgrade: "websocket", "Sec-WebSocket-Version": "13", "Sec-WebSocket-Key": key };
   const bad: readonly (readonly [method: string, path: string, headers: Record<string, string>])[] = [
@@ -204,7 +209,7 @@ test("handshakes that are none are refused as etcd refuses them", { skip }, asyn
   }
 });
 
-test("a call with one request over WebSocket is answered after it", { skip }, async () => {
+test("a unary call over WebSocket gets its response after the first message", { skip }, async () => {
   const message = JSON.stringify({ key: base64("a") });
   const outcome = await socketOutcome(pair.ours, { path: "/v3/kv/range", messages: [message] });
   const { seen, code } = outcome as { seen: string[]; code: number };
@@ -212,7 +217,7 @@ test("a call with one request over WebSocket is answered after it", { skip }, as
   assert.equal(code, 1006);
 });
 
-test("requests are answered while the client still sends", { skip }, async () => {
+test("responds to requests while the client is still sending", { skip }, async () => {
   const stream = new LineStream({ port: pair.ours.member.port, path: "/v3/watch", body: '{"crea', keepsOpen: true });
   stream.send(`te_request":{"key":"${base64("open")}"}}`);
   assert.match((await stream.line()) ?? "", /"created":true/);
@@ -223,7 +228,7 @@ test("requests are answered while the client still sends", { skip }, async () =>
   stream.close();
 });
 
-test("the watches of a client that goes, go with it", { skip }, async () => {
+test("cancels the watches of a client that disconnects", { skip }, async () => {
   const { port } = pair.ours.member;
   const watchers = "etcd_debugging_mvcc_watcher_total";
   // Those of the tests before go first.
@@ -239,29 +244,33 @@ test("the watches of a client that goes, go with it", { skip }, async () => {
   await metricBecomes(port, watchers, 0);
 });
 
-test("a reader that stops is set aside, delays nobody, and gets every event in the end", { skip }, async () => {
-  const { port } = pair.ours.member;
-  const stream = new LineStream({ port, path: "/v3/watch", body: watch({ key: base64("slow") }) });
-  await stream.line();
-  await stream.pause(true);
-  const value = "v".repeat(256 << 10);
-  const count = 400;
-  for (let i = 0; i < count; i++) {
-    await post(port, "/v3/kv/put", { key: base64("slow"), value: base64(i % 2 === 0 ? value : `${i}`) });
-  }
-  // What it does not take stays in the store: it has become a watch that is behind.
-  await metricBecomes(port, "etcd_debugging_mvcc_slow_watcher_total", 1);
-  await stream.pause(false);
-  let events = 0;
-  let version = 0;
-  while (events < count) {
-    const line = await stream.line();
-    assert.ok(line !== undefined, "the stream has ended");
-    const { result } = JSON.parse(line) as { result: { events: { kv: { version: string } }[] } };
-    for (const { kv } of result.events) {
-      assert.equal(Number(kv.version), ++version);
-      events++;
+test(
+  "a stalled reader becomes a slow watcher, delays no other client, and eventually gets every event",
+  { skip },
+  async () => {
+    const { port } = pair.ours.member;
+    const stream = new LineStream({ port, path: "/v3/watch", body: watch({ key: base64("slow") }) });
+    await stream.line();
+    await stream.pause(true);
+    const value = "v".repeat(256 << 10);
+    const count = 400;
+    for (let i = 0; i < count; i++) {
+      await post(port, "/v3/kv/put", { key: base64("slow"), value: base64(i % 2 === 0 ? value : `${i}`) });
     }
-  }
-  stream.close();
-});
+    // What it does not take stays in the store: it has become a watch that is behind.
+    await metricBecomes(port, "etcd_debugging_mvcc_slow_watcher_total", 1);
+    await stream.pause(false);
+    let events = 0;
+    let version = 0;
+    while (events < count) {
+      const line = await stream.line();
+      assert.ok(line !== undefined, "the stream has ended");
+      const { result } = JSON.parse(line) as { result: { events: { kv: { version: string } }[] } };
+      for (const { kv } of result.events) {
+        assert.equal(Number(kv.version), ++version);
+        events++;
+      }
+    }
+    stream.close();
+  },
+);

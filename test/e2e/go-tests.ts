@@ -70,7 +70,7 @@ export const goTestsPass = async (t: TestContext, tests: GoTests): Promise<void>
     // Only tries after which no fewer are left count.
     if (failed.length < left) again = 0;
     left = failed.length;
-    t.diagnostic(`once more: ${outcome.report}`);
+    t.diagnostic(`retrying: ${outcome.report}`);
     assert.ok(failed.length > 0, outcome.report);
     outcome = await run({ ...tests, only: `^(${failed.join("|")})$` });
     for (const name of outcome.passed) passed.add(name);

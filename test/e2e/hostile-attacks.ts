@@ -60,16 +60,16 @@ const http2Floods = {
   settings: { next: () => many(500, (index) => rawFrame(Settings, 0, 0, setting(4, index % 2 === 0 ? 0 : 1 << 20))) },
   pings: { next: () => many(1000, () => rawFrame(Ping, 0, 0, zeros)) },
   priorities: { next: () => many(1000, () => rawFrame(Priority, 0, 3, Buffer.of(0, 0, 0, 1, 1))) },
-  "windows opened a byte at a time": { next: () => many(1000, () => rawFrame(WindowUpdate, 0, 0, uint32(1))) },
+  "one-byte window updates": { next: () => many(1000, () => rawFrame(WindowUpdate, 0, 0, uint32(1))) },
   "empty DATA frames": { opening: watchOpening, next: () => many(2000, () => rawFrame(Data, 0, 1)) },
-  "CONTINUATION without end": {
+  "endless CONTINUATION frames": {
     opening: () => rawFrame(Headers, 0, 1, putBlock),
     next: () => many(500, () => rawFrame(Continuation, 0, 1, hpackField("x", "y"))),
   },
-  "header blocks that spell out long names": {
+  "header blocks that expand to long names": {
     next: (stream) => many(20, () => rawFrame(Headers, EndHeaders | EndStream, stream(), longNames)),
   },
-  "requests whose refusals are long": {
+  "requests that cause long error messages": {
     opening: () =>
       rawFrame(
         Headers,
@@ -104,7 +104,7 @@ const http2Floods = {
   "random bytes": { next: () => randomBytes(16_384) },
 } satisfies Readonly<Record<string, Flood>>;
 
-const httpBody = "an endless body of HTTP/1.1";
+const httpBody = "an endless HTTP/1.1 body";
 type FloodName = keyof typeof http2Floods;
 export type AttackName = FloodName | typeof httpBody;
 // The keys of the literal above.

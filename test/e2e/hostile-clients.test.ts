@@ -149,7 +149,7 @@ describe("hostile clients", { skip: process.platform !== "linux" }, () => {
   });
 });
 
-test("clients beyond the file descriptors wait and are served when others go", async (t) => {
+test("clients beyond the file descriptor limit wait, and are served when others disconnect", async (t) => {
   const command = ["/bin/sh", "-c", 'ulimit -n 400 && exec "$0" "$@"', ...ourCommand()];
   const { member, stop } = await startMember(command);
   t.after(stop);
@@ -165,8 +165,11 @@ test("clients beyond the file descriptors wait and are served when others go", a
   );
   const sleeps = sleepCount(member.pid, "edge");
   for (let i = 0; i < 20; i++) await put(other);
-  await until(() => sleepCount(member.pid, "edge") >= sleeps + 20, "sleep: the edge is busy with those who wait");
-  assert.ok(served().length <= 250, `${served().length} clients are served: 150 files are kept`);
+  await until(
+    () => sleepCount(member.pid, "edge") >= sleeps + 20,
+    "the edge to sleep instead of spinning on waiting clients",
+  );
+  assert.ok(served().length <= 250, `${served().length} clients are served, but 150 descriptors must stay reserved`);
   const first = served();
   for (const client of first.slice(0, 200)) client.destroy();
   await until(

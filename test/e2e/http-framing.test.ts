@@ -92,7 +92,7 @@ class RawAnswer {
   }
 
   async #more(): Promise<void> {
-    assert.ok(!this.#isOver, `the server has ended after ${this.#bytes.toString("latin1", 0, 500)}`);
+    assert.ok(!this.#isOver, `the server closed the connection after ${this.#bytes.toString("latin1", 0, 500)}`);
     await new Promise<void>((resolve) => (this.#wake = resolve));
   }
 }
@@ -102,7 +102,7 @@ const watch = (key: string): object => ({ create_request: { key: base64(key) } }
 /** Whether a text is one whole message of a stream. */
 const isMessage = (text: string): boolean => text.endsWith("}\n") && "result" in (JSON.parse(text) as object);
 
-test("a watch's message is one chunk and whole at once, whatever its size", within, async () => {
+test("a watch response of any size is sent immediately as one complete chunk", within, async () => {
   const answer = new RawAnswer(requestOf("/v3/watch", watch("chunk")));
   assert.match(await answer.upTo("\r\n\r\n"), /\r\ntransfer-encoding: chunked\r\n/i);
   assert.match(await answer.chunk(), /"created":true/);
@@ -115,7 +115,7 @@ test("a watch's message is one chunk and whole at once, whatever its size", with
   answer.socket.destroy();
 });
 
-test("so are those of all other streams", within, async () => {
+test("responses of all other streams are also sent as one complete chunk", within, async () => {
   await post("/v3/lease/grant", { ID: "5", TTL: "1000" });
   await post("/v3/election/campaign", { name: base64("e"), lease: "5", value: base64("w".repeat(50_000)) });
   const streams: [path: string, body: object][] = [
@@ -132,7 +132,7 @@ test("so are those of all other streams", within, async () => {
   }
 });
 
-test("a client of HTTP/1.0 gets a stream without chunks, which ends with the connection", within, async () => {
+test("an HTTP/1.0 client gets an unchunked stream that ends when the connection closes", within, async () => {
   const endless = new RawAnswer(requestOf("/v3/watch", watch("old"), "1.0"));
   const head = await endless.upTo("\r\n\r\n");
   assert.match(head, /^HTTP\/1\.0 200 OK\r\n/);
@@ -144,7 +144,7 @@ test("a client of HTTP/1.0 gets a stream without chunks, which ends with the con
   assert.ok(isMessage(await finite.rest()));
 });
 
-test("a head may be long: tokens and cookies are", within, async () => {
+test("accepts long request headers, such as tokens and cookies", within, async () => {
   const client = new HttpClient(member.port);
   for (const bytes of [4_000, 10_000, 30_000]) {
     const headers = { Cookie: "c".repeat(bytes), Authorization: "t".repeat(bytes) };
@@ -155,14 +155,14 @@ test("a head may be long: tokens and cookies are", within, async () => {
   client.close();
 });
 
-describe("a client that ends its side after the request", within, () => {
+describe("a client that half-closes after its request", within, () => {
   const closing = (path: string, body?: object): RawAnswer => {
     const answer = new RawAnswer(requestOf(path, body));
     answer.socket.end();
     return answer;
   };
 
-  test("gets its answer, and then the end", async () => {
+  test("gets the response, and then the connection closes", async () => {
     const calls: [path: string, body: object | undefined, wanted: RegExp][] = [
       ["/metrics", undefined, /^HTTP\/1\.1 200 OK\r\n[^]*\n# TYPE [^]*\n$/],
       ["/health", undefined, /"health":"true"/],
@@ -174,7 +174,7 @@ describe("a client that ends its side after the request", within, () => {
     for (const [path, body, wanted] of calls) assert.match(await closing(path, body).rest(), wanted, path);
   });
 
-  test("ends calls that may wait for ever", async () => {
+  test("cancels calls that could block forever", async () => {
     await post("/v3/lock/lock", { name: base64("held"), lease: "5" });
     const lock = await closing("/v3/lock/lock", { name: base64("held") }).rest();
     assert.match(lock, /^HTTP\/1\.1 499 [^]*\{"code":1,"message":"context canceled"\}$/);

@@ -52,7 +52,7 @@ const answers = (text: string): string[] => {
   const all: string[] = [];
   for (let rest = text; rest !== "";) {
     const headEnd = rest.indexOf("\r\n\r\n");
-    assert.ok(headEnd > 0, `no answer: ${JSON.stringify(rest.slice(0, 200))}`);
+    assert.ok(headEnd > 0, `not a response: ${JSON.stringify(rest.slice(0, 200))}`);
     const head = rest.slice(0, headEnd);
     const status = head.slice("HTTP/1.1 ".length, head.search(/\r\n|$/));
     const length = Number(/\r\ncontent-length: (\d+)/i.exec(head)?.[1] ?? (status.startsWith("100") ? 0 : Infinity));
@@ -128,7 +128,7 @@ const endIt: readonly string[] = [
   chunked(`e\n${json}\n0\n\n${last}`),
 ];
 
-test("what is no proper request is answered as etcd answers it", { skip }, async () => {
+test("responds to malformed requests as etcd does", { skip }, async () => {
   for (const text of [...goOn.map((text) => text + last), ...endIt]) {
     const { etcd, ours } = pair;
     const [theirs, own] = await Promise.all([etcd, ours].map(({ member }) => exchange(member.port, text)));
@@ -145,7 +145,7 @@ const stays = (port: number, text: string): Socket => {
   return socket;
 };
 
-test("many hostile clients at once hold up nobody, and cost bounded memory", { skip }, async () => {
+test("many concurrent hostile clients block no other client and use bounded memory", { skip }, async () => {
   const { port } = pair.ours.member;
   const client = new HttpClient(port);
   const stream = new LineStream({
@@ -195,7 +195,7 @@ test("many hostile clients at once hold up nobody, and cost bounded memory", { s
   client.close();
 });
 
-test("with --listen-client-http-urls each port speaks its own protocol, as in etcd", { skip }, async () => {
+test("with --listen-client-http-urls each port serves only its own protocol, as in etcd", { skip }, async () => {
   if (cache.kind !== "ready") return;
   const seen = [];
   for (const command of [[cache.binaries.etcd], ourCommand()]) {

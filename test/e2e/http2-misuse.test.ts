@@ -73,13 +73,13 @@ const overlooked = (name: string, ours: string, ...frames: Buffer[]): Case => ({
 
 const streams: readonly Case[] = [
   same(
-    "a stream more than --max-concurrent-streams",
+    "one stream more than --max-concurrent-streams",
     `${reset(2 * streamsMax + 1, "REFUSED_STREAM")}, open`,
     ...Array.from({ length: streamsMax + 1 }, (_, i) => open(2 * i + 1, watchPath)),
   ),
   closed("HEADERS on stream 0", protocol, open(0)),
   same("HEADERS on an even stream", goaway(protocol), open(2)),
-  same("stream numbers that go back", goaway(protocol), open(5, watchPath), open(3)),
+  same("decreasing stream IDs", goaway(protocol), open(5, watchPath), open(3)),
   closed("DATA on stream 0", protocol, rawFrame(Data, 0, 0, body)),
   overlooked("DATA on an idle stream", goaway(protocol), rawFrame(Data, 0, 1, body)),
   same(
@@ -155,7 +155,7 @@ const connection: readonly Case[] = [
   ),
   closed("SETTINGS on a stream", protocol, rawFrame(Settings, 0, 1)),
   closed("SETTINGS of 5 bytes", "FRAME_SIZE_ERROR", rawFrame(Settings, 0, 0, Buffer.alloc(5))),
-  closed("an acknowledgement with settings", "FRAME_SIZE_ERROR", rawFrame(Settings, 1, 0, Buffer.alloc(6))),
+  closed("a SETTINGS acknowledgment with a payload", "FRAME_SIZE_ERROR", rawFrame(Settings, 1, 0, Buffer.alloc(6))),
   closed("INITIAL_WINDOW_SIZE of 2^31", "FLOW_CONTROL_ERROR", rawFrame(Settings, 0, 0, setting(4, 0x8000_0000))),
   overlooked("MAX_FRAME_SIZE of 100", goaway(protocol), rawFrame(Settings, 0, 0, setting(5, 100))),
   overlooked("ENABLE_PUSH of 2", goaway(protocol), rawFrame(Settings, 0, 0, setting(2, 2))),
@@ -163,7 +163,7 @@ const connection: readonly Case[] = [
   closed("PING of 7 bytes", "FRAME_SIZE_ERROR", rawFrame(Ping, 0, 0, Buffer.alloc(7))),
   closed("PING on a stream", protocol, rawFrame(Ping, 0, 1, Buffer.alloc(8))),
   same(
-    "PING again and again",
+    "too many PINGs",
     goaway("ENHANCE_YOUR_CALM"),
     ...Array.from({ length: 6 }, () => rawFrame(Ping, 0, 0, Buffer.alloc(8))),
   ),
@@ -187,10 +187,10 @@ const connection: readonly Case[] = [
 
 const headerBlocks: readonly Case[] = [
   closed("CONTINUATION alone", protocol, rawFrame(Continuation, 4, 1, Buffer.alloc(3))),
-  closed("a block that is interrupted", protocol, rawFrame(Headers, 0, 1, block), call(3)),
-  closed("a block that another stream continues", protocol, rawFrame(Headers, 0, 1, block), rawFrame(9, 4, 3)),
+  closed("an interrupted header block", protocol, rawFrame(Headers, 0, 1, block), call(3)),
+  closed("a header block continued on another stream", protocol, rawFrame(Headers, 0, 1, block), rawFrame(9, 4, 3)),
   same(
-    "a block that is continued",
+    "a header block split across CONTINUATION",
     `${answered(1)}, open`,
     rawFrame(Headers, 0, 1, block.subarray(0, 10)),
     rawFrame(Continuation, FrameFlag.EndHeaders, 1, block.subarray(10)),
@@ -198,14 +198,14 @@ const headerBlocks: readonly Case[] = [
   ),
   closed("HPACK: index 0", "COMPRESSION_ERROR", blockOf(1, Buffer.of(0x80))),
   closed("HPACK: an index beyond the table", "COMPRESSION_ERROR", blockOf(1, Buffer.of(0xff, 0x20))),
-  closed("HPACK: a field cut short", "COMPRESSION_ERROR", blockOf(1, Buffer.of(0x40, 5, 0x61))),
+  closed("HPACK: a truncated field", "COMPRESSION_ERROR", blockOf(1, Buffer.of(0x40, 5, 0x61))),
   closed("HPACK: a table larger than allowed", "COMPRESSION_ERROR", blockOf(1, Buffer.of(0x3f, 0xe2, 0x7f))),
   ...[
-    same("a name in capitals", "", withField("X-A", "b")),
-    same("a value with a line end", "", withField("a", "b\n")),
-    same("a connection field", "", withField("connection", "close")),
-    same("an unknown pseudo-field", "", withField(":x", "b")),
-    same("a pseudo-field after others", "", blockOf(1, Buffer.concat([hpackField("a", "b"), block]))),
+    same("an uppercase header name", "", withField("X-A", "b")),
+    same("a header value with a newline", "", withField("a", "b\n")),
+    same("a Connection header", "", withField("connection", "close")),
+    same("an unknown pseudo-header", "", withField(":x", "b")),
+    same("a pseudo-header after regular headers", "", blockOf(1, Buffer.concat([hpackField("a", "b"), block]))),
   ].map(({ name, frames }) => same(name, `${reset(1, protocol)}, ${answered(3)}, open`, ...frames, call(3))),
 ];
 
@@ -252,7 +252,7 @@ async function settingOf(port: number, id: number): Promise<number | undefined> 
 
 const cache = await etcdBinaries();
 
-describe("clients that break HTTP/2's rules", { skip: cache.kind === "skipped" ? cache.reason : false }, () => {
+describe("HTTP/2 protocol violations", { skip: cache.kind === "skipped" ? cache.reason : false }, () => {
   let pair: { etcd: PairMember; ours: PairMember; stop: () => Promise<void> };
   before(async () => {
     if (cache.kind === "ready") {
@@ -261,7 +261,7 @@ describe("clients that break HTTP/2's rules", { skip: cache.kind === "skipped" ?
     }
   });
   after(() => pair.stop());
-  test("--max-concurrent-streams is told to clients", async () => {
+  test("--max-concurrent-streams is advertised to clients", async () => {
     for (const { name, member } of [pair.etcd, pair.ours])
       assert.equal(await settingOf(member.port, maxConcurrentStreams), streamsMax, name);
   });

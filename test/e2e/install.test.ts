@@ -89,32 +89,28 @@ const foreignTarball = async (): Promise<string> => {
   return `${unpacked}.tgz`;
 };
 
-test("the tarball of `npm pack` installs without Rust, and its command serves", within, async () => {
+test("the `npm pack` tarball installs without Rust, and its etcd command works", within, async () => {
   const withoutRust = { ...env, npm_config_ignore_scripts: "true" };
   await serves(await install("tarball", tarball, withoutRust));
 });
 
-test(
-  "on another platform the native part is built, and what that needs is named where it is missing",
-  within,
-  async () => {
-    const foreign = await foreignTarball();
-    // As on a machine with Node alone: cargo is neither in the PATH nor where rustup puts it.
-    const bin = join(folder.path, "bin");
-    await mkdir(bin);
-    for (const name of ["sh", "env", "node", "npm"]) {
-      const { stdout } = await run("sh", ["-c", `command -v ${name}`]);
-      await symlink(stdout.trim(), join(bin, name));
-    }
-    const withoutRust = { ...env, PATH: bin, CARGO_HOME: bin };
-    await assert.rejects(install("without-rust", foreign, withoutRust), ({ stderr }: { stderr: string }) => {
-      assert.match(stderr, /Rust 1\.\d+ or newer \(rustc and cargo\) is needed .*https:\/\/rustup\.rs/);
-      assert.match(stderr, /A C compiler \(cc\) that can link programs is needed/);
-      return true;
-    });
-    await serves(await install("built", foreign));
-  },
-);
+test("on another platform the addon is built from source, and missing build tools are named", within, async () => {
+  const foreign = await foreignTarball();
+  // As on a machine with Node alone: cargo is neither in the PATH nor where rustup puts it.
+  const bin = join(folder.path, "bin");
+  await mkdir(bin);
+  for (const name of ["sh", "env", "node", "npm"]) {
+    const { stdout } = await run("sh", ["-c", `command -v ${name}`]);
+    await symlink(stdout.trim(), join(bin, name));
+  }
+  const withoutRust = { ...env, PATH: bin, CARGO_HOME: bin };
+  await assert.rejects(install("without-rust", foreign, withoutRust), ({ stderr }: { stderr: string }) => {
+    assert.match(stderr, /Rust 1\.\d+ or newer \(rustc and cargo\) is needed .*https:\/\/rustup\.rs/);
+    assert.match(stderr, /A C compiler \(cc\) that can link programs is needed/);
+    return true;
+  });
+  await serves(await install("built", foreign));
+});
 
 /** A repository with the files of this tree as they are now; null: this is no clone. */
 const repository = async (): Promise<string | null> => {
@@ -140,9 +136,9 @@ const repository = async (): Promise<string | null> => {
   return cwd;
 };
 
-test("a git URL is built at install, and its command serves", within, async (t) => {
+test("a git URL is built during install, and its etcd command works", within, async (t) => {
   const source = await repository();
-  if (source === null) return t.skip("skipped: this tree is no clone");
+  if (source === null) return t.skip("skipped: this tree is not a git clone");
   // The test before has built the native part, of the same sources: in another folder cargo would do it all again.
   const bin = join(folder.path, "cargo-bin");
   await mkdir(bin);
@@ -151,5 +147,5 @@ test("a git URL is built at install, and its command serves", within, async (t) 
   await serves(command);
   const manifest = join(dirname(command), "..", "etcd-ts", "dist", "revision");
   const { stdout } = await run("git", ["rev-parse", "--short=9", "HEAD"], { cwd: source });
-  assert.equal(await readFile(manifest, "utf8"), stdout, "it knows its commit");
+  assert.equal(await readFile(manifest, "utf8"), stdout, "the installed package records its commit");
 });

@@ -64,7 +64,7 @@ async function campaign(at: ClusterMember, lease: string, value: string): Promis
 }
 
 describe("when the leader is lost", () => {
-  test("a lease that is kept alive through a follower lives on, and one that is not ends", async () => {
+  test("a lease that is kept alive through a follower survives, and one that is not expires", async () => {
     // No lease is shorter than one and a half election timeouts.
     const cluster = await three([]);
     const [leader, follower, other] = await roles(cluster);
@@ -91,13 +91,13 @@ describe("when the leader is lost", () => {
     await until(async () => {
       await renewed();
       return !(await exists("left"));
-    }, "the lease that nobody renews has ended");
+    }, "the lease that is not renewed has expired");
     // A machine that stood still for the lease's whole time has renewed it too late.
     assert.ok(longestMs > ttl * 1000 || (renewals > 1 && (await exists("kept"))));
     keepAlive.close();
   });
 
-  test("a lock stays with its holder, and goes to who waits for it once it is given back", async () => {
+  test("a lock stays with its holder, and passes to the waiter once it is released", async () => {
     const cluster = await three();
     const [leader, follower, other] = await roles(cluster);
     const leases = await Promise.all(
@@ -109,7 +109,7 @@ describe("when the leader is lost", () => {
     await until(async () => {
       const { count } = await other.call("KV/Range", { key: base64("lock/"), range_end: base64("lock0") });
       return count === "2";
-    }, "somebody waits for the lock");
+    }, "a second client waits for the lock");
     await loseLeader(cluster, leader);
     await follower.call("KV/Put", { key: base64("a"), value: base64("b") });
     assert.equal(isGiven, false);
@@ -117,7 +117,7 @@ describe("when the leader is lost", () => {
     await waiting;
   });
 
-  test("who is elected stays so, and who observes the election is told of the next one", async () => {
+  test("an election's winner stays elected, and an observer is notified of the successor", async () => {
     const cluster = await three();
     const [leader, follower, other] = await roles(cluster);
     const leases = await Promise.all(
@@ -140,7 +140,7 @@ describe("when the leader is lost", () => {
     await until(async () => {
       const range = { key: base64("election/"), range_end: base64("election0") };
       return (await other.call("KV/Range", range))["count"] === "2";
-    }, "somebody else stands for election");
+    }, "a second candidate is campaigning");
     await loseLeader(cluster, leader);
     await follower.call("KV/Put", { key: base64("a"), value: base64("b") });
     assert.deepEqual(told, ["first"]);
@@ -151,7 +151,7 @@ describe("when the leader is lost", () => {
     observer.close();
   });
 
-  test("streams and calls that want a leader hear that there is none, and others go on", async () => {
+  test("streams and calls that require a leader fail when there is none, and others continue", async () => {
     // That takes some election timeouts.
     const cluster = await three([]);
     const [leader, follower, other] = await roles(cluster);
@@ -167,7 +167,7 @@ describe("when the leader is lost", () => {
     assert.equal((await demanding.next()).length, 1);
     assert.equal((await patient.next()).length, 1);
     await Promise.all([leader, other].map(({ member }) => member!.kill()));
-    await until(() => demanding.end !== null, "the watch that wants a leader has ended");
+    await until(() => demanding.end !== null, "the watch that requires a leader has ended");
     assert.deepEqual(demanding.end, { status: 14, message: "etcdserver: no leader" });
     const client = new GrpcClient(follower.clientPort);
     const range = encodeMessage("etcdserverpb.RangeRequest", { key: base64("a"), serializable: true });
@@ -179,7 +179,7 @@ describe("when the leader is lost", () => {
   });
 });
 
-test("a leader that is stopped hands leadership over before it ends", async () => {
+test("a leader transfers leadership before it shuts down", async () => {
   const cluster = await three();
   const [leader, follower] = await roles(cluster);
   const { member } = leader;

@@ -67,7 +67,7 @@ const restored = async (port: number, folder: string): Promise<MemberOptions> =>
 };
 
 test(
-  "a restart goes on from the last checkpoint, at ours and at etcd, and a renewal takes it back",
+  "a lease resumes from its last checkpoint after a restart, on etcd-ts and etcd, and a renewal resets the checkpoint",
   { skip },
   async () => {
     const folder = await temporaryFolder();
@@ -96,7 +96,7 @@ test(
       await start();
       const again = await Promise.all(members.map(({ port: at }) => left(at, "7")));
       const seconds = (performance.now() - began) / 1000;
-      assert.ok(Math.min(...again) >= ttl - 1 - seconds, `a renewal is lost: ours, etcd have ${again} s left`);
+      assert.ok(Math.min(...again) >= ttl - 1 - seconds, `a renewal was lost: etcd-ts and etcd have ${again} s left`);
     } finally {
       await Promise.all(members.map((member) => member.kill()));
       await folder.remove();
@@ -104,7 +104,7 @@ test(
   },
 );
 
-test("the help names the features as etcd's does", { skip }, async () => {
+test("--help lists the same feature gates as etcd's", { skip }, async () => {
   assert.ok(cache.kind === "ready");
   const helps = await Promise.all(
     [[cache.binaries.etcd], ourCommand()].map(([program = "", ...args]) => runProgram(program, [...args, "--help"])),

@@ -36,7 +36,7 @@ const deletions = async (stream: GrpcStream, from: number): Promise<Map<string, 
 
 const pauseMs = 3000;
 
-test("leases of a process that stands still end neither early nor never", async () => {
+test("leases of a paused process still expire, and not early", async () => {
   const folder = await temporaryFolder();
   const member = await Member.start(await optionsAlike(ourCommand(), join(folder.path, "data")));
   try {
@@ -51,11 +51,11 @@ test("leases of a process that stands still end neither early nor never", async 
     await delay(pauseMs);
     process.kill(member.pid, "SIGCONT");
     const renewed = await callAt(port, "Lease/LeaseTimeToLive", { ID: ids[1]! });
-    assert.ok(Number(renewed["TTL"] ?? 0) <= 5 - pauseMs / 1000, "the pause has used up time");
+    assert.ok(Number(renewed["TTL"] ?? 0) <= 5 - pauseMs / 1000, "the pause counts against the TTL");
     const gone = await deletions(stream, from);
     for (const ttl of ttls) {
       const ms = gone.get(base64(`lease ${ttl}`))!;
-      assert.ok(ms >= ttl * 1000, `the lease of ${ttl} s has ended after ${ms} ms`);
+      assert.ok(ms >= ttl * 1000, `the ${ttl} s lease expired after ${ms} ms`);
     }
     assert.deepEqual((await callAt(port, "Lease/LeaseLeases", {}))["leases"], undefined);
     stream.close();

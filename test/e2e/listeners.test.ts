@@ -44,16 +44,16 @@ const ask = (path: string, where: RequestOptions): Promise<string> =>
     }).on("error", reject);
   });
 
-test("0.0.0.0 is every address of both families", async (t) => {
+test("0.0.0.0 listens on all IPv4 and IPv6 addresses", async (t) => {
   const { port } = member;
   assert.match(await ask("/version", { host: "127.0.0.1", port }), /etcdserver/);
   const probe = createServer();
-  if (!(await listening(probe, { host: "::1", port: 0 }))) return t.skip("no IPv6 here");
+  if (!(await listening(probe, { host: "::1", port: 0 }))) return t.skip("IPv6 is not available");
   probe.close();
   assert.match(await ask("/version", { host: "::1", port }), /etcdserver/);
 });
 
-test("a unix socket serves what its option says", async () => {
+test("each Unix socket serves only the endpoints of its flag", async () => {
   assert.match(await ask("/version", { socketPath: paths.clients }), /etcdserver/);
   assert.match(await ask("/metrics", { socketPath: paths.metrics }), /\nprocess_open_fds \d/);
   assert.match(await ask("/version", { socketPath: paths.metrics }), /404/);
@@ -65,7 +65,7 @@ testWithBoth("etcdctl works over a unix socket", async (_, { etcdctl }) => {
   assert.equal((await run("get", "a")).stdout, "a\nb\n");
 });
 
-test("a member that waits for a quorum is alive to who asks at --listen-metrics-urls", async (t) => {
+test("a member that is waiting for a quorum reports live but not ready on --listen-metrics-urls", async (t) => {
   const socketPath = join(folder.path, "waiting");
   const options = await optionsAlike(ourCommand(), join(folder.path, "w"));
   const [absent] = await freePorts(1);
@@ -80,7 +80,7 @@ test("a member that waits for a quorum is alive to who asks at --listen-metrics-
   assert.match(await ask("/readyz", { socketPath }), /^\[-\]linearizable_read failed: etcdserver: request timed out$/m);
 });
 
-test("unix sockets go with the member", async () => {
+test("removes its Unix sockets on shutdown", async () => {
   await member.stopWhole();
   assert.deepEqual([existsSync(paths.clients), existsSync(paths.metrics)], [false, false]);
 });

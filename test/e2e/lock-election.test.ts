@@ -197,7 +197,7 @@ type Steps = (course: Course, name: string, lease: number) => Promise<void>;
 
 /** The steps, with a name and leases of their own: `lease` and those that follow. */
 const courses: Readonly<Record<string, Steps>> = {
-  "a lock passes from one to the next": async (course, name, lease) => {
+  "a lock passes from its holder to the next waiter": async (course, name, lease) => {
     await course.grant(lease);
     await course.grant(lease + 1);
     await course.tell("first", course.lock(name, lease));
@@ -209,7 +209,7 @@ const courses: Readonly<Record<string, Steps>> = {
     await course.unlock(`${name}/${(lease + 1).toString(16)}`);
     await course.unlock(`${name}/none`);
   },
-  "three in a row": async (course, name, lease) => {
+  "three contenders queue in order": async (course, name, lease) => {
     const waiting: Made[] = [];
     for (let i = 0; i < 3; i++) {
       await course.grant(lease + i);
@@ -225,13 +225,13 @@ const courses: Readonly<Record<string, Steps>> = {
     // The second finds that its lease is over only when nobody older is left.
     await course.tell("second", waiting[1]!);
   },
-  "a lease that expires hands the lock on": async (course, name, lease) => {
+  "an expired lease releases the lock": async (course, name, lease) => {
     await course.grant(lease, 2);
     await course.grant(lease + 1);
     await course.tell("first", course.lock(name, lease));
     await course.tell("second", course.lock(name, lease + 1));
   },
-  "who cancels leaves no key": async (course, name, lease) => {
+  "a canceled waiter leaves no key": async (course, name, lease) => {
     for (let i = 0; i < 3; i++) await course.grant(lease + i);
     await course.tell("first", course.lock(name, lease));
     const second = course.lock(name, lease + 1);
@@ -243,26 +243,26 @@ const courses: Readonly<Record<string, Steps>> = {
     await course.unlock(`${name}/${lease.toString(16)}`);
     await course.tell("third", third);
   },
-  "requests that are refused": async (course, name, lease) => {
+  "invalid requests are rejected": async (course, name, lease) => {
     await course.tell("unknown lease", course.lock(name, lease + 9));
     await course.tell("negative lease", course.lock(name, -5));
     await course.unlock("");
     await course.tell("unknown lease", course.campaign(name, lease + 9, "v"));
-    await course.election("nobody leads", "Leader", { name: base64(name) });
+    await course.election("no leader", "Leader", { name: base64(name) });
     await course.election("no leader field", "Proclaim", {});
     await course.election("no leader field", "Resign", {});
     await course.election("an empty one", "Proclaim", { leader: { lease: 1 } });
     await course.election("an empty one", "Resign", { leader: { lease: 1 } });
     await course.tell("too large a name", course.lock("x".repeat(1 << 20), lease));
-    await course.election("nobody leads under a long name", "Leader", { name: base64("x".repeat(2_000_000)) });
+    await course.election("no leader for a long name", "Leader", { name: base64("x".repeat(2_000_000)) });
   },
-  "no name is a name": async (course, _name, lease) => {
+  "the empty name is valid": async (course, _name, lease) => {
     await course.grant(lease);
     await course.tell("lock", course.lock("", lease));
     await course.election("leader", "Leader", {});
     await course.unlock(`/${lease.toString(16)}`);
   },
-  "a lease is granted to who brings none": async (course, name) => {
+  "a lease is granted if the request has none": async (course, name) => {
     const answer = await course.lock(name, 0).answer;
     course.told.push(answer.replace(/"key": ?"[^"]+"/, '"key":"granted"'));
     await course.contenders(name, 1);
@@ -295,7 +295,7 @@ const courses: Readonly<Record<string, Steps>> = {
     await course.election("leader", "Leader", { name: base64(name) });
     seen.close();
   },
-  "a candidate who cancels is not elected": async (course, name, lease) => {
+  "a candidate that cancels is not elected": async (course, name, lease) => {
     await course.grant(lease);
     await course.grant(lease + 1);
     await course.tell("first", course.campaign(name, lease, "one"));
@@ -327,7 +327,7 @@ for (const wire of [grpc, gateway]) {
 }
 
 for (const [i, wire] of [grpc, gateway].entries())
-  test(`${wire.name}: a deadline leaves no key`, { skip }, async () => {
+  test(`${wire.name}: a lock call that times out leaves no key`, { skip }, async () => {
     const course = new Course(wire, pair.ours);
     const [name, lease] = [`deadline-${wire.name}`, 93_000 + 10 * i];
     for (const id of [lease, lease + 1]) await course.grant(id);
@@ -339,7 +339,7 @@ for (const [i, wire] of [grpc, gateway].entries())
     await course.contenders(name, 1);
   });
 
-test("messages that do not parse are refused in etcd's words", { skip }, async () => {
+test("rejects malformed messages with etcd's error text", { skip }, async () => {
   const bodies = [Buffer.from([0x0a, 0x05]), Buffer.from([0x07])];
   for (const path of ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign", "/v3electionpb.Election/Observe"]) {
     for (const body of bodies) {
@@ -355,37 +355,41 @@ test("messages that do not parse are refused in etcd's words", { skip }, async (
   }
 });
 
-test("many who wait on one connection hold up nobody, and leave nothing when they go", { skip }, async () => {
-  const { member } = pair.ours;
-  const course = new Course(grpc, pair.ours);
-  const name = "many";
-  const waiters = 3000;
-  await course.grant(90_000);
-  await course.grant(90_001);
-  await course.lock(name, 90_000).answer;
-  const session = http2.connect(`http://127.0.0.1:${member.port}`);
-  session.on("error", () => {});
-  const call = (path: string, message: Uint8Array): http2.ClientHttp2Stream => {
-    const headers = { ":method": "POST", ":path": path, "content-type": "application/grpc", te: "trailers" };
-    const stream = session.request(headers);
-    stream.on("error", () => {});
-    stream.end(frame(message));
-    return stream;
-  };
-  const request = encodeMessage("v3lockpb.LockRequest", { name: base64(name), lease: 90_001 });
-  for (let i = 0; i < waiters; i++) call("/v3lockpb.Lock/Lock", request);
-  await metricBecomes(member.port, "etcd_debugging_mvcc_watcher_total", waiters);
-  const range = call("/etcdserverpb.KV/Range", encodeMessage("etcdserverpb.RangeRequest", { key: base64("a") }));
-  await once(range, "data");
-  session.destroy();
-  await metricBecomes(member.port, "etcd_debugging_mvcc_watcher_total", 0);
-  await course.contenders(name, 1);
-  // What a lock does is not counted as its client's own doing, as in etcd.
-  const txns = 'grpc_server_started_total{grpc_method="Txn",grpc_service="etcdserverpb.KV",grpc_type="unary"}';
-  assert.equal(await readMetric(member.port, txns), 0);
-});
+test(
+  "many waiters on one connection block no other call, and leave nothing behind when it closes",
+  { skip },
+  async () => {
+    const { member } = pair.ours;
+    const course = new Course(grpc, pair.ours);
+    const name = "many";
+    const waiters = 3000;
+    await course.grant(90_000);
+    await course.grant(90_001);
+    await course.lock(name, 90_000).answer;
+    const session = http2.connect(`http://127.0.0.1:${member.port}`);
+    session.on("error", () => {});
+    const call = (path: string, message: Uint8Array): http2.ClientHttp2Stream => {
+      const headers = { ":method": "POST", ":path": path, "content-type": "application/grpc", te: "trailers" };
+      const stream = session.request(headers);
+      stream.on("error", () => {});
+      stream.end(frame(message));
+      return stream;
+    };
+    const request = encodeMessage("v3lockpb.LockRequest", { name: base64(name), lease: 90_001 });
+    for (let i = 0; i < waiters; i++) call("/v3lockpb.Lock/Lock", request);
+    await metricBecomes(member.port, "etcd_debugging_mvcc_watcher_total", waiters);
+    const range = call("/etcdserverpb.KV/Range", encodeMessage("etcdserverpb.RangeRequest", { key: base64("a") }));
+    await once(range, "data");
+    session.destroy();
+    await metricBecomes(member.port, "etcd_debugging_mvcc_watcher_total", 0);
+    await course.contenders(name, 1);
+    // What a lock does is not counted as its client's own doing, as in etcd.
+    const txns = 'grpc_server_started_total{grpc_method="Txn",grpc_service="etcdserverpb.KV",grpc_type="unary"}';
+    assert.equal(await readMetric(member.port, txns), 0);
+  },
+);
 
-test("an observer that does not read misses nothing", { skip }, async () => {
+test("an observer that stops reading misses no update", { skip }, async () => {
   const { member } = pair.ours;
   const course = new Course(grpc, pair.ours);
   const name = "slow";
@@ -415,7 +419,7 @@ test("an observer that does not read misses nothing", { skip }, async () => {
   await metricBecomes(member.port, "etcd_debugging_mvcc_watcher_total", 0);
 });
 
-test("a member stops while calls wait", { skip }, async () => {
+test("a member shuts down while calls are blocked", { skip }, async () => {
   const course = new Course(grpc, pair.ours);
   await course.grant(92_000);
   await course.grant(92_001);
@@ -424,7 +428,7 @@ test("a member stops while calls wait", { skip }, async () => {
   await course.contenders("stop", 2);
   const seen = course.observe("nobody");
   const { code, signal } = await pair.ours.member.stop();
-  assert.ok(code === 0 || signal === "SIGTERM", `ended with ${code} ${signal}`);
+  assert.ok(code === 0 || signal === "SIGTERM", `exited with ${code} ${signal}`);
   await waits.answer;
   seen.close();
 });

@@ -36,7 +36,7 @@ const names = async (at: ClusterMember): Promise<readonly string[]> => {
 };
 
 describe("a member", () => {
-  test("that learns is promoted by whomever is asked, and ends by itself once it is removed", async () => {
+  test("that is a learner can be promoted through any member, and exits once it is removed", async () => {
     const cluster = await start([ours, ours, ours]);
     const learner = await cluster.addLearner(ours);
     const ID = await learner.id();
@@ -63,7 +63,7 @@ describe("a member", () => {
     assert.equal((await names(leader)).length, 3);
   });
 
-  test("that joins need not say again what the cluster was told of it", async () => {
+  test("that joins does not need to repeat the peer URL that it was added with", async () => {
     const cluster = await start([ours]);
     const [first] = cluster.members as [ClusterMember];
     const [clientPort, peerPort] = (await freePorts(2)) as [number, number];
@@ -87,7 +87,7 @@ describe("a member", () => {
     await folder.remove();
   });
 
-  test("goes on alone by --force-new-cluster, with all that was committed, and can grow again", async () => {
+  test("continues alone with --force-new-cluster, keeps all committed data, and can add members again", async () => {
     const cluster = await start([ours, ours, ours]);
     const [first, survivor, third] = cluster.members as [ClusterMember, ClusterMember, ClusterMember];
     await put(first, "a", "1");

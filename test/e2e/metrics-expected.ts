@@ -2,10 +2,11 @@
 
 /** What etcd exports and we do not, and why. A name that we do export may not stand here. */
 export const absent: Readonly<Record<string, string>> = {
-  etcd_debugging_disk_backend_commit_rebalance_duration_seconds: "a step of bbolt's that LMDB does within others",
+  etcd_debugging_disk_backend_commit_rebalance_duration_seconds:
+    "a bbolt commit phase that is not a separate step in LMDB",
   etcd_debugging_snap_save_marshalling_duration_seconds: "no .snap file is written",
   etcd_debugging_snap_save_total_duration_seconds: "no .snap file is written",
-  etcd_server_go_version: "there is no Go",
+  etcd_server_go_version: "etcd-ts does not use Go",
   etcd_snap_fsync_duration_seconds: "no .snap file is written",
 };
 
@@ -17,11 +18,11 @@ export const older: readonly string[] = [
   "etcd_wal_fsync_duration_seconds",
 ];
 
-const slow = "moves when the machine is slow for a moment";
+const slow = "increases only when the machine is briefly slow";
 
 /** Series that etcd moves in this test and we do not, or not always, and why. */
 export const unmoved: Readonly<Record<string, string>> = {
-  etcd_mvcc_db_open_read_transactions: "bbolt's holds one at all times; LMDB's are open while something is read",
+  etcd_mvcc_db_open_read_transactions: "bbolt always holds one; LMDB has one open only during a read",
   etcd_server_heartbeat_send_failures_total: slow,
   etcd_server_proposals_failed_total: slow,
   etcd_server_proposals_pending: slow,

@@ -61,7 +61,7 @@ const parse = (text: string): Exposition => {
       else family?.labels.add(label);
     }
   }
-  assert.deepEqual(repeated, [], "samples that stand there twice");
+  assert.deepEqual(repeated, [], "duplicate samples");
   return { families, samples };
 };
 
@@ -181,7 +181,10 @@ const compareNames = (etcd: Exposition, other: Exposition): string[] => {
     (name) => isWanted(name) && !other.families.has(name) && absent[name] === undefined,
   );
   const there = Object.keys(absent).filter((name) => other.families.has(name));
-  return [...missing.map((name) => `${name} is missing`), ...there.map((name) => `${name} is there after all`)];
+  return [
+    ...missing.map((name) => `${name} is missing`),
+    ...there.map((name) => `${name} is exported but listed as absent`),
+  ];
 };
 
 const compareFamilies = (etcd: Exposition, other: Exposition): string[] => {
@@ -237,7 +240,7 @@ const scrapeAtEnd = async (member: PairMember): Promise<Exposition> => {
     exposition = await scrape(member);
     return (exposition.samples.get(expired) ?? 0) > 0;
   };
-  await until(hasEnded, "the lease's end");
+  await until(hasEnded, "the lease expires");
   return exposition;
 };
 
@@ -252,7 +255,7 @@ const varsOf = async ({ member }: PairMember): Promise<unknown> => {
   return { status, type: headers["content-type"], names: Object.keys(vars), shape };
 };
 
-test("metrics have etcd's names, kinds, labels, buckets and numbers", { skip }, async (t) => {
+test("metrics have etcd's names, types, labels, buckets and values", { skip }, async (t) => {
   if (cache.kind === "skipped") return;
   const pair = await startPair(cache.binaries.etcd, ours, [
     "--metrics=extensive",

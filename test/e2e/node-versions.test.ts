@@ -73,7 +73,7 @@ const watchedByJson = async (port: number): Promise<string[]> => {
 };
 
 for (const version of nodeVersions) {
-  test(`Node ${version}: puts, watches, kill -9, a new start, maintenance, an end`, async (t) => {
+  test(`Node ${version}: puts, watches, SIGKILL, restart, maintenance and shutdown`, async (t) => {
     const node = await nodeFolder(version);
     if (node === null) return t.skip(`skipped: no Node ${version} for this platform`);
     const [clientPort = 0, peerPort = 0] = await freePorts(2);

@@ -35,7 +35,7 @@ async function run(...args: readonly string[]) {
   return { isServing: await served, lines, ended, stop };
 }
 
-test("three members serve, stop in order, and go on with their data", async () => {
+test("three members serve requests, shut down gracefully, and restart with their data", async () => {
   const folder = await temporaryFolder();
   const ports = await freePorts(6);
   // Members speak to each other on the port behind their clients'.

@@ -60,7 +60,7 @@ const keys: Course = async (client) => {
     (await client.get("a").exec()).kvs.map(plain),
     (await client.put("a").value("5").getPrevious())?.value.toString(),
   );
-  // The client's own `then`, not a promise's.
+  // This `then` is a method of the client's txn builder, not of a promise.
   // oxlint-disable-next-line promise/valid-params
   const txn = await client
     .if("a", "Value", "==", "5")
@@ -138,7 +138,7 @@ const restarts: Course = async (client, side) => {
         () => false,
       );
     };
-    await until(isPut, "a put to be answered");
+    await until(isPut, "a put to succeed");
     await client.put("w").value("4");
     await client.delete().key("w");
     const seen: unknown[] = [await events];
@@ -164,7 +164,7 @@ test("npm etcd3: locks, STM and elections", { skip }, async () => {
   assert.ok(seen.includes("within the lock") && seen.includes("6"), JSON.stringify(seen));
 });
 
-test("npm etcd3: watches, leases and locks over a kill -9", { skip }, async () => {
+test("npm etcd3: watches, leases and locks survive a SIGKILL", { skip }, async () => {
   const [events] = await onBoth(restarts);
   assert.deepEqual(events, [
     "put 1 after undefined",

@@ -29,7 +29,7 @@ afterEach(async () => {
   await folder.remove();
 });
 
-test("it serves, with the flags that it is given, and Ctrl-C ends it; nothing is lost", async () => {
+test("serves with the given flags, exits on Ctrl-C, and loses no data", async () => {
   const first = await launch();
   await first.ready();
   await callAt(first.port, "KV/Put", { key: base64("kept"), value: base64("value") });
@@ -45,7 +45,7 @@ test("it serves, with the flags that it is given, and Ctrl-C ends it; nothing is
   );
 });
 
-test("a flag that there is not ends it with etcd's exit status", async () => {
+test("exits with etcd's status on an unknown flag", async () => {
   const { exited } = await launch("--nope");
   assert.deepEqual(await exited, { code: 2, signal: null });
 });

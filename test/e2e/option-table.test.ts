@@ -47,147 +47,187 @@ const conformance = "test/conformance/conformance.test.ts";
 const rows: Readonly<Record<OptionName, Row>> = {
   name: ["names the member in --initial-cluster and member lists", "test/e2e/discovery.test.ts", "--name="],
   "data-dir": ["keeps its data there", member, "--data-dir="],
-  "wal-dir": ["keeps its log there", "test/e2e/durability.test.ts", "--wal-dir"],
+  "wal-dir": ["stores the WAL there", "test/e2e/durability.test.ts", "--wal-dir"],
   "snapshot-count": [
-    "compacts its log after so many entries",
+    "compacts the Raft log after this many entries",
     "src/server/raft/log-bounds.test.ts",
     "--snapshot-count",
   ],
   "snapshot-catchup-entries": [
-    "keeps so many entries for slow followers",
+    "retains this many entries for slow followers",
     "src/server/raft/log-bounds.test.ts",
     "--snapshot-catchup-entries",
   ],
-  "heartbeat-interval": ["is the length of a tick", core, "--heartbeat-interval"],
-  "election-timeout": ["is the time after which a member stands for election", core, "--election-timeout"],
-  "initial-election-tick-advance": ["shortens the first of those", core, "--initial-election-tick-advance"],
-  "listen-peer-urls": ["listens there for members", member, "--listen-peer-urls="],
+  "heartbeat-interval": ["sets the length of a tick", core, "--heartbeat-interval"],
+  "election-timeout": ["campaigns after this time without a leader", core, "--election-timeout"],
+  "initial-election-tick-advance": ["shortens the first election timeout", core, "--initial-election-tick-advance"],
+  "listen-peer-urls": ["listens there for peers", member, "--listen-peer-urls="],
   "listen-client-urls": ["listens there for clients", listeners, "--listen-client-urls"],
   "listen-client-http-urls": [
-    "listens there for HTTP alone",
+    "listens there for HTTP requests only",
     "test/e2e/http-hostile.test.ts",
     "--listen-client-http-urls",
   ],
   "max-snapshots": [
-    "removes further .snap files, of which there are none here",
+    "purges older .snap files, which etcd-ts does not keep",
     "docs/configuration.md",
     "no other is kept",
   ],
-  "max-wals": ["removes further files of the log, which goes sooner here", "docs/configuration.md", "nothing needs it"],
+  "max-wals": ["purges older WAL files, which etcd-ts removes earlier", "docs/configuration.md", "nothing needs it"],
   "memory-mlock": ["locks the database's pages in memory", here],
-  "quota-backend-bytes": ["refuses writes from that size on", "test/e2e/defrag.test.ts", "--quota-backend-bytes"],
-  "backend-bbolt-freelist-type": ["chooses a structure of bbolt's", "docs/configuration.md", "the database is LMDB"],
+  "quota-backend-bytes": [
+    "rejects writes once the database reaches this size",
+    "test/e2e/defrag.test.ts",
+    "--quota-backend-bytes",
+  ],
+  "backend-bbolt-freelist-type": ["selects bbolt's freelist type", "docs/configuration.md", "the database is LMDB"],
   "backend-batch-interval": ["commits after that time", "src/storage/backend/backend.test.ts", "batchIntervalMs: 10"],
-  "backend-batch-limit": ["commits after so many changes", here],
+  "backend-batch-limit": ["commits after this many changes", here],
   "backend-compression": ["has no such option", here],
-  "max-txn-ops": ["refuses longer transactions", conformance, "--max-txn-ops"],
-  "max-request-bytes": ["refuses longer requests", conformance, "--max-request-bytes"],
+  "max-txn-ops": ["rejects transactions with more operations", conformance, "--max-txn-ops"],
+  "max-request-bytes": ["rejects larger requests", conformance, "--max-request-bytes"],
   "max-concurrent-streams": [
-    "refuses further streams of a connection",
+    "rejects additional streams on a connection",
     "test/e2e/http2-misuse.test.ts",
     "--max-concurrent-streams",
   ],
-  "grpc-keepalive-min-time": ["sends clients away that ping more often", here],
-  "grpc-keepalive-interval": ["pings silent clients", here],
-  "grpc-keepalive-timeout": ["closes those that do not answer", here],
+  "grpc-keepalive-min-time": ["disconnects clients that ping more often", here],
+  "grpc-keepalive-interval": ["pings idle clients", here],
+  "grpc-keepalive-timeout": ["closes connections that do not acknowledge the ping", here],
   "socket-reuse-port": [
     "lets other processes listen on the port",
     "src/platform/native/edge.test.ts",
     "reusePort: true",
   ],
-  "socket-reuse-address": ["sets what is always set here", "docs/configuration.md", "it is always set"],
-  "enable-grpc-gateway": ["serves JSON below /v3/", here],
-  "raft-read-timeout": ["gives up silent connections with members", "src/peer/http-network.test.ts", "silenceMs"],
-  "raft-write-timeout": ["gives up connections that take nothing", "docs/configuration.md", "noticed by its silence"],
-  "feature-gates": ["switches features", here],
-  "initial-advertise-peer-urls": ["are told to others", member, "--initial-advertise-peer-urls="],
-  "initial-cluster": ["founds that cluster", member, "--initial-cluster="],
-  "initial-cluster-state": ["joins a cluster that is there", "test/e2e/membership.test.ts", "--initial-cluster-state"],
+  "socket-reuse-address": ["sets SO_REUSEADDR, which etcd-ts always sets", "docs/configuration.md", "it is always set"],
+  "enable-grpc-gateway": ["serves JSON under /v3/", here],
+  "raft-read-timeout": ["closes peer connections that receive nothing", "src/peer/http-network.test.ts", "silenceMs"],
+  "raft-write-timeout": [
+    "closes peer connections whose writes block",
+    "docs/configuration.md",
+    "noticed by its silence",
+  ],
+  "feature-gates": ["enables or disables features", here],
+  "initial-advertise-peer-urls": ["advertises these URLs to peers", member, "--initial-advertise-peer-urls="],
+  "initial-cluster": ["bootstraps this cluster", member, "--initial-cluster="],
+  "initial-cluster-state": ["joins an existing cluster", "test/e2e/membership.test.ts", "--initial-cluster-state"],
   "initial-cluster-token": [
-    "gives clusters with equal members different IDs",
+    "gives clusters with identical members different IDs",
     "test/e2e/process.test.ts",
     "--initial-cluster-token",
   ],
-  "advertise-client-urls": ["are told to others and to clients", member, "--advertise-client-urls="],
-  "discovery-token": ["finds members by it", "test/e2e/discovery.test.ts", "--discovery-token"],
-  "discovery-endpoints": ["finds them there", "test/e2e/discovery.test.ts", "--discovery-endpoints"],
-  "discovery-dial-timeout": ["limits a login there", "test/e2e/discovery.test.ts", "--discovery-dial-timeout"],
+  "advertise-client-urls": ["advertises these URLs to peers and clients", member, "--advertise-client-urls="],
+  "discovery-token": ["discovers members by this token", "test/e2e/discovery.test.ts", "--discovery-token"],
+  "discovery-endpoints": [
+    "uses the discovery service at these endpoints",
+    "test/e2e/discovery.test.ts",
+    "--discovery-endpoints",
+  ],
+  "discovery-dial-timeout": [
+    "limits the time to log in to the discovery service",
+    "test/e2e/discovery.test.ts",
+    "--discovery-dial-timeout",
+  ],
   "discovery-request-timeout": [
-    "limits a request there",
+    "limits the time of a discovery request",
     "src/server/bootstrap/discovery.ts",
     "discoveryRequestTimeout",
   ],
-  "discovery-keepalive-time": ["pings the service", "docs/configuration.md", "a time limit of its own"],
-  "discovery-keepalive-timeout": ["gives it up", "docs/configuration.md", "a time limit of its own"],
+  "discovery-keepalive-time": ["pings the discovery service", "docs/configuration.md", "a time limit of its own"],
+  "discovery-keepalive-timeout": [
+    "disconnects from an unresponsive discovery service",
+    "docs/configuration.md",
+    "a time limit of its own",
+  ],
   "discovery-insecure-transport": ["dials without TLS", discovery, "--discovery-insecure-transport"],
-  "discovery-insecure-skip-tls-verify": ["takes any certificate", discovery, "--discovery-insecure-skip-tls-verify"],
-  "discovery-cert": ["is shown there", discovery, "--discovery-cert="],
-  "discovery-key": ["is its key", discovery, "--discovery-key="],
-  "discovery-cacert": ["is who vouches for the service", discovery, "--discovery-cacert="],
-  "discovery-user": ["logs in there", "test/e2e/discovery.test.ts", "--discovery-user"],
-  "discovery-password": ["logs in there", "test/e2e/discovery.test.ts", "--discovery-password"],
-  "discovery-fallback": ["refuses proxy, and does nothing else", refused, "--discovery-fallback=proxy"],
-  "discovery-srv": ["finds members by DNS", "test/e2e/srv-cluster.ts", "--discovery-srv"],
-  "discovery-srv-name": ["with that suffix", "src/server/bootstrap/srv.test.ts", "--discovery-srv-name"],
-  "strict-reconfig-check": ["refuses changes that endanger the quorum", core, "--strict-reconfig-check"],
+  "discovery-insecure-skip-tls-verify": ["accepts any certificate", discovery, "--discovery-insecure-skip-tls-verify"],
+  "discovery-cert": ["presents this certificate to the discovery service", discovery, "--discovery-cert="],
+  "discovery-key": ["uses this key for --discovery-cert", discovery, "--discovery-key="],
+  "discovery-cacert": ["verifies the discovery service with this CA", discovery, "--discovery-cacert="],
+  "discovery-user": ["logs in to the discovery service as this user", "test/e2e/discovery.test.ts", "--discovery-user"],
+  "discovery-password": [
+    "logs in to the discovery service with this password",
+    "test/e2e/discovery.test.ts",
+    "--discovery-password",
+  ],
+  "discovery-fallback": ["rejects the value proxy and has no other effect", refused, "--discovery-fallback=proxy"],
+  "discovery-srv": ["discovers members by DNS", "test/e2e/srv-cluster.ts", "--discovery-srv"],
+  "discovery-srv-name": [
+    "adds this suffix to the SRV name",
+    "src/server/bootstrap/srv.test.ts",
+    "--discovery-srv-name",
+  ],
+  "strict-reconfig-check": ["rejects membership changes that endanger the quorum", core, "--strict-reconfig-check"],
   "adopt-etcd-data-dir": ["has no such option", "test/e2e/process.test.ts", "--adopt-etcd-data-dir"],
   "rejoin-after-loss": ["has no such option", "test/e2e/damaged-member.test.ts", "--rejoin-after-loss"],
-  "pre-vote": ["asks before it stands for election", "src/server/raft/raft-node.test.ts", "--pre-vote"],
+  "pre-vote": ["runs a pre-vote before campaigning", "src/server/raft/raft-node.test.ts", "--pre-vote"],
   "auto-compaction-mode": ["compacts by time or by revision", core, "--auto-compaction-mode"],
-  "auto-compaction-retention": ["keeps so much history", core, "--auto-compaction-retention"],
-  "v2-deprecation": ["says that it leaves it aside", "src/platform/config/load.test.ts", "--v2-deprecation"],
-  "cert-file": ["is shown to clients", tls, "--cert-file"],
-  "key-file": ["is its key", tls, "--key-file"],
-  "client-cert-file": ["is shown to clients' ports of others", tlsOptions, "--client-cert-file"],
-  "client-key-file": ["is its key", tlsOptions, "--client-key-file"],
-  "trusted-ca-file": ["is who vouches for clients", tls, "--trusted-ca-file"],
-  "client-cert-auth": ["asks clients for certificates, and takes their names for users'", tls, "--client-cert-auth"],
-  "client-crl-file": ["sends away whom it names", tls, "--client-crl-file"],
-  "client-cert-allowed-hostname": ["sends away whom it does not name", tlsOptions, "--client-cert-allowed-hostname"],
-  "client-cert-allowed-cn": ["likewise, in its file alone", tlsOptions, "--client-cert-allowed-cn"],
+  "auto-compaction-retention": ["retains this much history", core, "--auto-compaction-retention"],
+  "v2-deprecation": ["logs that the option is ignored", "src/platform/config/load.test.ts", "--v2-deprecation"],
+  "cert-file": ["presents this certificate to clients", tls, "--cert-file"],
+  "key-file": ["uses this key for --cert-file", tls, "--key-file"],
+  "client-cert-file": ["presents this certificate when dialing a client port", tlsOptions, "--client-cert-file"],
+  "client-key-file": ["uses this key for --client-cert-file", tlsOptions, "--client-key-file"],
+  "trusted-ca-file": ["verifies clients with this CA", tls, "--trusted-ca-file"],
+  "client-cert-auth": [
+    "requires client certificates and uses their common names as user names",
+    tls,
+    "--client-cert-auth",
+  ],
+  "client-crl-file": ["rejects revoked client certificates", tls, "--client-crl-file"],
+  "client-cert-allowed-hostname": [
+    "rejects clients with other host names",
+    tlsOptions,
+    "--client-cert-allowed-hostname",
+  ],
+  "client-cert-allowed-cn": [
+    "rejects clients with other common names (config file only)",
+    tlsOptions,
+    "--client-cert-allowed-cn",
+  ],
   "client-skip-client-san-verification": [
-    "lets metrics' clients come from elsewhere than their certificates say, in its file alone",
+    "does not check the address of metrics clients against their certificates (config file only)",
     "src/api/listeners.test.ts",
     "clientSkipClientSanVerification",
   ],
-  "auto-tls": ["makes itself a certificate", "src/platform/tls/tls.test.ts", "auto-tls"],
-  "peer-cert-file": ["is shown to members", tlsCluster, "--peer-cert-file"],
-  "peer-key-file": ["is its key", tlsCluster, "--peer-key-file"],
-  "peer-client-cert-file": ["is shown to members that are dialled", tlsOptions, "--peer-client-cert-file"],
-  "peer-client-key-file": ["is its key", tlsOptions, "--peer-client-key-file"],
-  "peer-trusted-ca-file": ["is who vouches for members", tlsCluster, "--peer-trusted-ca-file"],
-  "peer-client-cert-auth": ["asks members for certificates", tlsCluster, "--peer-client-cert-auth"],
-  "peer-auto-tls": ["makes itself a certificate for them", tlsOptions, "--peer-auto-tls"],
-  "peer-crl-file": ["sends away whom it names", tlsCluster, "--peer-crl-file"],
-  "peer-cert-allowed-cn": ["sends away whom it does not name", tlsCluster, "--peer-cert-allowed-cn"],
-  "peer-cert-allowed-hostname": ["likewise by their hosts", tlsOptions, "--peer-cert-allowed-hostname"],
+  "auto-tls": ["generates a self-signed certificate", "src/platform/tls/tls.test.ts", "auto-tls"],
+  "peer-cert-file": ["presents this certificate to peers", tlsCluster, "--peer-cert-file"],
+  "peer-key-file": ["uses this key for --peer-cert-file", tlsCluster, "--peer-key-file"],
+  "peer-client-cert-file": ["presents this certificate when dialing peers", tlsOptions, "--peer-client-cert-file"],
+  "peer-client-key-file": ["uses this key for --peer-client-cert-file", tlsOptions, "--peer-client-key-file"],
+  "peer-trusted-ca-file": ["verifies peers with this CA", tlsCluster, "--peer-trusted-ca-file"],
+  "peer-client-cert-auth": ["requires peer certificates", tlsCluster, "--peer-client-cert-auth"],
+  "peer-auto-tls": ["generates a self-signed peer certificate", tlsOptions, "--peer-auto-tls"],
+  "peer-crl-file": ["rejects revoked peer certificates", tlsCluster, "--peer-crl-file"],
+  "peer-cert-allowed-cn": ["rejects peers with other common names", tlsCluster, "--peer-cert-allowed-cn"],
+  "peer-cert-allowed-hostname": ["rejects peers with other host names", tlsOptions, "--peer-cert-allowed-hostname"],
   "peer-skip-client-san-verification": [
-    "does not ask from which host",
+    "does not check a peer's address against its certificate",
     tlsOptions,
     "--peer-skip-client-san-verification",
   ],
   "self-signed-cert-validity": [
-    "makes certificates for so many years",
+    "generates certificates valid for this many years",
     "src/platform/tls/tls.test.ts",
     "self-signed-cert-validity",
   ],
-  "cipher-suites": ["speaks no others", tlsOptions, "--cipher-suites"],
-  "tls-min-version": ["speaks none below", tlsOptions, "--tls-min-version"],
-  "tls-max-version": ["speaks none above", tlsOptions, "--tls-max-version"],
-  cors: ["lets browsers call from there", here],
-  "host-whitelist": ["answers HTTP for those hosts alone", here],
-  "auth-token": ["gives tokens of that kind", "src/state/auth/tokens.test.ts", "--auth-token"],
+  "cipher-suites": ["allows only these cipher suites", tlsOptions, "--cipher-suites"],
+  "tls-min-version": ["rejects older TLS versions", tlsOptions, "--tls-min-version"],
+  "tls-max-version": ["rejects newer TLS versions", tlsOptions, "--tls-max-version"],
+  cors: ["allows browser requests from these origins", here],
+  "host-whitelist": ["serves HTTP only for these hosts", here],
+  "auth-token": ["issues tokens of this kind", "src/state/auth/tokens.test.ts", "--auth-token"],
   "bcrypt-cost": ["hashes passwords at that cost", "test/conformance/auth.test.ts", "--bcrypt-cost"],
-  "auth-token-ttl": ["forgets simple tokens after that time", "src/state/auth/tokens.test.ts", "ttlSeconds"],
+  "auth-token-ttl": ["expires simple tokens after this time", "src/state/auth/tokens.test.ts", "ttlSeconds"],
   "listen-metrics-urls": ["listens there for metrics and health checks", listeners, "--listen-metrics-urls"],
   "enable-pprof": ["serves profiles", here],
-  metrics: ["has times of each RPC when it is extensive", "test/e2e/metrics.test.ts", "--metrics"],
-  logger: ["refuses all but zap", refused, "--logger=foo"],
+  metrics: ["exports per-RPC latencies when set to extensive", "test/e2e/metrics.test.ts", "--metrics"],
+  logger: ["rejects every logger except zap", refused, "--logger=foo"],
   "log-outputs": ["logs there", here],
-  "log-level": ["logs what is as grave", "test/e2e/slow-requests.test.ts", "--log-level"],
-  "log-format": ["logs JSON, or for people", "test/e2e/process.test.ts", "--log-format"],
-  "enable-log-rotation": ["begins a new file when one is long", here],
-  "log-rotation-config-json": ["says when", "src/platform/base/rotating-file.test.ts", "bytesMax"],
+  "log-level": ["logs messages of at least this level", "test/e2e/slow-requests.test.ts", "--log-level"],
+  "log-format": ["logs in JSON or console format", "test/e2e/process.test.ts", "--log-format"],
+  "enable-log-rotation": ["rotates log files by size", here],
+  "log-rotation-config-json": ["configures log rotation", "src/platform/base/rotating-file.test.ts", "bytesMax"],
   "warning-unary-request-duration": [
     "logs slower calls",
     "test/e2e/slow-requests.test.ts",
@@ -205,9 +245,13 @@ const rows: Readonly<Record<OptionName, Row>> = {
   ],
   "enable-distributed-tracing": ["sends spans", audit, "--enable-distributed-tracing"],
   "distributed-tracing-address": ["sends them there", audit, "--distributed-tracing-address="],
-  "distributed-tracing-service-name": ["names itself so in them", tracing, "serviceName"],
-  "distributed-tracing-instance-id": ["and so", tracing, "instanceId"],
-  "distributed-tracing-sampling-rate": ["sends so many of a million", audit, "--distributed-tracing-sampling-rate="],
+  "distributed-tracing-service-name": ["sets the service name of spans", tracing, "serviceName"],
+  "distributed-tracing-instance-id": ["sets the instance ID of spans", tracing, "instanceId"],
+  "distributed-tracing-sampling-rate": [
+    "samples this many spans per million",
+    audit,
+    "--distributed-tracing-sampling-rate=",
+  ],
   "backup-to": ["has no such option", "test/e2e/backup.test.ts", "/mnt/backup/etcd"],
   "backup-interval": ["has no such option", "src/backup/backup-job.test.ts", "intervalMs"],
   "backup-retention": ["has no such option", "src/backup/backup-job.test.ts", "retentionMs"],
@@ -225,17 +269,17 @@ const rows: Readonly<Record<OptionName, Row>> = {
     "--compact-hash-check-time",
   ],
   "compaction-batch-limit": [
-    "compacts so many revisions at once",
+    "compacts this many revisions per batch",
     "src/apply/maintenance/compactor.test.ts",
     "--compaction-batch-limit",
   ],
   "compaction-sleep-interval": [
-    "and then pauses so long",
+    "pauses this long between compaction batches",
     "src/apply/maintenance/compactor.test.ts",
     "--compaction-sleep-interval",
   ],
   "watch-progress-notify-interval": [
-    "tells idle watchers of the revision",
+    "notifies idle watchers of the current revision",
     "test/conformance/watch.test.ts",
     "--watch-progress-notify-interval",
   ],
@@ -245,23 +289,23 @@ const rows: Readonly<Record<OptionName, Row>> = {
     "test/e2e/defrag.test.ts",
     "--bootstrap-defrag-threshold-megabytes",
   ],
-  "max-learners": ["refuses further learners", "test/conformance/membership.test.ts", "--max-learners"],
+  "max-learners": ["rejects additional learners", "test/conformance/membership.test.ts", "--max-learners"],
   "downgrade-check-time": [
-    "looks whether a downgrade is done",
+    "checks at this interval whether a downgrade is complete",
     "src/server/cluster/cluster-versions.test.ts",
     "downgradeCheckMs",
   ],
-  "force-new-cluster": ["makes a cluster of one", "test/e2e/membership.test.ts", "--force-new-cluster"],
-  "unsafe-no-fsync": ["does not wait for the disk", "src/storage/wal/wal.test.ts", "unsafeNoFsync"],
+  "force-new-cluster": ["creates a single-member cluster", "test/e2e/membership.test.ts", "--force-new-cluster"],
+  "unsafe-no-fsync": ["skips fsync", "src/storage/wal/wal.test.ts", "unsafeNoFsync"],
 };
 
-test("each option has a row, and what it names is there", async () => {
+test("every option has a row whose file exists and contains the given string", async () => {
   assert.deepEqual(Object.keys(rows).toSorted(), Object.keys(options).toSorted());
   const missing: string[] = [];
   for (const [name, [, file, word = ""]] of Object.entries(rows)) {
     if (file === here) continue;
     const text = await readFile(join(packageRoot, file), "utf8").catch(() => "");
-    if (!text.includes(word) || text === "") missing.push(`${name}: ${file} has no ${JSON.stringify(word)}`);
+    if (!text.includes(word) || text === "") missing.push(`${name}: ${file} does not contain ${JSON.stringify(word)}`);
   }
   assert.deepEqual(missing, []);
 });
@@ -278,7 +322,7 @@ const readByConfig = new Set([
   "v2-deprecation",
 ]);
 
-test("each option that has an effect is read by the part that it is for", async () => {
+test("every option that has an effect is referenced by the code that implements it", async () => {
   const source = join(packageRoot, "src");
   const files = (await readdir(source, { recursive: true })).filter(
     (name) => name.endsWith(".ts") && !name.startsWith("config/") && !name.includes(".test"),
@@ -346,7 +390,7 @@ describe("a member with many options", () => {
 
   const put = (): Promise<unknown> => callAt(server.port, "KV/Put", { key: base64("k"), value: base64("v") });
 
-  test("--memory-mlock", { skip: mayLock ? false : "too little memory may be locked here" }, async () => {
+  test("--memory-mlock", { skip: mayLock ? false : "the locked memory limit is too low" }, async () => {
     const status = await readFile(`/proc/${server.pid}/status`, "utf8");
     assert.ok(Number(/^VmLck:\s+(\d+)/m.exec(status)?.[1]) > 0);
   });
@@ -371,7 +415,7 @@ describe("a member with many options", () => {
       return (await size()) - before;
     };
     // Once it has seen enough of them, it knows what they have in common.
-    await until(async () => (await growth()) < 15 * text.length, "values that take less than their length");
+    await until(async () => (await growth()) < 15 * text.length, "values that occupy less space than their length");
   });
 
   test("--enable-grpc-gateway", async () => {
@@ -429,7 +473,7 @@ describe("a member with many options", () => {
     await server.waitForLog("apply request took too long");
   });
 
-  test("--enable-pprof: the paths of net/http/pprof, and profiles in its form", async () => {
+  test("--enable-pprof: serves the paths of net/http/pprof and profiles in pprof format", async () => {
     for (const name of ["", "allocs", "cmdline", "goroutine", "threadcreate", "block", "mutex", "symbol"])
       assert.equal((await get(`/debug/pprof/${name}`)).status, 200, name);
     assert.match((await get("/debug/pprof/heap?debug=1")).body.toString(), /^inuse_space\/bytes\n/);

@@ -39,12 +39,12 @@ const onlyInHelp = ["discovery", "discovery-proxy"];
 
 /** Defaults that etcd's help shows in another way, by flag: what it shows, and why ours differs. */
 const shownOtherwise: Readonly<Partial<Record<OptionName, readonly [shown: string | undefined, why: string]>>> = {
-  "data-dir": ["${name}.etcd", "made from --name when it is empty, as the text says"],
-  "initial-cluster": ["default=http://localhost:2380", "made from --name and the peer URLs when it is empty"],
+  "data-dir": ["${name}.etcd", "derived from --name when empty, as the help text says"],
+  "initial-cluster": ["default=http://localhost:2380", "derived from --name and the peer URLs when empty"],
   "max-concurrent-streams": ["math.MaxUint32", "the same number"],
-  "backend-batch-interval": ["", "0 stands for the default in both"],
-  "compaction-batch-limit": ["1000", "0 stands for it in both"],
-  "watch-progress-notify-interval": ["10m", "0 stands for it in both"],
+  "backend-batch-interval": ["", "0 means the default in both"],
+  "compaction-batch-limit": ["1000", "0 means this value in both"],
+  "watch-progress-notify-interval": ["10m", "0 means this value in both"],
   "log-rotation-config-json": [
     '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}',
     "the same JSON, with spaces",
@@ -76,7 +76,7 @@ const isDefault = (name: OptionName, shown: string | undefined): boolean => {
   return print(option.parse(text)) === print(option.default);
 };
 
-test("every flag of etcd's help is there with its default", { skip }, async () => {
+test("every flag in etcd's help exists with the same default", { skip }, async () => {
   const { stdout, stderr } = await runProgram(etcd, ["--help"]);
   const theirs = parseHelp(stdout + stderr);
   assert.ok(theirs.size > 100);
@@ -102,7 +102,7 @@ test("every flag of etcd's help is there with its default", { skip }, async () =
   assert.deepEqual(extensions.toSorted(), onlyOurs.toSorted());
 });
 
-test("etcd takes each of our flags, with our default", { skip }, async () => {
+test("etcd accepts each of our shared flags with our default", { skip }, async () => {
   const shared = Object.entries(options).filter(([name]) => !onlyOurs.includes(name));
   const given = shared.map(([name, option]) => {
     const print = option.print as (value: unknown) => string;
@@ -122,15 +122,15 @@ test("etcd takes each of our flags, with our default", { skip }, async () => {
 /** Fields of the line that tells the configuration; those of one side alone, and those that tell of the place. */
 const startLine = (member: Member): Record<string, unknown> => {
   const line = member.log.find((each) => each.includes('"starting an etcd server"'));
-  assert.ok(line !== undefined, "no line tells the configuration");
+  assert.ok(line !== undefined, "no log line reports the configuration");
   return JSON.parse(line) as Record<string, unknown>;
 };
 
 const ofThePlace = ["ts", "caller", "git-sha", "go-version", "data-dir", "listen-peer-urls", "listen-client-urls"];
 const loggedOtherwise: Readonly<Record<string, string>> = {
-  "quota-backend-bytes": "etcd tells what 0 stands for",
-  "auto-compaction-retention": "etcd tells it as a duration",
-  "discovery-endpoints": "etcd tells an empty list as an empty text",
+  "quota-backend-bytes": "etcd logs the default that 0 selects",
+  "auto-compaction-retention": "etcd logs it as a duration",
+  "discovery-endpoints": "etcd logs an empty list as an empty string",
 };
 
 /** What both tell, and not alike. */
@@ -185,7 +185,7 @@ const asFile = (all: typeof settings): string =>
     .map(([name, value]) => `${name}: ${textTypes.includes(name) ? `"${String(value)}"` : [value].flat().at(-1)}\n`)
     .join("");
 
-test("variables and a file's keys set what they set in etcd", { skip }, async (t) => {
+test("environment variables and config file keys have the same effect as in etcd", { skip }, async (t) => {
   const folder = await temporaryFolder();
   t.after(() => folder.remove());
   /** What a member says that it was given, by variables or by a file. */
@@ -234,17 +234,21 @@ const refusalOf = async (args: readonly string[]): Promise<readonly [number, str
   return [code, errors.join("\n")];
 };
 
-test("etcd refuses the arguments that our tests say it refuses, with that status and text", { skip }, async () => {
-  const folder = await temporaryFolder();
-  for (const [args, code, text] of refusedArguments) {
-    const listeners = args.some((arg) => arg.includes("-urls")) ? [] : freeListeners;
-    const [theirs, said] = await refusalOf([`--data-dir=${folder.path}`, ...listeners, ...args]);
-    assert.deepEqual([theirs, said.includes(text)], [code, true], `${args.join(" ")}: ${said}`);
-  }
-  await folder.remove();
-});
+test(
+  "etcd rejects the arguments that our unit tests list as invalid, with the same exit code and message",
+  { skip },
+  async () => {
+    const folder = await temporaryFolder();
+    for (const [args, code, text] of refusedArguments) {
+      const listeners = args.some((arg) => arg.includes("-urls")) ? [] : freeListeners;
+      const [theirs, said] = await refusalOf([`--data-dir=${folder.path}`, ...listeners, ...args]);
+      assert.deepEqual([theirs, said.includes(text)], [code, true], `${args.join(" ")}: ${said}`);
+    }
+    await folder.remove();
+  },
+);
 
-test("etcd refuses the files that our tests say it refuses, with that text", { skip }, async () => {
+test("etcd rejects the config files that our unit tests list as invalid, with the same message", { skip }, async () => {
   const folder = await temporaryFolder();
   const path = join(folder.path, "etcd.yml");
   for (const [what, [content, text]] of Object.entries(refusedFiles)) {

@@ -226,7 +226,7 @@ for (const [name, steps] of Object.entries({ help, ...sections, "etcd's guide": 
   });
 }
 
-test("own etcdctl: a get loads neither HTTP/2 nor TLS, which take Node longer than all else", { skip }, async () => {
+test("own etcdctl: get loads neither HTTP/2 nor TLS, which would dominate its startup time", { skip }, async () => {
   const showModules = "process.on('exit', () => process.stderr.write(process.moduleLoadList.join()))";
   const args = [`--import=data:text/javascript,${showModules}`, ownEtcdctl, `--endpoints=${pair!.ours.endpoint}`];
   const { code, stderr } = await runProgram(process.execPath, [...args, "get", "x"]);
@@ -235,7 +235,7 @@ test("own etcdctl: a get loads neither HTTP/2 nor TLS, which take Node longer th
   assert.doesNotMatch(stderr, /NativeModule (http2|tls)\b/);
 });
 
-test("own etcdctl: its bundle has no more of the server's configuration than how URLs are read", () => {
+test("own etcdctl: the bundle includes no server configuration code except URL parsing", () => {
   const map = readFileSync(join(packageRoot, "dist", "bundle", "bin", "etcdctl.code.js.map"), "utf8");
   const { sources } = JSON.parse(map) as { sources: readonly string[] };
   const names = sources.filter((path) => /\/src\/platform\/config\//.test(path)).map((path) => parse(path).name);
@@ -267,7 +267,7 @@ const unfinished: readonly string[] = [
   "nonsense ∅",
 ];
 
-test("own etcdctl: completion offers what etcd's does", { skip }, async (t) => {
+test("own etcdctl: offers the same completions as etcd's", { skip }, async (t) => {
   if (cache.kind === "skipped") throw new Error("not started");
   let differing = 0;
   for (const line of unfinished) {
@@ -297,7 +297,7 @@ const shells: Readonly<Record<string, string>> = {
       _\${COMP_LINE%% *} 2>&-
       last=\${COMP_LINE##* } flag=
       [[ "$last" == --*=* ]] && flag=\${last%%=*}=
-      # Without an answer of ours bash offers files.
+      # If we offer no completion, bash falls back to file names.
       echo "$flag\${COMPREPLY[0]:-$(compgen -f -- "\${last#"$flag"}")}"
     done`,
   // A shell at a terminal, as completion is a part of zsh's line editor.
@@ -319,7 +319,7 @@ const shells: Readonly<Record<string, string>> = {
 };
 
 for (const [shell, script] of Object.entries(shells)) {
-  const isMissing = spawnSync(shell, ["-c", "exit"]).error !== undefined && `there is no ${shell}`;
+  const isMissing = spawnSync(shell, ["-c", "exit"]).error !== undefined && `${shell} is not installed`;
   test(`own etcdctl and etcdutl: ${shell} completes a command line`, { skip: isMissing }, async () => {
     const env = { PATH: `${dirname(ownEtcdctl)}:${process.env["PATH"]}`, TERM: "xterm" };
     const lines = completed.map(([line]) => line);
@@ -334,7 +334,7 @@ for (const [shell, script] of Object.entries(shells)) {
 }
 
 // The last, as it changes one of the two servers alone.
-test("own etcdctl: what is exported is there again after an import", { skip }, async () => {
+test("own etcdctl: export returns the keys that were imported", { skip }, async () => {
   const endpoint = `--endpoints=${pair!.ours.endpoint}`;
   const lines = Array.from({ length: 1200 }, (_, i) => {
     const [key, value] = [`export/${String(i).padStart(4, "0")}`, `value ${i}`];
@@ -356,7 +356,7 @@ test("own etcdctl: what is exported is there again after an import", { skip }, a
   assert.equal((await runOwnEtcdctl([endpoint, "del", "export/", "--prefix"])).stdout, "1200\n");
 });
 
-test("own etcdctl: a tree of keys, an editor, and what has changed since", { skip }, async () => {
+test("own etcdctl: get --tree, edit, diff and top", { skip }, async () => {
   const own = async (...args: readonly string[]): Promise<string> => {
     const { stdout, stderr, code } = await runOwnEtcdctl([`--endpoints=${pair!.ours.endpoint}`, ...args]);
     return code === 0 ? stdout : stderr;

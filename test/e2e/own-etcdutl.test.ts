@@ -58,7 +58,7 @@ before(async () => {
 
 after(() => folder.remove());
 
-test("helps, the version and what is refused read as etcd's", { skip }, async () => {
+test("help, version and usage errors match etcd's", { skip }, async () => {
   if (cache.kind === "skipped") throw new Error(cache.reason);
   const commands = ["completion", "defrag", "hashkv", "migrate", "snapshot", "snapshot restore", "snapshot status"];
   const lines = ["", "--help", "help", "help snapshot restore", "help nonsense", "version", "version --help"];
@@ -72,7 +72,7 @@ test("helps, the version and what is refused read as etcd's", { skip }, async ()
   assert.deepEqual(actual, expected);
 });
 
-test("snapshot status says the same in every form, also of no snapshot", { skip }, async () => {
+test("snapshot status matches etcd's in every format, and for invalid or missing files", { skip }, async () => {
   writeFileSync(at("other.db"), "no database".repeat(2000));
   for (const form of ["simple", "json", "fields", "table", "protobuf"]) {
     const [expected, actual] = await both("etcdutl", `snapshot status ${at("backup.db")} -w ${form}`);
@@ -88,7 +88,7 @@ test("snapshot status says the same in every form, also of no snapshot", { skip 
   assert.equal(stdout, (await both("etcdutl", `snapshot status ${at("backup.db")} -w table`))[0].stdout, stderr);
 });
 
-test("a restored member has the name, keys, leases and HashKV that etcd has", { skip }, async () => {
+test("a restored member has the same name, keys, leases and HashKV as with etcd", { skip }, async () => {
   const url = "http://127.0.0.1:7";
   const member = `--name n1 --initial-cluster n1=${url} --initial-cluster-token t --initial-advertise-peer-urls ${url}`;
   const options = `--data-dir {dir} --bump-revision 1000 --mark-compacted ${member}`;
@@ -126,7 +126,7 @@ const said = ({ code, stdout, stderr }: ProgramResult): readonly unknown[] => {
   return [code, stdout, error.replaceAll(at("etcd"), "").replaceAll(at("ours"), "")];
 };
 
-test("hashkv says the same in every form, of snapshots and of members", { skip }, async () => {
+test("hashkv matches etcd's in every format, for snapshots and member databases", { skip }, async () => {
   const snapshot = at("backup.db");
   for (const form of ["simple", "json", "fields", "table", "protobuf"]) {
     const [expected, actual] = await both("etcdutl", `hashkv ${snapshot} -w ${form}`);
@@ -139,7 +139,7 @@ test("hashkv says the same in every form, of snapshots and of members", { skip }
   }
 });
 
-test("defrag and migrate do to our data what etcd's do to etcd's, and ours to either", { skip }, async () => {
+test("defrag and migrate behave like etcd's, on both our data directory and etcd's", { skip }, async () => {
   cpSync(at("etcd"), at("copy"), { recursive: true });
   const ofEtcd = async (line: string): Promise<ProgramResult> =>
     runProgram(own("etcdutl"), line.replaceAll("{dir}", at("copy")).split(" "));
@@ -173,7 +173,7 @@ test("defrag and migrate do to our data what etcd's do to etcd's, and ours to ei
   assert.deepEqual(said(actual), said(expected));
 });
 
-test("a copied database, which has no digest, is restored with --skip-hash-check alone", { skip }, async () => {
+test("a copied database, which has no digest, can only be restored with --skip-hash-check", { skip }, async () => {
   copyFileSync(at("backup.db"), at("copied.db"));
   truncateSync(at("copied.db"), statSync(at("copied.db")).size - 32);
   const restore = `snapshot restore ${at("copied.db")} --data-dir {dir}`;
@@ -185,7 +185,7 @@ test("a copied database, which has no digest, is restored with --skip-hash-check
   }
 });
 
-test("a damaged snapshot is refused, and leaves nothing", { skip }, async () => {
+test("rejects a corrupt snapshot and leaves no files behind", { skip }, async () => {
   const bytes = readFileSync(at("backup.db"));
   bytes[9000]! ^= 1;
   writeFileSync(at("damaged.db"), bytes);

@@ -82,7 +82,7 @@ const firstPutIndex = async (command: readonly string[]): Promise<unknown> => {
   return raftIndex;
 };
 
-etcdTest("a new member's first entries are as many as a real etcd's", async (_, binaries) => {
+etcdTest("a new member writes as many initial entries as a real etcd", async (_, binaries) => {
   assert.equal(await firstPutIndex(ours), await firstPutIndex([binaries.etcd]));
 });
 
@@ -98,12 +98,12 @@ const flagCases: readonly FlagCase[] = [
   { name: "removed experimental flag", args: () => ["--experimental-initial-corrupt-check=true"] },
   { name: "stray word", args: () => ["start"] },
   { name: "flag without its value", args: () => ["--name"] },
-  { name: "number that is none", args: () => ["--heartbeat-interval=abc"] },
+  { name: "invalid number", args: () => ["--heartbeat-interval=abc"] },
   { name: "negative unsigned number", args: () => ["--max-txn-ops=-1"] },
   { name: "number too large", args: () => ["--max-concurrent-streams=4294967296"] },
-  { name: "quota that is no number", args: () => ["--quota-backend-bytes=1GB"] },
+  { name: "quota that is not a number", args: () => ["--quota-backend-bytes=1GB"] },
   { name: "duration without unit", args: () => ["--grpc-keepalive-timeout=20"] },
-  { name: "bool that is none", args: () => ["--pre-vote=maybe"] },
+  { name: "invalid boolean", args: () => ["--pre-vote=maybe"] },
   { name: "election timeout below five heartbeats", args: () => ["--election-timeout=400"] },
   { name: "election timeout too long", args: () => ["--election-timeout=60000"] },
   { name: "heartbeat of 0", args: () => ["--heartbeat-interval=0"] },
@@ -129,7 +129,7 @@ const flagCases: readonly FlagCase[] = [
   { name: "missing config file", args: () => ["--config-file=/nonexistent/etcd.yaml"] },
   { name: "variable shadowed by a flag", args: () => ["--name=a"], env: { ETCD_NAME: "b" } },
   { name: "bad variable", args: () => [], env: { ETCD_HEARTBEAT_INTERVAL: "abc" } },
-  { name: "bad variable of a number too large", args: () => [], env: { ETCD_MAX_TXN_OPS: "-5" } },
+  { name: "variable with an out-of-range number", args: () => [], env: { ETCD_MAX_TXN_OPS: "-5" } },
   { name: "help", args: () => ["--help"] },
   { name: "short help", args: () => ["-h"] },
   { name: "version", args: () => ["--version"] },
@@ -157,7 +157,7 @@ const endOf = async (command: readonly string[], one: FlagCase): ReturnType<type
   return refusal(member);
 };
 
-etcdTest(`bad flags end with etcd's exit codes (${flagCases.length} cases)`, async (_, binaries) => {
+etcdTest(`invalid flags produce etcd's exit codes (${flagCases.length} cases)`, async (_, binaries) => {
   const differing: string[] = [];
   for (const one of flagCases) {
     const [etcd, other] = await Promise.all([endOf([binaries.etcd], one), endOf(ours, one)]);
@@ -182,7 +182,7 @@ const holdingApply = (pipe: string): string => `
   };
 `;
 
-test("a start that is refused leaves apply's thread alone, which aborts if it is ended while lmdb loads", async () => {
+test("a rejected start does not terminate the apply thread, which would abort while lmdb is loading", async () => {
   const folder = await newFolder();
   const [pipe, hook] = [join(folder, "pipe"), join(folder, "hook.cjs")];
   execFileSync("mkfifo", [pipe]);
@@ -201,7 +201,7 @@ test("--version prints the version that tools parse", async () => {
   assert.match(member.stdout, /^etcd Version: 3\.7\.5\nGit SHA: .+\nGo Version: \S.*\nGo OS\/Arch: \S+\/\S+\n/);
 });
 
-test("outputs that the server shares with other processes stay blocking", async () => {
+test("stdout and stderr, which are shared with other processes, stay in blocking mode", async () => {
   const member = await Member.start(await newOptions(ours));
   await member.ready();
   for (const output of [1, 2]) {
@@ -211,7 +211,7 @@ test("outputs that the server shares with other processes stay blocking", async 
   await member.kill();
 });
 
-test("a port in use ends the start with 1 and names it", async () => {
+test("exits with 1 and names the port if it is in use", async () => {
   const options = await newOptions(ours);
   const taken = createServer();
   await new Promise<void>((resolve) => taken.listen(options.clientPort, "127.0.0.1", resolve));
@@ -223,11 +223,11 @@ test("a port in use ends the start with 1 and names it", async () => {
 
 const stopBy = async (member: Member, signal: NodeJS.Signals): Promise<void> => {
   member.signal(signal);
-  assert.deepEqual(await member.exited, { code: null, signal }, "ends by the signal itself");
+  assert.deepEqual(await member.exited, { code: null, signal }, "the process is terminated by the signal itself");
 };
 
 for (const signal of ["SIGTERM", "SIGINT"] as const) {
-  test(`${signal} stops an idle member, with a connection that stays open`, async () => {
+  test(`${signal} stops an idle member that has an open connection`, async () => {
     const options = await newOptions(ours);
     const member = await Member.start(options);
     await put(options.clientPort, "kept");
@@ -261,7 +261,7 @@ test("SIGTERM under load loses nothing", async () => {
   await again.kill();
 });
 
-test("a second process on the same data folder is refused, the first goes on", async () => {
+test("a second process on the same data directory is rejected and the first keeps running", async () => {
   const options = await newOptions(ours);
   const first = await Member.start(options);
   const [clientPort = 0, peerPort = 0] = await freePorts(2);
@@ -295,7 +295,7 @@ etcdTest("with adoption turned off, etcd's data directory is rejected and left a
 });
 
 for (const missing of ["wal", "db"] as const) {
-  test(`a data folder without its ${missing} is refused, never bootstrapped over`, async () => {
+  test(`a data directory without its ${missing} is rejected instead of bootstrapped again`, async () => {
     const options = await newOptions(ours);
     const first = await Member.start(options);
     await put(options.clientPort, "precious");
@@ -304,7 +304,7 @@ for (const missing of ["wal", "db"] as const) {
     const parts = (await readdir(memberFolder)).filter((name) =>
       missing === "wal" ? name === "wal" : /^db|^snap/.test(name),
     );
-    assert.ok(parts.length > 0, "the part exists");
+    assert.ok(parts.length > 0, "the files to remove exist");
     const aside = await newFolder();
     for (const part of parts) {
       await cp(join(memberFolder, part), join(aside, part), { recursive: true });
@@ -316,12 +316,12 @@ for (const missing of ["wal", "db"] as const) {
     assert.equal(isServing(second), false);
     for (const part of parts) await cp(join(aside, part), join(memberFolder, part), { recursive: true });
     const third = await Member.start(options);
-    assert.equal(await count(options.clientPort, "precious"), 1, "put back, it is whole again");
+    assert.equal(await count(options.clientPort, "precious"), 1, "the data is intact once the files are put back");
     await third.kill();
   });
 }
 
-test("the data folder is made 0700", async () => {
+test("the data directory is created with mode 0700", async () => {
   const options = await newOptions(ours);
   const member = await Member.start(options);
   for (const folder of [options.dataDir, join(options.dataDir, "member")]) {
@@ -330,7 +330,7 @@ test("the data folder is made 0700", async () => {
   await member.kill();
 });
 
-test("--wal-dir holds the WAL, and it is found again", async () => {
+test("--wal-dir holds the WAL, which is found again after a restart", async () => {
   const walDir = join(await newFolder(), "wal-elsewhere");
   const options = await newOptions(ours, { flags: [`--wal-dir=${walDir}`] });
   const member = await Member.start(options);
@@ -342,7 +342,7 @@ test("--wal-dir holds the WAL, and it is found again", async () => {
   await again.kill();
 });
 
-test("a restart ignores --initial-cluster and the state", async () => {
+test("a restart ignores --initial-cluster, --initial-cluster-state and --initial-cluster-token", async () => {
   const options = await newOptions(ours);
   const member = await Member.start(options);
   await put(options.clientPort, "kept");
@@ -360,7 +360,7 @@ test("a restart ignores --initial-cluster and the state", async () => {
   await again.kill();
 });
 
-test("starts with an empty environment, from any folder, and a relative data folder is there", async () => {
+test("starts with an empty environment and resolves a relative data directory against the working directory", async () => {
   const cwd = await newFolder();
   const options = await newOptions(ours, { env: {}, cwd, dataDir: "relative.etcd" });
   const member = await Member.start(options);
@@ -381,7 +381,7 @@ const checkHealthyLog = async (member: Member): Promise<void> => {
   }
 };
 
-test("variables configure it as flags do", async () => {
+test("environment variables configure the server like flags", async () => {
   const options = await newOptions(ours);
   const url = `http://127.0.0.1:${options.clientPort}`;
   const peer = `http://127.0.0.1:${options.peerPort}`;

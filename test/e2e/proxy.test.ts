@@ -57,7 +57,7 @@ const runOwn = (args: readonly string[]): Promise<ProgramResult> => {
   return inFiles("", () => execute(proxies(surroundings), args, {}));
 };
 
-test("helps and errors are etcd's", { skip }, async () => {
+test("help output and errors match etcd's", { skip }, async () => {
   if (cache.kind === "skipped") return;
   for (const line of commandLines) {
     const args = line.split(" ");
@@ -69,7 +69,7 @@ test("helps and errors are etcd's", { skip }, async () => {
   }
 });
 
-describe("before a cluster", { skip }, () => {
+describe("in front of a cluster", { skip }, () => {
   let pair: Awaited<ReturnType<typeof startPair>>;
   let folder: Awaited<ReturnType<typeof temporaryFolder>>;
   const started: Member[] = [];
@@ -119,7 +119,7 @@ describe("before a cluster", { skip }, () => {
   const http = async (port: number, path: string): Promise<string> =>
     (await fetch(`http://127.0.0.1:${port}${path}`)).text();
 
-  test("Go's client gets the same through the gRPC proxy as through etcd's own", async (t) => {
+  test("the Go client gets the same results through our gRPC proxy as through etcd's", async (t) => {
     const probe = await goProgram("clientv3-probe", join(packageRoot, "test", "e2e", "clientv3"));
     if (probe === null) return t.skip("skipped: Go is missing");
     const other = await startMember("etcd", [etcd()], join(folder.path, "other"), []);
@@ -140,7 +140,7 @@ describe("before a cluster", { skip }, () => {
     }
   });
 
-  test("the gateway passes clients on to those endpoints that answer", async () => {
+  test("the gateway forwards clients to the endpoints that are reachable", async () => {
     const [port = 0, dead = 0] = await freePorts(2);
     const sides: readonly PairMember[] = [pair.etcd, pair.ours];
     const endpoints = [`127.0.0.1:${dead}`, ...sides.map(({ endpoint }) => `http://${endpoint}`)];
@@ -158,7 +158,7 @@ describe("before a cluster", { skip }, () => {
     assert.deepEqual(await gateway.stop(), { code: null, signal: "SIGTERM" });
   });
 
-  test("watches of the same keys are one, below a namespace that no client sees", async () => {
+  test("coalesces watches on the same keys, under a namespace that is hidden from clients", async () => {
     const port = await proxyTo(program!, pair.ours, "--namespace=space/");
     const watch = (...args: string[]): Running =>
       new Running([
@@ -169,7 +169,7 @@ describe("before a cluster", { skip }, () => {
       ]);
     const watching = [watch("w/", "--prefix"), watch("w/", "--prefix"), watch("w/", "--prefix", "--prev-kv")];
     const shared = /^etcd_grpc_proxy_watchers_coalescing_total 2$/m;
-    await until(async () => shared.test(await http(port, "/proxy/metrics")), "three watches on one");
+    await until(async () => shared.test(await http(port, "/proxy/metrics")), "three watches to be coalesced into one");
     assert.equal(await etcdctl(port, "put", "w/1", "a"), "OK\n");
     assert.equal(await etcdctl(port, "put", "w/1", "b"), "OK\n");
     const printed = await Promise.all([watching[0]!.printed(6), watching[1]!.printed(6), watching[2]!.printed(8)]);
@@ -190,7 +190,7 @@ describe("before a cluster", { skip }, () => {
     assert.match(await http(port, "/metrics"), /^etcd_server_has_leader 1$/m);
   });
 
-  test("answers to serializable ranges are kept until a write through the proxy", async () => {
+  test("caches serializable range responses until a write goes through the proxy", async () => {
     const port = await proxyTo(program!, pair.ours);
     const get = (): Promise<string> => etcdctl(port, "get", "kept", "--consistency=s");
     assert.equal(await etcdctl(port, "put", "kept", "1"), "OK\n");
@@ -202,7 +202,7 @@ describe("before a cluster", { skip }, () => {
     assert.equal(await get(), "kept\n2\n");
   });
 
-  test("leased keys are given back to whoever writes, also through etcd's own proxy", async () => {
+  test("a write revokes leased keys, also when it goes through etcd's proxy", async () => {
     const leasing = "--experimental-leasing-prefix=leases/";
     const ports = [await proxyTo(program!, pair.etcd, leasing), await proxyTo(etcd(), pair.etcd, leasing)];
     const [one = 0, two = 0] = ports;
@@ -220,7 +220,7 @@ describe("before a cluster", { skip }, () => {
     assert.deepEqual([await etcdctl(one, "get", "leased"), await etcdctl(two, "get", "leased")], ["", ""]);
   });
 
-  test("proxies of one prefix know each other, and users stay who they are", async () => {
+  test("proxies with the same resolver prefix list each other, and requests keep their user", async () => {
     const [first = 0] = await freePorts(1);
     const flags = ["--resolver-prefix=proxies", "--resolver-ttl=60"];
     const one = await proxyTo(program!, pair.etcd, ...flags, `--advertise-client-url=127.0.0.1:${first}`);
@@ -246,7 +246,7 @@ describe("before a cluster", { skip }, () => {
     assert.match(await etcdctl(port, "--user=root:pw", "auth", "disable"), /Disabled/);
   });
 
-  test("clients and members may be reached by TLS alone", async () => {
+  test("supports TLS toward both clients and members", async () => {
     const authority = new Authority(join(folder.path, "pki"));
     const pair = authority.issue("proxy", { commonName: "" });
     const named = authority.issue("root");

@@ -37,7 +37,7 @@ const linesOf = async (python: string, side: PairMember): Promise<string[]> => {
       child.once("error", reject);
       child.once("close", (code) => {
         if (code === 0) resolve(lines);
-        else reject(new Error(`${side.name}: the probe ended with ${String(code)}: ${stderr}`));
+        else reject(new Error(`${side.name}: the probe exited with ${String(code)}: ${stderr}`));
       });
     });
   } finally {
@@ -57,7 +57,7 @@ test("aetcd: keys, transactions, watches, leases, locks, and a kill -9", { skip 
   try {
     const { python } = environment;
     const [expected, actual] = await Promise.all([pair.etcd, pair.ours].map((side) => linesOf(python, side)));
-    assert.ok(expected!.length >= 20, `the probe did its whole course: ${expected!.join("\n")}`);
+    assert.ok(expected!.length >= 20, `the probe ran to completion: ${expected!.join("\n")}`);
     assert.deepEqual(actual, expected);
   } finally {
     await pair.stop();

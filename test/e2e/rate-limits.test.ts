@@ -17,7 +17,7 @@ import {
 
 const runMs = 1500;
 
-test("who writes in a loop gets his rate, and others are served and keep their leases", async (t) => {
+test("a client that writes in a loop is held to its rate, while others are served and keep their leases", async (t) => {
   const folder = await temporaryFolder();
   t.after(() => folder.remove());
   const [clientPort = 0, peerPort = 0] = await freePorts(2);
@@ -69,5 +69,5 @@ test("who writes in a loop gets his rate, and others are served and keep their l
   const began = performance.now();
   await put("k", { token });
   await put("k", { token });
-  assert.ok(performance.now() - began > 800, "bob's second request waits");
+  assert.ok(performance.now() - began > 800, "bob's second request is delayed");
 });

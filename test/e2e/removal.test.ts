@@ -56,7 +56,7 @@ async function runsToItsEnd(options: MemberOptions): Promise<Member> {
   return member;
 }
 
-test("a member that applies its own removal ends as etcd's, at each start", async (t) => {
+test("a member that applies its own removal exits as etcd does, at every start", async (t) => {
   const folder = await temporaryFolder();
   t.after(() => folder.remove());
   const options = await optionsAlike(ourCommand(), join(folder.path, "data"));

@@ -43,7 +43,7 @@ export class Running {
   async printed(lines: number): Promise<string> {
     await until(
       () => this.#output.split("\n").length > lines,
-      () => `${lines} lines, only ${JSON.stringify(this.#output)}`,
+      () => `${lines} lines, but got only ${JSON.stringify(this.#output)}`,
     );
     return this.output;
   }

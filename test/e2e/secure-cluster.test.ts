@@ -17,10 +17,10 @@ const startOn = (host: Host, command: string): string =>
     .replace("--name n1", `--name n${host}`)
     .replaceAll("-urls https://10.0.0.1:", `-urls https://10.0.0.${host}:`);
 
-test("the page's commands make a secure cluster, which serves etcdctl and a kube-apiserver", async (t) => {
+test("the page's commands create a secure cluster that serves etcdctl and a kube-apiserver", async (t) => {
   const [cache, program] = [await etcdBinaries(), await apiserverTests("factory")];
   if (cache.kind !== "ready" || program === null) return t.skip("skipped: Go is missing");
-  if (process.platform !== "linux") return t.skip("needs more addresses than one");
+  if (process.platform !== "linux") return t.skip("needs more than one loopback address");
   const folder = await temporaryFolder();
   const operator = new Operator(folder.path, dirname(cache.binaries.etcdctl));
   t.after(async () => {

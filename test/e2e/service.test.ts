@@ -44,7 +44,7 @@ afterEach(async () => {
 });
 
 describe("the process", () => {
-  test("is called etcd, and shows the flags that it was given", bounded, async () => {
+  test("is named etcd and shows its flags in the process list", bounded, async () => {
     const { pid } = await start({ flags: ["--name=default", "--max-txn-ops=7"] });
     assert.equal(readFileSync(`/proc/${pid}/comm`, "utf8"), "etcd\n");
     const [command, first] = readFileSync(`/proc/${pid}/cmdline`, "utf8").split("\0");
@@ -52,17 +52,17 @@ describe("the process", () => {
     assert.match(execFileSync("ps", ["-o", "args=", "-p", String(pid)], { encoding: "utf8" }), /--max-txn-ops=7$/m);
   });
 
-  test("does not obey variables that are meant for other Node programs", bounded, async () => {
+  test("ignores environment variables meant for other Node programs", bounded, async () => {
     const foreign = { NODE_OPTIONS: "--no-such-flag", OPENSSL_CONF: "/nonexistent", LIBC: "musl" };
     await start({ env: { PATH: process.env["PATH"], ...foreign } });
   });
 });
 
-describe("a unit of systemd that protects the system", () => {
-  const skip = spawnSync("unshare", ["-m", "true"]).status === 0 ? false : "nothing may be mounted here";
+describe("a hardened systemd unit", () => {
+  const skip = spawnSync("unshare", ["-m", "true"]).status === 0 ? false : "mounting is not permitted here";
 
   test(
-    "leaves the server no privileges, and nothing to write to but its data folder",
+    "runs the server without privileges and with only its data directory writable",
     { ...bounded, skip },
     async () => {
       const data = join(folder.path, "data");
@@ -101,21 +101,25 @@ describe("signals", () => {
     );
   });
 
-  test("SIGUSR1 has each call logged, SIGUSR2 no more; SIGHUP ends it, as a Go program", bounded, async () => {
-    const { exited, port } = await start();
-    const logsCalls = async (): Promise<boolean> => {
-      const callsLogged = (): number => member!.log.filter((line) => line.includes('"level":"debug"')).length;
-      const before = callsLogged();
-      await callAt(port, "Maintenance/Status", {});
-      return callsLogged() > before;
-    };
-    member!.signal("SIGUSR1");
-    await until(logsCalls, "calls are logged");
-    member!.signal("SIGUSR2");
-    await until(async () => !(await logsCalls()), "calls are logged no more");
-    member!.signal("SIGHUP");
-    assert.deepEqual(await exited, { code: null, signal: "SIGHUP" });
-  });
+  test(
+    "SIGUSR1 enables call logging, SIGUSR2 disables it, and SIGHUP terminates the process as in Go",
+    bounded,
+    async () => {
+      const { exited, port } = await start();
+      const logsCalls = async (): Promise<boolean> => {
+        const callsLogged = (): number => member!.log.filter((line) => line.includes('"level":"debug"')).length;
+        const before = callsLogged();
+        await callAt(port, "Maintenance/Status", {});
+        return callsLogged() > before;
+      };
+      member!.signal("SIGUSR1");
+      await until(logsCalls, "calls are logged");
+      member!.signal("SIGUSR2");
+      await until(async () => !(await logsCalls()), "calls are no longer logged");
+      member!.signal("SIGHUP");
+      assert.deepEqual(await exited, { code: null, signal: "SIGHUP" });
+    },
+  );
 
   test("SIGHUP is ignored under nohup", bounded, async () => {
     const { port } = await start({ command: ["nohup", ...ourCommand()] });
@@ -165,15 +169,15 @@ print(struct.unpack("3i", sender)[0], text.decode(), flush=True)`;
     return word;
   };
 
-  extendedTest("hears from the main process that the server is ready", { ...bounded, skip }, async () => {
+  extendedTest("receives the readiness notification from the main process", { ...bounded, skip }, async () => {
     assert.equal(await heard(join(folder.path, "notify")), `${member!.pid} READY=1`);
   });
 
-  extendedTest("hears it on an abstract socket, too", { ...bounded, skip }, async () => {
+  extendedTest("receives the notification on an abstract socket", { ...bounded, skip }, async () => {
     assert.equal(await heard(`@etcd-ts-test-${process.pid}`), `${member!.pid} READY=1`);
   });
 
-  test("that does not listen is said in the log, and the server goes on", bounded, async () => {
+  test("that is not listening causes a logged error, and the server keeps running", bounded, async () => {
     const socket = join(folder.path, "nobody");
     const { port } = await start({ env: { PATH: process.env["PATH"], NOTIFY_SOCKET: socket } });
     assert.match(await member!.waitForLog("failed to notify systemd for readiness"), /"level":"error".*No such file/);
@@ -181,7 +185,7 @@ print(struct.unpack("3i", sender)[0], text.decode(), flush=True)`;
   });
 });
 
-describe("a log", () => {
+describe("log output", () => {
   /** Enough for any pipe to be full: at level debug calls are logged with their keys, a hundred of them in a second. */
   const fill = async (port: number): Promise<void> => {
     const client = new GrpcClient(port);
@@ -196,7 +200,7 @@ describe("a log", () => {
     await callAt(member!.port, "Maintenance/Status", {});
   });
 
-  test("whose reader pauses or goes does not hold the server up", bounded, async () => {
+  test("whose reader pauses or disconnects does not block the server", bounded, async () => {
     const { port } = await start({ flags: ["--log-level=debug"] });
     member!.readLog("later");
     await fill(port);
@@ -207,7 +211,7 @@ describe("a log", () => {
   });
 });
 
-describe("a start that fails", () => {
+describe("a failed start", () => {
   /** The last line of a start with these flags behind the usual ones. */
   const lastLine = async (...flags: string[]): Promise<{ code: number | null; line: Record<string, unknown> }> => {
     const [clientPort = 0, peerPort = 0] = await freePorts(2);
@@ -216,7 +220,7 @@ describe("a start that fails", () => {
     return { code, line: JSON.parse(member.log.at(-1)!) as Record<string, unknown> };
   };
 
-  test("says what failed, and why", bounded, async (t) => {
+  test("logs what failed and why", bounded, async (t) => {
     const taken = createServer();
     t.after(() => taken.close());
     await new Promise<void>((resolve) => taken.listen(0, "127.0.0.1", resolve));

@@ -12,7 +12,7 @@ import { addServerMetrics, EtcdServer } from "../../src/server/index.js";
 const leaseCheckpointMs = 500;
 
 const loaded = loadConfig(process.argv.slice(2), {});
-if (loaded.kind !== "config") throw new Error(`these arguments ask for ${loaded.kind}`);
+if (loaded.kind !== "config") throw new Error(`expected server flags, but the arguments yield ${loaded.kind}`);
 const { config } = loaded;
 const logger = createLogger({ level: "info", format: "json", outputs: ["stderr"], write: writeWhatFits });
 const fatal = (message: string, fields: Readonly<Record<string, unknown>>): never => {

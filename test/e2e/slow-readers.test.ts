@@ -77,7 +77,7 @@ const put = async (client: Client, key: string, value: Uint8Array): Promise<void
   assert.equal(unframe(body).length, 1, `put ${key}`);
 };
 
-test("50 clients that do not read what they asked for", async (t) => {
+test("memory stays bounded with 50 clients that do not read their responses", async (t) => {
   const folder = await temporaryFolder();
   t.after(folder.remove);
   const [clientPort = 0, peerPort = 0] = await freePorts(2);
@@ -103,5 +103,5 @@ test("50 clients that do not read what they asked for", async (t) => {
   );
   // They read on, all of them: whose turn comes first is the server's choice. Each gets all of it.
   for (const bytes of await Promise.all(streams.map(bytesOf)))
-    assert.ok(bytes > keys * valueBytes, `${bytes} bytes came`);
+    assert.ok(bytes > keys * valueBytes, `received ${bytes} bytes`);
 });

@@ -99,7 +99,7 @@ for (const [name, flags, level] of [
   ["at level debug every call is", ["--log-level=debug", "--warning-unary-request-duration=1h"], "debug"],
   ["a slow call is", ["--warning-unary-request-duration=1ns"], "warn"],
 ] as const) {
-  test(`${name} logged as by etcd`, { skip }, async () => {
+  test(`${name} logged as in etcd`, { skip }, async () => {
     if (cache.kind !== "ready") return;
     const pair = await startPair(cache.binaries.etcd, ourCommand(), flags);
     try {
@@ -118,7 +118,7 @@ for (const [name, flags, level] of [
   });
 }
 
-test("a slow call of the gateway is logged", { skip }, async () => {
+test("a slow call through the JSON gateway is logged", { skip }, async () => {
   if (cache.kind !== "ready") return;
   const pair = await startPair(cache.binaries.etcd, ourCommand(), ["--warning-unary-request-duration=1us"]);
   try {
@@ -144,7 +144,7 @@ test("a slow call of the gateway is logged", { skip }, async () => {
   }
 });
 
-test("a long request is shown in part", { skip }, async () => {
+test("a large request is logged without its value", { skip }, async () => {
   if (cache.kind !== "ready") return;
   const pair = await startPair(cache.binaries.etcd, ourCommand(), ["--log-level=debug"]);
   try {

@@ -67,7 +67,7 @@ const historyOf = async ({ port }: Member): Promise<JsonObject[]> => {
   assert.deepEqual(
     revisions,
     revisions.map((_, i) => i + 2),
-    "one event a revision",
+    "one event per revision",
   );
   return events;
 };
@@ -127,7 +127,7 @@ after(async () => {
   await folder.remove();
 });
 
-test("the installation is repeated at the start, until it is done", async () => {
+test("an interrupted installation is repeated at every start until it completes", async () => {
   const source = await start("source");
   for (let n = 0; n < 40; n++) {
     const puts = Array.from({ length: 50 }, (_, i) =>

@@ -130,7 +130,7 @@ after(async () => {
 });
 
 describe("etcd's tools and ours", { skip }, () => {
-  test("a real etcd restored from our snapshot holds the same", async () => {
+  test("a real etcd restored from our snapshot has the same data", async () => {
     const { port } = pair.ours.member;
     const file = join(folder.path, "ours.db");
     const said = await etcdctl(port, "snapshot", "save", file);
@@ -143,7 +143,7 @@ describe("etcd's tools and ours", { skip }, () => {
     await comparedAfterRestore(file, hash);
   });
 
-  test("our reader finds in a real etcd's files what is there", async () => {
+  test("our bbolt reader finds the same buckets and keys in etcd's snapshot as in ours", async () => {
     const file = join(folder.path, "theirs.db");
     await etcdctl(pair.etcd.member.port, "snapshot", "save", file);
     const bolt = openSnapshot(file);
@@ -166,7 +166,7 @@ describe("etcd's tools and ours", { skip }, () => {
     mine.close();
   });
 
-  test("a real etcd's file, received from a member, becomes our store, and HashKV is equal", async () => {
+  test("a snapshot received from a real etcd can be installed as our store, with the same HashKV", async () => {
     const { port } = pair.etcd.member;
     await call(port, "Lease/LeaseGrant", { ID: "77", TTL: "600" });
     await call(port, "KV/Put", { key: base64("leased"), value: base64("x"), lease: "77" });
@@ -210,7 +210,7 @@ describe("etcd's tools and ours", { skip }, () => {
     await backend.close();
   });
 
-  test("a file cut short is refused by etcdutl and by us", async () => {
+  test("a truncated file is rejected by etcdutl and by our reader", async () => {
     const file = join(folder.path, "short.db");
     await etcdctl(pair.ours.member.port, "snapshot", "save", file);
     truncateSync(file, statSync(file).size - 32 - 4096);
@@ -218,7 +218,7 @@ describe("etcd's tools and ours", { skip }, () => {
     assert.throws(() => BoltFile.open(file), BoltError);
   });
 
-  test("a real etcd restored from it after a compaction", async () => {
+  test("a real etcd restored from our snapshot after a compaction has the same data", async () => {
     const { port } = pair.ours.member;
     const { header } = await hashKv(port);
     const revision = Number((header as JsonObject)["revision"]);
@@ -236,7 +236,7 @@ describe("etcd's tools and ours", { skip }, () => {
   });
 });
 
-test("the stream: blobs of 32 KiB, what remains, version, then the digest", { skip }, async () => {
+test("streams blobs of 32 KiB with the remaining size and version, followed by the digest", { skip }, async () => {
   await put(pair.ours.member.port, "just put", Buffer.from("just before"));
   const client = new GrpcClient(pair.ours.member.port);
   const reply = await client.unary("/etcdserverpb.Maintenance/Snapshot", Buffer.alloc(0));
@@ -263,7 +263,7 @@ test("the stream: blobs of 32 KiB, what remains, version, then the digest", { sk
   }
   assert.deepEqual(digest, { remaining: 0, blob: hash.digest(), version: "3.7.0" });
   const file = Buffer.concat(messages.map(({ blob }) => blob));
-  assert.ok(file.includes("just before"), "what was put before the call is in it");
+  assert.ok(file.includes("just before"), "the snapshot contains the put made before the call");
 });
 
 describe("clients that do not read", { skip }, () => {
@@ -289,7 +289,7 @@ describe("clients that do not read", { skip }, () => {
   });
   after(() => session?.destroy());
 
-  test("hold a bounded number of snapshots, and puts go on", async () => {
+  test("hold a bounded number of snapshots and do not block puts", async () => {
     for (let i = 0; i < 4; i++) await answered(open());
     const refused = await answered(open());
     assert.equal(refused["grpc-message"], "etcdserver: too many requests");
@@ -298,7 +298,7 @@ describe("clients that do not read", { skip }, () => {
     );
   });
 
-  test("and give them back when they go or read on", async () => {
+  test("release their snapshots when they cancel or finish reading", async () => {
     const [gone, ...rest] = streams.slice(0, 4);
     const closed = new Promise((resolve) => gone!.once("close", resolve));
     gone!.close(http2.constants.NGHTTP2_CANCEL);
@@ -307,7 +307,7 @@ describe("clients that do not read", { skip }, () => {
     const deadline = Date.now() + 30_000;
     let next = open();
     while ((await answered(next))["grpc-message"] === "etcdserver: too many requests") {
-      assert.ok(Date.now() < deadline, "its place is not given to another");
+      assert.ok(Date.now() < deadline, "the canceled stream's slot was not released");
       next = open();
     }
     rest.push(next);

@@ -31,7 +31,7 @@ async function ctl(at: ClusterMember, ...args: string[]): Promise<string> {
 }
 const put = (at: ClusterMember, key: string): Promise<unknown> => at.call("KV/Put", { key: base64(key) });
 
-test("a quota and a rate that one member is told of are in force on all, also after a restart", async () => {
+test("a quota and a rate set through one member are enforced on all, also after a restart", async () => {
   assert.equal(await ctl(first, "quota", "set", "a/", "--keys=3"), "Quota of a/ set: 3 keys, unlimited bytes\n");
   assert.equal(await ctl(first, "rate", "set", "slow/", "1"), "Rate of slow/ set\n");
   for (const [i, at] of [first, second, first].entries()) await put(at, `a/${i}`);
@@ -46,11 +46,11 @@ test("a quota and a rate that one member is told of are in force on all, also af
   await until(async () => {
     await Promise.allSettled([1, 2, 3].map(() => put(second, "slow/k")));
     return (await readMetric(second.clientPort, delayed)) > 0;
-  }, "three puts come within a second");
+  }, "three puts arrive within one second");
   assert.equal(await ctl(second, "rate", "delete", "slow/"), "Rate of slow/ deleted\n");
 });
 
-test("a greedy tenant ends none of another's leases and watches", async (t) => {
+test("a greedy tenant does not disrupt another tenant's leases and watches", async (t) => {
   await ctl(first, "rate", "set", "greedy/", "500");
   const endpoints = [first, second].map(({ clientPort }) => `127.0.0.1:${clientPort}`);
   const client = new EtcdClient({ endpoints });
@@ -91,7 +91,7 @@ test("a greedy tenant ends none of another's leases and watches", async (t) => {
   await ctl(first, "rate", "delete", "greedy/");
 });
 
-test("who has no credentials has the role that it was given, with those that it includes", async () => {
+test("a client without credentials has the anonymous role and the roles that it includes", async () => {
   await ctl(first, "put", "pub/x", "1");
   for (const role of ["root", "reader", "guest"]) await ctl(first, "role", "add", role);
   await ctl(first, "role", "grant-permission", "reader", "read", "pub/", "--prefix");
@@ -111,17 +111,20 @@ test("who has no credentials has the role that it was given, with those that it 
   assert.match(await ctl(first, "--user=root:pw", "auth", "disable"), /Disabled/);
 });
 
-etcdTest("a member of etcd is kept out until there are no settings, and lets none be made", async (_, { etcd }) => {
-  assert.equal(await ctl(first, "quota", "set", "a/", "--keys=3"), "Quota of a/ set: 3 keys, unlimited bytes\n");
-  for (const key of ["a/0", "a/1", "a/2"]) await put(first, key);
-  await assert.rejects(put(first, "a/3"), /quota of 3 keys/);
-  const joining = cluster.add([etcd], { isLearner: true });
-  await Promise.race([joining, first.member!.waitForLog("refused a member that does not know tenants' settings")]);
-  await put(first, "b");
-  assert.equal(await ctl(first, "quota", "delete", "a/"), "Quota of a/ deleted\n");
-  const joined = await joining;
-  await put(second, "a/3");
-  const { header } = (await first.call("KV/Range", { key: base64("b") })) as { header: { revision: string } };
-  assert.equal(new Set(await cluster.hashes(header.revision)).size, 1);
-  assert.match(await ctl(second, "quota", "set", "a/"), new RegExp(`member ${joined.name} .* does not say so`));
-});
+etcdTest(
+  "an etcd member cannot join while tenant settings exist, and prevents new ones once it has joined",
+  async (_, { etcd }) => {
+    assert.equal(await ctl(first, "quota", "set", "a/", "--keys=3"), "Quota of a/ set: 3 keys, unlimited bytes\n");
+    for (const key of ["a/0", "a/1", "a/2"]) await put(first, key);
+    await assert.rejects(put(first, "a/3"), /quota of 3 keys/);
+    const joining = cluster.add([etcd], { isLearner: true });
+    await Promise.race([joining, first.member!.waitForLog("refused a member that does not know tenants' settings")]);
+    await put(first, "b");
+    assert.equal(await ctl(first, "quota", "delete", "a/"), "Quota of a/ deleted\n");
+    const joined = await joining;
+    await put(second, "a/3");
+    const { header } = (await first.call("KV/Range", { key: base64("b") })) as { header: { revision: string } };
+    assert.equal(new Set(await cluster.hashes(header.revision)).size, 1);
+    assert.match(await ctl(second, "quota", "set", "a/"), new RegExp(`member ${joined.name} .* does not say so`));
+  },
+);

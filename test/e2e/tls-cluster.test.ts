@@ -14,7 +14,7 @@ import {
   type ClusterMember,
 } from "../support/index.js";
 
-testWithBoth("a cluster speaks mutual TLS, grows, and lets no stranger in", async (t, { etcd }) => {
+testWithBoth("a cluster with mutual TLS replicates, grows, and rejects untrusted peers", async (t, { etcd }) => {
   const other = [etcd];
   const folder = await temporaryFolder();
   t.after(() => folder.remove());
@@ -85,7 +85,7 @@ testWithBoth("a cluster speaks mutual TLS, grows, and lets no stranger in", asyn
   const late = authority.issue("late", { commonName: "member" });
   assert.match(await ask(pair(late)), /^HTTP/);
   await writeFile(crlFile, authority.revoke(revoked, late));
-  await until(async () => (await ask(pair(late))) === "", "a new list is used");
+  await until(async () => (await ask(pair(late))) === "", "the new CRL is used");
   await writeFile(authority.certFile, `${authority.certificate}\n${second.certificate}`);
-  await until(async () => (await ask(pair(stranger))) !== "", "a new authority is trusted");
+  await until(async () => (await ask(pair(stranger))) !== "", "the new CA is trusted");
 });

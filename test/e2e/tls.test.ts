@@ -31,7 +31,7 @@ interface Answer {
   readonly body: string;
 }
 
-describe("TLS for clients", () => {
+describe("client TLS", () => {
   let folder: Awaited<ReturnType<typeof temporaryFolder>>;
   let authority: Authority;
   let server: Pair;
@@ -128,18 +128,18 @@ describe("TLS for clients", () => {
     const watch = spawn(etcdctl, [...args, ...own, "watch", "foo", "--rev=1"], { stdio: ["ignore", "pipe", "ignore"] });
     let seen = "";
     watch.stdout.on("data", (chunk: Buffer) => (seen += chunk.toString()));
-    await until(() => seen.includes("PUT\nfoo\nbar\n"), "the watch tells of the put");
+    await until(() => seen.includes("PUT\nfoo\nbar\n"), "the watch reports the put");
     watch.kill();
   });
 
-  test("our own etcdctl does, too", async () => {
+  test("our etcdctl puts and gets", async () => {
     const own = (scheme: string, ...args: string[]): Promise<ProgramResult> =>
       runOwnEtcdctl([`--endpoints=${scheme}127.0.0.1:${port}`, ...certificates(), ...args]);
     assert.deepEqual(await own("https://", "put", "own", "1"), { stdout: "OK\n", stderr: "", code: 0 });
     assert.equal((await own("", "get", "own")).stdout, "own\n1\n");
   });
 
-  test("HTTP answers beside gRPC, for any host", async () => {
+  test("serves HTTP on the gRPC port, for any Host header", async () => {
     const own = tlsOptions(client);
     assert.equal((await ask("/health", own)).body, '{"health":"true","reason":""}');
     const key = Buffer.from("json").toString("base64");
@@ -180,7 +180,7 @@ describe("TLS for clients", () => {
       if (body !== "") asked.end(body);
     });
 
-  test("a client that offers both versions of HTTP gets HTTP/2, for gRPC and all else", async () => {
+  test("a client that offers both HTTP versions gets HTTP/2, for gRPC and all other requests", async () => {
     const own = { ...tlsOptions(client), ALPNProtocols: ["h2", "http/1.1"] };
     const session = connectHttp2(`https://127.0.0.1:${port}`, own);
     const failed = new Promise<never>((_, reject) => session.on("error", reject));
@@ -211,7 +211,7 @@ describe("TLS for clients", () => {
     metrics.destroy();
   });
 
-  test("where metrics alone are served, a certificate is good for the hosts that it names", async () => {
+  test("the metrics port accepts a client certificate only from the hosts that it names", async () => {
     const elsewhere = tlsOptions(authority.issue("elsewhere", { hosts: ["10.1.2.3"] }));
     assert.ok(await isServed(elsewhere));
     assert.ok(!(await isServed({ ...elsewhere, port: metricsPort })));
@@ -221,14 +221,14 @@ describe("TLS for clients", () => {
     await member.waitForLog("does not match any of DNSNames");
   });
 
-  test("clients may have keys of P-521, and certificates that may sign others", async () => {
+  test("accepts client certificates with P-521 keys or the CA flag", async () => {
     for (const options of [{ curve: "P-521" }, { isCa: true }, { curve: "P-521", isCa: true }] as const)
       assert.ok(await isServed(tlsOptions(authority.issue("other", options))), JSON.stringify(options));
     const stranger = new Authority(join(folder.path, "signer"), "signer").issue("stranger", { isCa: true });
     assert.ok(!(await isServed(tlsOptions(stranger))));
   });
 
-  test("both versions of TLS, and no other protocol", async () => {
+  test("accepts TLS 1.2 and 1.3, and rejects an unknown ALPN protocol", async () => {
     const own = tlsOptions(client);
     for (const version of ["TLSv1.2", "TLSv1.3"] as const)
       assert.ok(await isServed({ ...own, minVersion: version, maxVersion: version }), version);
@@ -238,19 +238,19 @@ describe("TLS for clients", () => {
   const rejections: readonly [string, () => ConnectionOptions, RegExp][] = [
     ["no certificate", () => tlsOptions(null), /client didn't provide a certificate/],
     [
-      "one that has run out",
+      "an expired certificate",
       () => tlsOptions(authority.issue("old", { from: new Date(Date.now() - 48 * 3_600_000), days: 1 })),
       /certificate has expired or is not yet valid/,
     ],
     [
-      "one of somebody else's",
+      "a certificate from another CA",
       () => tlsOptions(new Authority(join(folder.path, "other"), "other").issue("stranger")),
       /certificate signed by unknown authority/,
     ],
-    ["a revoked one", () => tlsOptions(revoked), /transport: certificate serial [0-9a-f]+ revoked/],
+    ["a revoked certificate", () => tlsOptions(revoked), /transport: certificate serial [0-9a-f]+ revoked/],
   ];
   for (const [what, options, line] of rejections) {
-    test(`${what} is refused, and the log says why`, async () => {
+    test(`${what} is rejected, and the reason is logged`, async () => {
       const isLogged = (text: string): boolean =>
         text.includes("rejected connection on client endpoint") && line.test(text);
       // A busy machine may take longer than a handshake may: then the log has another reason.
@@ -263,7 +263,7 @@ describe("TLS for clients", () => {
   }
 
   // GHSA-3wh4-j44w-pg92: such a port passed the revocation list by.
-  test("a port for gRPC alone refuses a revoked certificate, too", async (t) => {
+  test("a gRPC-only port also rejects a revoked certificate", async (t) => {
     const [clientPort = 0, peerPort = 0, httpPort = 0] = await freePorts(3);
     const flags = [
       `--listen-client-urls=https://127.0.0.1:${clientPort}`,
@@ -280,10 +280,10 @@ describe("TLS for clients", () => {
       await new Promise((resolve) => socket.resume().once("close", resolve));
       return other.log.some((line) => /certificate serial [0-9a-f]+ revoked/.test(line));
     };
-    await until(isRefused, "the log says why");
+    await until(isRefused, "the reason is logged");
   });
 
-  test("plain text is refused, and the log says why", async () => {
+  test("plaintext is rejected, and the reason is logged", async () => {
     const socket = connectPlainly(port, "127.0.0.1");
     socket.on("error", () => {});
     socket.write("GET /health HTTP/1.1\r\nHost: a\r\n\r\n");
@@ -294,7 +294,7 @@ describe("TLS for clients", () => {
   });
 
   // GHSA-6vch-q96h-7gc3: such handshakes were kept for ever.
-  test("a handshake that never ends keeps nobody waiting, and is given up", async () => {
+  test("a handshake that never completes times out and does not block other clients", async () => {
     const silent = Array.from({ length: 50 }, () => connectPlainly(port, "127.0.0.1").on("error", () => {}));
     const closed = silent.map((socket) => new Promise((resolve) => socket.resume().once("close", resolve)));
     silent[0]!.write(Buffer.from([22, 3, 1, 2, 0, 1]));
@@ -303,7 +303,7 @@ describe("TLS for clients", () => {
     await member.waitForLog("i/o timeout");
   });
 
-  etcdTest("a certificate's common name is the user who calls", async (_, { etcdctl }) => {
+  etcdTest("the certificate's common name identifies the user", async (_, { etcdctl }) => {
     const ctl = ctlBy(etcdctl);
     for (const line of [
       "user add root --no-password",
@@ -325,7 +325,7 @@ describe("TLS for clients", () => {
     assert.equal((await ctl(...asRoot, "auth", "disable")).code, 0);
   });
 
-  test("new certificates, lists and authorities are used without a restart", async () => {
+  test("reloads certificates, CRLs and CAs without a restart", async () => {
     const serialOf = (): Promise<string> =>
       new Promise((resolve, reject) => {
         const socket = connect(tlsOptions(client), () => {
@@ -346,16 +346,16 @@ describe("TLS for clients", () => {
     assert.equal(await serialOf(), now);
     // As etcd's --auto-tls makes them.
     authority.issue("server", { curve: "P-521" });
-    await until(async () => (await serialOf()) !== now, "a key of P-521 is used");
+    await until(async () => (await serialOf()) !== now, "the P-521 key is used");
 
     const late = authority.issue("late");
     assert.ok(await isServed(tlsOptions(late)));
     await writeFile(crlFile, authority.revoke(revoked, late));
-    await until(async () => !(await isServed(tlsOptions(late))), "a new list is used");
+    await until(async () => !(await isServed(tlsOptions(late))), "the new CRL is used");
     const second = new Authority(join(folder.path, "second"), "second");
     const guest = tlsOptions(second.issue("guest"));
     assert.ok(!(await isServed(guest)));
     await writeFile(authority.certFile, `${authority.certificate}\n${second.certificate}`);
-    await until(() => isServed(guest), "a new authority is trusted");
+    await until(() => isServed(guest), "the new CA is trusted");
   });
 });

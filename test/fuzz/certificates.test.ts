@@ -49,7 +49,7 @@ async function differences(cases: readonly Case[], expected: readonly (string | 
           ? error !== "" && !isExplained(error)
           : expected[i] === undefined || error === "";
       });
-      if (wrong.length > 0) found.push(`${name}: etcd ${expected[i]}, we ${marks(verdicts)} ${verdicts[wrong[0]!]}`);
+      if (wrong.length > 0) found.push(`${name}: etcd ${expected[i]}, ours ${marks(verdicts)} ${verdicts[wrong[0]!]}`);
     }
   } finally {
     await ours.close();
@@ -63,7 +63,7 @@ async function oracle(): Promise<string> {
   return program;
 }
 
-extendedTest("the recorded verdicts are etcd's", async () => {
+extendedTest("the recorded verdicts match etcd's", async () => {
   const cases = [...fixedCases()];
   const verdicts = await etcdVerdicts(
     await oracle(),

@@ -26,7 +26,7 @@ function ours(descriptor: MessageDescriptor, body: Buffer): string {
   }
 }
 
-test("bodies become the same messages and the same errors", needsGo, async (t) => {
+test("request bodies decode to the same messages and errors as in Go", needsGo, async (t) => {
   const seed = chooseSeed();
   t.diagnostic(`SEED=${seed}`);
   const prng = new Prng(seed);
@@ -47,7 +47,7 @@ test("bodies become the same messages and the same errors", needsGo, async (t) =
   assert.ok(accepted > rounds / 4 && accepted < rounds, `${accepted} of ${rounds} accepted`);
 });
 
-test("replies become the same JSON", needsGo, async (t) => {
+test("responses encode to the same JSON as in Go", needsGo, async (t) => {
   const seed = chooseSeed();
   t.diagnostic(`SEED=${seed}`);
   const prng = new Prng(seed);

@@ -30,7 +30,7 @@ export class Oracle {
     this.#child = spawn(program, { stdio: ["pipe", "pipe", "inherit"] });
     this.#child.stdout!.on("data", (chunk: Buffer) => this.#take(chunk));
     this.#child.on("exit", (code) => {
-      for (const { reject } of this.#waiting.splice(0)) reject(new Error(`the oracle ended with code ${code}`));
+      for (const { reject } of this.#waiting.splice(0)) reject(new Error(`the oracle exited with code ${code}`));
     });
   }
 

@@ -54,7 +54,7 @@ async function judge(codec: Codec, bytes: Buffer, label: string): Promise<boolea
   return true;
 }
 
-test("random messages are accepted, refused and read as by Go", needsGo, async (t) => {
+test("random messages are accepted, rejected and decoded as in Go", needsGo, async (t) => {
   assert.ok(codecs.length > 100, `${codecs.length} messages`);
   const seed = chooseSeed();
   t.diagnostic(`SEED=${seed}`);
@@ -72,7 +72,7 @@ test("random messages are accepted, refused and read as by Go", needsGo, async (
   assert.ok(accepted > rounds / 4 && accepted < rounds, `${accepted} of ${rounds} accepted`);
 });
 
-test("the limits of depth are Go's", needsGo, async () => {
+test("nesting depth limits match Go's", needsGo, async () => {
   const txn = codecs.find(({ name }) => name === "etcdserverpb.TxnRequest")!;
   const put = codecs.find(({ name }) => name === "etcdserverpb.PutRequest")!;
   for (const levels of [9_998, 9_999, 10_000, 10_001]) {
@@ -90,7 +90,7 @@ test("the limits of depth are Go's", needsGo, async () => {
   }
 });
 
-test("requests read in place say what the decoders read", async (t) => {
+test("the in-place request readers agree with the decoders", async (t) => {
   const seed = chooseSeed();
   t.diagnostic(`SEED=${seed}`);
   const prng = new Prng(seed);

@@ -209,7 +209,7 @@ export class TlsFuzz {
     }
     await until(() => socketCount(pid) <= sockets, "the member's sockets are closed");
     const grown = ownMemory(pid) - memory;
-    if (grown > growthBytesMax) throw new Error(`SEED=${this.#seed}: its memory has grown by ${grown} bytes`);
+    if (grown > growthBytesMax) throw new Error(`SEED=${this.#seed}: the member's memory grew by ${grown} bytes`);
   }
 
   async stop(): Promise<void> {
@@ -227,7 +227,7 @@ export class TlsFuzz {
           answer.on("end", () => resolve(answer.statusCode ?? 0));
         });
         asked.on("error", (error) => resolve(error.message));
-        asked.on("timeout", () => asked.destroy(new Error("no answer")));
+        asked.on("timeout", () => asked.destroy(new Error("no response")));
         asked.end();
       });
       if (status === 200) continue;

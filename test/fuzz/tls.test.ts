@@ -4,7 +4,7 @@ import { TlsFuzz } from "./tls-listeners.js";
 
 const attacks = Number(process.env["FUZZ_ATTACKS"] ?? 1000);
 
-test("no handshake and no frame ends a member, or keeps others waiting", async (t) => {
+test("random handshakes and frames neither crash a member nor block other clients", async (t) => {
   const seed = chooseSeed();
   t.diagnostic(`SEED=${seed}`);
   const fuzz = await TlsFuzz.start(seed);

@@ -79,7 +79,7 @@ function someTxn(prng: Prng, depth: number): TxnRequestInit {
 /** Errors that only applying a txn can find. */
 const later = /^etcdserver: (requested lease not found|key not found)$/;
 
-test("random txns get the same error, or none", needsEtcd, async (t) => {
+test("random txns get the same validation error as in etcd, or none", needsEtcd, async (t) => {
   const seed = chooseSeed();
   t.diagnostic(`SEED=${seed}`);
   const prng = new Prng(seed);
@@ -101,6 +101,6 @@ test("random txns get the same error, or none", needsEtcd, async (t) => {
     "too many operations in txn request",
     "key is not provided",
   ]) {
-    assert.ok((seen.get(text && `etcdserver: ${text}`) ?? 0) > 10, `"${text}" comes up`);
+    assert.ok((seen.get(text && `etcdserver: ${text}`) ?? 0) > 10, `"${text}" occurs often enough`);
   }
 });

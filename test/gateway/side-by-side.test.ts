@@ -105,7 +105,7 @@ function essence(reply: HttpReply): object {
 async function compare(request: HttpRequest, label = `${request.method} ${request.path}`): Promise<void> {
   const theirs = essence(await clients.theirs.send(request));
   assert.deepEqual(essence(await clients.ours.send(request)), theirs, label);
-  assert.deepEqual(essence(await clients.ownPort.send(request)), theirs, `${label}, own port`);
+  assert.deepEqual(essence(await clients.ownPort.send(request)), theirs, `${label}, HTTP-only port`);
 }
 
 const key = { key: "YQ==" };
@@ -177,11 +177,11 @@ const requests: readonly HttpRequest[] = [
   post("/v3/auth/status", "{}"),
 ];
 
-test("every request is answered as etcd answers it", needsEtcd, async () => {
+test("every request gets the same response as from etcd", needsEtcd, async () => {
   for (const request of requests) await compare(request, `${request.method} ${request.path} ${String(request.body)}`);
 });
 
-test("bodies that are not the message get Go's texts", needsEtcd, async () => {
+test("malformed bodies get Go's error messages", needsEtcd, async () => {
   const bodies = [
     ...[
       "{",
@@ -243,7 +243,7 @@ test("bodies that are not the message get Go's texts", needsEtcd, async () => {
   for (const body of bodies) await compare(post("/v3/kv/range", body), JSON.stringify(body.slice(0, 100)));
 });
 
-test("sizes: the raft limit, the message limit, and beyond what is read at all", needsEtcd, async () => {
+test("enforces the Raft request limit, the gRPC message limit and the body size limit", needsEtcd, async () => {
   const put = (bytes: number): HttpRequest =>
     post("/v3/kv/put", { key: "YQ==", value: Buffer.alloc(bytes).toString("base64") });
   await compare(put(1_600_000));
@@ -259,11 +259,11 @@ test("sizes: the raft limit, the message limit, and beyond what is read at all",
   );
 });
 
-test("a body that is not looked at may be of any length", needsEtcd, async () => {
+test("a body that is ignored may have any length", needsEtcd, async () => {
   await compare({ ...post("/version", " ".repeat(9_000_000)) });
 });
 
-test("an RPC that is not there yet says so through the same path", needsEtcd, async () => {
+test("an unimplemented RPC returns 501", needsEtcd, async () => {
   const reply = await clients.ours.send(post("/v3/lease/grant", { TTL: 60 }));
   assert.equal(reply.status, 501);
   assert.equal(
@@ -310,7 +310,7 @@ const probes: readonly HttpRequest[] = [
   ].map((path) => plain("GET", path)),
 ];
 
-test("the health checks are etcd's, on the client's port and on that of --listen-metrics-urls", needsEtcd, async () => {
+test("health checks match etcd's, on the client port and on the --listen-metrics-urls port", needsEtcd, async () => {
   const { theirs, ours, theirProbes, ourProbes } = clients;
   for (const request of probes) {
     const label = `${request.method} ${request.path}`;
@@ -349,7 +349,7 @@ const oldRequests = [
   `POST /v3/kv/range HTTP/1.0\r\nContent-Length: 14\r\n\r\n{"key":"YQ=="}`,
 ];
 
-test("HTTP/1.0 is answered as by etcd, and the connection closed", needsEtcd, async () => {
+test("HTTP/1.0 requests get etcd's response, and the connection is closed", needsEtcd, async () => {
   for (const text of oldRequests) {
     const theirs = await raw(etcd.port, text);
     assert.deepEqual(await raw(main.port, text), theirs, text);
@@ -365,7 +365,7 @@ function tell(told: ServerState, alarms: readonly number[]): void {
   main.http.setState(told);
 }
 
-test("a check that fails is named", needsEtcd, async (t) => {
+test("/readyz names the checks that fail", needsEtcd, async (t) => {
   t.after(() => tell(state, []));
   tell({ ...state, isLearner: true }, [2]);
   const failing =
@@ -380,7 +380,7 @@ test("a check that fails is named", needsEtcd, async (t) => {
   assert.deepEqual([some.status, some.body.toString()], [200, "ok\n"]);
 });
 
-test("health and version follow what main tells", needsEtcd, async (t) => {
+test("/health and /version reflect the state that the main thread publishes", needsEtcd, async (t) => {
   t.after(() => tell(state, []));
   // The state and the requests take different ways to the worker, so the first answers may still show the old one.
   const shows = async (path: string, wanted: [number, string]): Promise<void> => {
@@ -397,14 +397,18 @@ test("health and version follow what main tells", needsEtcd, async (t) => {
   await shows("/health?exclude=NOSPACE&serializable=true", [200, '{"health":"true","reason":""}']);
   tell(state, [1, 2]);
   const { status, body } = await clients.ours.send(plain("GET", "/health?exclude=NOSPACE"));
-  assert.deepEqual([status, body.toString()], [503, '{"health":"false","reason":"ALARM CORRUPT"}\n'], "at once");
+  assert.deepEqual(
+    [status, body.toString()],
+    [503, '{"health":"false","reason":"ALARM CORRUPT"}\n'],
+    "an alarm shows immediately",
+  );
   tell({ ...state, alarms: [31] }, []);
   await shows("/health", [503, '{"health":"false","reason":"ALARM UNKNOWN"}\n']);
   tell({ ...state, clusterVersion: undefined, storageVersion: undefined }, []);
   await shows("/version", [200, '{"etcdserver":"3.7.5","etcdcluster":"not_decided","storage":"unknown"}']);
 });
 
-test("metrics: headers as etcd's, texts of all threads", needsEtcd, async () => {
+test("/metrics has etcd's headers and the metrics of all threads", needsEtcd, async () => {
   const theirs = await clients.theirs.send(plain("GET", "/metrics"));
   const ours = await clients.ours.send(plain("GET", "/metrics"));
   assert.equal(ours.headers["content-type"], theirs.headers["content-type"]);
@@ -417,7 +421,7 @@ test("metrics: headers as etcd's, texts of all threads", needsEtcd, async () => 
   assert.deepEqual([head.status, head.body.length], [200, 0]);
 });
 
-test("replies larger than any buffer", needsEtcd, async () => {
+test("serves responses larger than any buffer", needsEtcd, async () => {
   const value = Buffer.alloc(1_400_000, 7).toString("base64");
   for (let i = 0; i < 5; i++) await clients.theirs.send(post("/v3/kv/put", { key: base64(`big${i}`), value }));
   const body = JSON.stringify({ key: base64("big"), range_end: base64("bih") });
@@ -432,7 +436,7 @@ test("replies larger than any buffer", needsEtcd, async () => {
   assert.equal(await ask(main.httpPort), theirs);
 });
 
-test("many requests at once, over many connections", needsEtcd, async () => {
+test("serves many concurrent requests over many connections", needsEtcd, async () => {
   const many = Array.from({ length: 40 }, () => new HttpClient(main.port));
   const answers = many.map(async (client) => {
     for (let i = 0; i < 25; i++) {

@@ -194,8 +194,11 @@ export class Cluster {
     for (const { index, context } of ready.readStates) {
       const key = Buffer.from(context).toString();
       const asked = member.reads.get(key);
-      assert.ok(asked !== undefined, "answer to a read that was not asked for");
-      assert.ok(index >= asked, `stale read: ${index}, but ${asked} was applied when it was asked for (thesis §6.4)`);
+      assert.ok(asked !== undefined, "response to a read that was not requested");
+      assert.ok(
+        index >= asked,
+        `stale read: ${index}, but ${asked} was already applied when it was requested (thesis §6.4)`,
+      );
       // A request or its answer may have been delivered twice.
       member.answered.add(key);
       this.readsAnswered += 1;
@@ -359,7 +362,7 @@ export class Cluster {
     let agreed = false;
     for (let index = Math.min(a.lastIndex, b.lastIndex); index >= first; index--) {
       const same = a.termOf(index) === b.termOf(index);
-      assert.ok(same || !agreed, `logs differ at ${index}, and agree behind it (§5.3)`);
+      assert.ok(same || !agreed, `logs differ at ${index} but agree at a later index (§5.3)`);
       agreed ||= same;
     }
   }

@@ -27,14 +27,14 @@ function change(cluster: Cluster, id: bigint, text: string, transition: ConfChan
   assert.equal(cluster.node(id).proposeConfChange(EntryType.ConfChangeV2, data), "ok");
 }
 
-test("a learner that is told to stand does not (§3.10, §4.2.1)", () => {
+test("a learner ignores MsgTimeoutNow (§3.10, §4.2.1)", () => {
   const cluster = three({}, [4n]);
   const { term } = cluster.node(4n);
   cluster.node(4n).step(message({ type: MessageType.TimeoutNow, to: 4n, from: 1n, term }));
   assert.deepEqual([cluster.node(4n).role, cluster.node(4n).term], [Role.Follower, term]);
 });
 
-test("a new leader takes no change before its log is applied: there may be one in it (§4.1)", () => {
+test("a new leader rejects config changes until its log is applied, since the log may contain one (§4.1)", () => {
   const cluster = three();
   // Leader 1 leaves a change that only 2 has.
   cluster.loses = (m) => m.to === 3n || m.type === MessageType.AppResp;
@@ -47,15 +47,15 @@ test("a new leader takes no change before its log is applied: there may be one i
   change(cluster, 2n, "v5");
   cluster.loses = (m) => m.from === 1n || m.to === 1n;
   tick(cluster, 3);
-  assert.deepEqual(cluster.node(2n).confState.voters, [1n, 2n, 3n, 4n], "5 was refused");
-  assert.equal(cluster.node(2n).lastIndex, last + 1, "an empty entry is in its place");
+  assert.deepEqual(cluster.node(2n).confState.voters, [1n, 2n, 3n, 4n], "adding 5 was rejected");
+  assert.equal(cluster.node(2n).lastIndex, last + 1, "an empty entry replaces the rejected change");
   change(cluster, 2n, "v5");
   cluster.settle();
   tick(cluster, 1);
   assert.deepEqual(cluster.node(2n).lastIndex, last + 2);
 });
 
-test("whoever leads next leaves a joint configuration that its leader has left behind (§4.3)", () => {
+test("a new leader exits a joint configuration entered by the previous leader (§4.3)", () => {
   const cluster = three();
   change(cluster, 1n, "r3", ConfChangeTransition.JointImplicit);
   for (let i = 0; cluster.node(2n).confState.votersOutgoing.length === 0; i++) {
@@ -70,7 +70,7 @@ test("whoever leads next leaves a joint configuration that its leader has left b
     }
     if (before === 0) cluster.tickAll();
   }
-  assert.equal(cluster.node(1n).confState.votersOutgoing.length, 0, "its leader has not come to it");
+  assert.equal(cluster.node(1n).confState.votersOutgoing.length, 0, "the leader has not applied the change");
   cluster.member(1n).crash(cluster.prng);
   cluster.member(1n).restart();
   cluster.loses = (m) => m.from === 3n || m.to === 3n;
@@ -81,7 +81,7 @@ test("whoever leads next leaves a joint configuration that its leader has left b
   assert.deepEqual([voters, votersOutgoing], [[1n, 2n], []]);
 });
 
-test("a joint configuration's end is proposed once, however much is applied meanwhile (§4.3)", () => {
+test("leaving a joint configuration is proposed only once, however many entries are applied first (§4.3)", () => {
   // The limit lets one entry be applied at a time, so each is a chance to propose the end again.
   const cluster = three({ maxApplyingSize: 1 });
   const first = cluster.node(1n).lastIndex + 1;
@@ -92,11 +92,11 @@ test("a joint configuration's end is proposed once, however much is applied mean
   tick(cluster, 1);
   const { confState, lastIndex, appliedIndex } = cluster.node(1n);
   assert.deepEqual([confState.voters, confState.votersOutgoing], [[1n, 2n], []]);
-  assert.equal(lastIndex, first + values.length + 1, "the change, what was proposed behind it, and its end");
+  assert.equal(lastIndex, first + values.length + 1, "the change, the proposals after it, and one leave-joint entry");
   assert.equal(appliedIndex, lastIndex);
 });
 
-test("a pre-vote refused by a newer term takes that term over, and leads nobody (§9.6)", () => {
+test("a pre-vote rejected with a higher term adopts that term, with no leader (§9.6)", () => {
   const cluster = three({ preVote: true });
   const { node } = cluster.member(3n);
   node.campaign();
@@ -105,7 +105,7 @@ test("a pre-vote refused by a newer term takes that term over, and leads nobody 
   assert.deepEqual([node.role, node.lead, node.term], [Role.Follower, 0n, 4]);
 });
 
-test("a late rejection does not move a probe, nor one that replicates below what matches (§5.3)", () => {
+test("a stale rejection does not change a follower's progress in the replicate or probe state (§5.3)", () => {
   const cluster = three();
   for (const value of ["a", "b", "c"]) cluster.propose(1n, value);
   cluster.settle();
@@ -124,7 +124,7 @@ test("a late rejection does not move a probe, nor one that replicates below what
   assert.deepEqual([progress.match, progress.next], [match, match + 1]);
 });
 
-test("proposals passed on to a leader that hands over are dropped there, not queued (§3.10)", () => {
+test("a leader drops forwarded proposals during a leadership transfer instead of queuing them (§3.10)", () => {
   const cluster = three();
   cluster.loses = (m) => m.type === MessageType.TimeoutNow;
   cluster.node(1n).transferLeader(3n);
@@ -136,7 +136,7 @@ test("proposals passed on to a leader that hands over are dropped there, not que
   assert.equal(cluster.node(1n).lastIndex, last);
 });
 
-test("a transfer to a member that is removed meanwhile is given up (§3.10)", () => {
+test("aborts a leadership transfer when the transferee is removed (§3.10)", () => {
   const cluster = three();
   cluster.loses = (m) => m.to === 3n || m.from === 3n;
   change(cluster, 1n, "r3");
@@ -147,14 +147,14 @@ test("a transfer to a member that is removed meanwhile is given up (§3.10)", ()
   assert.equal(cluster.node(1n).propose(proposal(["goes on"])), "ok");
 });
 
-test("an acknowledgement of what this leader does not have is refused (§5.3)", () => {
+test("rejects an acknowledgment of an index beyond the leader's log (§5.3)", () => {
   const cluster = three();
   const { node } = cluster.member(1n);
   const fields = { to: 1n, from: 2n, term: node.term, index: node.lastIndex + 1 };
   assert.equal(node.step(message({ type: MessageType.AppResp, ...fields })), "invalidMessage");
 });
 
-test("a member whose snapshot is not installed yet does not stand (§7)", () => {
+test("does not campaign while a snapshot is waiting to be installed (§7)", () => {
   const cluster = three();
   const { node } = cluster.member(2n);
   const snapshot = { index: 50, term: 1, confState: node.confState, data: new Uint8Array(0) };
@@ -163,10 +163,10 @@ test("a member whose snapshot is not installed yet does not stand (§7)", () => 
   assert.equal(node.role, Role.Follower);
   cluster.processReady(cluster.member(2n));
   node.campaign();
-  assert.equal(node.role, Role.Follower, "it is being written");
+  assert.equal(node.role, Role.Follower, "the snapshot is still being written");
 });
 
-test("a snapshot goes only to who has been heard from, and after a failure waits for a heartbeat's answer (§7)", () => {
+test("sends a snapshot only to a recently active follower, and retries only after a heartbeat response (§7)", () => {
   const cluster = three({ checkQuorum: true });
   const leader = cluster.member(1n);
   const sent: MessageType[] = [];
@@ -182,7 +182,7 @@ test("a snapshot goes only to who has been heard from, and after a failure waits
   leader.node.reportUnreachable(3n);
   cluster.propose(1n, "d");
   cluster.settle();
-  assert.ok(!sent.includes(MessageType.Snap), "it is silent");
+  assert.ok(!sent.includes(MessageType.Snap), "the follower is inactive");
 
   const answer = message({ type: MessageType.HeartbeatResp, to: 1n, from: 3n, term: leader.node.term });
   const snapshots = (): number => sent.filter((type) => type === MessageType.Snap).length;
@@ -192,25 +192,25 @@ test("a snapshot goes only to who has been heard from, and after a failure waits
   assert.equal(snapshots(), 1);
   cluster.propose(1n, "e");
   cluster.settle();
-  assert.equal(snapshots(), 1, "not again at each proposal");
+  assert.equal(snapshots(), 1, "a proposal does not trigger another snapshot");
   leader.node.step(answer);
   cluster.settle();
   assert.equal(snapshots(), 2);
 });
 
-test("followers that know of their leader's end elect another without waiting, one of them at once", () => {
+test("followers that learn of the leader's exit elect a new one without waiting for the election timeout", () => {
   const cluster = new Cluster({ voters: [1n, 2n, 3n], config: { preVote: true, checkQuorum: true } });
   cluster.elect(1n);
   cluster.loses = (m) => m.from === 1n || m.to === 1n;
   cluster.node(3n).leaderEnded();
   cluster.settle();
-  assert.equal(cluster.node(3n).role, Role.Follower, "its turn comes behind the other's");
+  assert.equal(cluster.node(3n).role, Role.Follower, "member 3 campaigns only after member 2");
   cluster.node(2n).leaderEnded();
   cluster.settle();
   assert.equal(cluster.node(2n).role, Role.Leader);
 });
 
-test("who stands before the other knows of their leader's end is answered as soon as the other does", () => {
+test("responds to an early pre-vote request as soon as the voter also learns of the leader's exit", () => {
   for (const [first, second] of [
     [2n, 3n],
     [3n, 2n],
@@ -220,25 +220,29 @@ test("who stands before the other knows of their leader's end is answered as soo
     cluster.loses = (m) => m.from === 1n || m.to === 1n;
     cluster.node(first).leaderEnded();
     tick(cluster, 2);
-    assert.equal(cluster.node(first).role, Role.PreCandidate, "the other has heard of the leader a moment ago");
+    assert.equal(cluster.node(first).role, Role.PreCandidate, "the voter heard from the leader too recently");
     cluster.node(second).leaderEnded();
     cluster.settle();
     assert.equal(cluster.node(first).role, Role.Leader);
   }
 });
 
-test("a request for a pre-vote that is older than an election timeout is not answered any more", () => {
+test("does not respond to a deferred pre-vote request that is older than an election timeout", () => {
   const cluster = new Cluster({ voters: [1n, 2n, 3n], config: { preVote: true, checkQuorum: true } });
   cluster.elect(1n);
   cluster.elect(3n);
   tick(cluster, 10);
-  assert.deepEqual([cluster.leader?.id, cluster.node(3n).lead], [1n, 1n], "it was wrong");
+  assert.deepEqual(
+    [cluster.leader?.id, cluster.node(3n).lead],
+    [1n, 1n],
+    "the campaign failed and the leader is unchanged",
+  );
   cluster.loses = (m) => m.from === 1n || m.to === 1n;
   cluster.node(2n).leaderEnded();
-  assert.equal(cluster.node(2n).role, Role.PreCandidate, "it stands at once");
+  assert.equal(cluster.node(2n).role, Role.PreCandidate, "member 2 campaigns immediately");
 });
 
-test("of two followers that stand at the same time one goes on, so that no vote is split", () => {
+test("when two followers campaign at the same time, only one continues, so the vote is not split", () => {
   const config = { preVote: true, checkQuorum: true, takesTurns: true };
   const cluster = new Cluster({ voters: [1n, 2n, 3n], config });
   cluster.elect(1n);
@@ -249,7 +253,7 @@ test("of two followers that stand at the same time one goes on, so that no vote 
   assert.deepEqual([cluster.node(2n).role, cluster.node(2n).term], [Role.Leader, term + 1]);
 });
 
-test("the followers of a silent leader stand in turn, so that no vote is split, whatever the lots (§5.2)", () => {
+test("followers of an unresponsive leader campaign in turn, so the vote is not split for any seed (§5.2)", () => {
   const config = { preVote: true, checkQuorum: true, takesTurns: true };
   for (let seed = 1; seed <= 50; seed++) {
     const cluster = new Cluster({ voters: [1n, 2n, 3n], config, seed });
@@ -267,7 +271,7 @@ test("the followers of a silent leader stand in turn, so that no vote is split, 
   }
 });
 
-test("a member that is wrong about its leader's end disturbs nobody", () => {
+test("a false report of the leader's exit does not disrupt the cluster", () => {
   for (const preVote of [true, false]) {
     const cluster = new Cluster({ voters: [1n, 2n, 3n], config: { preVote, checkQuorum: true } });
     cluster.elect(1n);
@@ -278,7 +282,7 @@ test("a member that is wrong about its leader's end disturbs nobody", () => {
   }
 });
 
-test("a tick right after their leader's end does not have both followers stand, and split the votes", () => {
+test("a tick right after the leader's exit does not make both followers campaign and split the vote", () => {
   const cluster = new Cluster({ voters: [1n, 2n, 3n], config: { preVote: true, checkQuorum: true } });
   cluster.elect(1n);
   cluster.loses = (m) => m.from === 1n || m.to === 1n;

@@ -140,7 +140,7 @@ class Hostile {
   }
 }
 
-test(`${seeds} runs of ${messagesPerSeed} hostile messages trip no assertion`, () => {
+test(`${seeds} runs of ${messagesPerSeed} hostile messages trigger no assertion`, () => {
   const results = new Map<string, number>();
   const roles = new Set<number>();
   for (let seed = 1; seed <= seeds; seed++) {

@@ -47,7 +47,7 @@ function answersOf(cluster: Cluster, id: bigint, fields: Omit<Parameters<typeof 
   return [...messages, ...(append?.responses ?? [])].filter(({ to }) => to === fields.from);
 }
 
-test("a follower's rejection passes over its whole run of terms that the leader cannot have (§5.3)", () => {
+test("a follower's rejection hint skips all terms that the leader cannot have (§5.3)", () => {
   const logs = new Map([[2n, [1, 1, 3, 3, 3, 3, 3, 3]]]);
   const cluster = new Cluster({ voters: [1n, 2n, 3n], config: quiet, logs });
   const append = { type: MessageType.App, from: 1n, term: 4, index: 6, logTerm: 2 };
@@ -56,7 +56,7 @@ test("a follower's rejection passes over its whole run of terms that the leader 
   assert.deepEqual([rejection.reject, rejection.index, rejection.rejectHint, rejection.logTerm], [true, 6, 2, 1]);
 });
 
-test("an append holds what fits into the limit, and a larger entry goes alone", () => {
+test("an append respects the size limit, and an oversized entry is sent alone", () => {
   const cluster = three({ maxSizePerMessage: 60 });
   isolate(cluster, 2n);
   for (const length of [20, 20, 20, 200, 20, 20, 20, 20]) cluster.propose(1n, "x".repeat(length));
@@ -75,13 +75,16 @@ test("an append holds what fits into the limit, and a larger entry goes alone", 
   assert.equal(cluster.node(2n).lastIndex, cluster.node(1n).lastIndex);
   assert.ok(
     sizes.some((each) => each.length > 1),
-    "several go together",
+    "some entries are batched",
   );
   for (const each of sizes)
-    assert.ok(each.length === 1 || each.reduce((a, b) => a + b) <= 60, `too much in one append: ${String(each)}`);
+    assert.ok(
+      each.length === 1 || each.reduce((a, b) => a + b) <= 60,
+      `append exceeds the size limit: ${String(each)}`,
+    );
 });
 
-test("an empty proposal is taken at any time: a joint configuration must be left even then (§4.3)", () => {
+test("accepts an empty proposal over the uncommitted limit, so a joint configuration can always be left (§4.3)", () => {
   const cluster = three({ maxUncommittedSize: 10 });
   isolate(cluster, 1n);
   assert.equal(cluster.propose(1n, "0123456789abcdef"), "ok");
@@ -89,7 +92,7 @@ test("an empty proposal is taken at any time: a joint configuration must be left
   assert.equal(cluster.propose(1n, ""), "ok");
 });
 
-test("a change that was refused for its size stands in no other's way (§4.1)", () => {
+test("a config change rejected by the uncommitted limit does not block later ones (§4.1)", () => {
   const cluster = three({ maxUncommittedSize: 10 });
   isolate(cluster, 1n);
   assert.equal(cluster.propose(1n, "0123456789abcdef"), "ok");
@@ -102,7 +105,7 @@ test("a change that was refused for its size stands in no other's way (§4.1)", 
   assert.deepEqual(cluster.node(1n).confState.learners, [5n]);
 });
 
-test("who stands for election takes no proposals", () => {
+test("a candidate or pre-candidate rejects proposals", () => {
   for (const preVote of [true, false]) {
     const cluster = new Cluster({ voters: [1n, 2n, 3n], config: { ...quiet, preVote } });
     cluster.node(1n).campaign();
@@ -131,7 +134,7 @@ test("reads and the quorum check need both halves of a joint configuration (§4.
   }
 });
 
-test("a leader that was heard by all once is asked again at each check (§6.2)", () => {
+test("each quorum check requires new responses from followers (§6.2)", () => {
   const cluster = three({ checkQuorum: true });
   for (let i = 0; i < 25; i++) {
     cluster.node(1n).tick();
@@ -142,7 +145,7 @@ test("a leader that was heard by all once is asked again at each check (§6.2)",
   assert.equal(cluster.node(1n).role, Role.Follower);
 });
 
-test("a member that has just been added counts as heard from until the next check (§6.2)", () => {
+test("a newly added member counts as active until the next quorum check (§6.2)", () => {
   const cluster = new Cluster({ voters: [1n], config: { ...quiet, checkQuorum: true } });
   cluster.elect(1n);
   for (let i = 0; i < 9; i++) cluster.node(1n).tick();
@@ -150,12 +153,12 @@ test("a member that has just been added counts as heard from until the next chec
   assert.equal(change(cluster, "v2"), "ok");
   cluster.settle();
   cluster.node(1n).tick();
-  assert.equal(cluster.node(1n).role, Role.Leader, "it could not have answered yet");
+  assert.equal(cluster.node(1n).role, Role.Leader, "the new member has had no time to respond");
   for (let i = 0; i < 10; i++) cluster.node(1n).tick();
   assert.equal(cluster.node(1n).role, Role.Follower);
 });
 
-test("what a smaller configuration has a majority of is committed with the change, without another answer (§4.1)", () => {
+test("shrinking the configuration commits entries that now have a majority, without another response (§4.1)", () => {
   const cluster = new Cluster({ voters: [1n, 2n, 3n, 4n], config: quiet });
   cluster.elect(1n);
   assert.equal(change(cluster, "r4"), "ok");
@@ -168,7 +171,7 @@ test("what a smaller configuration has a majority of is committed with the chang
   assert.equal(cluster.node(1n).commitIndex, changed + 1);
 });
 
-test("a snapshot of a configuration without this member is not taken (§7)", () => {
+test("ignores a snapshot whose configuration does not include this member (§7)", () => {
   const cluster = three();
   const { node } = cluster.member(3n);
   const { lastIndex, term } = node;
@@ -178,7 +181,7 @@ test("a snapshot of a configuration without this member is not taken (§7)", () 
   assert.deepEqual([answer?.type, answer?.index], [MessageType.AppResp, node.commitIndex]);
 });
 
-test("a pre-vote of an old term is refused with the present one, so that a longer log can still win (§9.6)", () => {
+test("rejects a pre-vote from an old term with the current term, so that a longer log can still win (§9.6)", () => {
   const cluster = three();
   const { node } = cluster.member(3n);
   assert.equal(node.step(message({ type: MessageType.Heartbeat, to: 3n, from: 1n, term: 5 })), "ok");
@@ -187,7 +190,7 @@ test("a pre-vote of an old term is refused with the present one, so that a longe
   assert.deepEqual([answer?.type, answer?.reject, answer?.term], [MessageType.PreVoteResp, true, 5]);
 });
 
-test("a transfer that begins just before a check gets a whole election timeout all the same (§3.10)", () => {
+test("a leadership transfer that starts just before a quorum check still gets a full election timeout (§3.10)", () => {
   const cluster = three();
   isolate(cluster, 3n);
   cluster.propose(1n, "3 lacks this");

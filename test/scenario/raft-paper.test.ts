@@ -41,7 +41,7 @@ test("a member starts as follower, in term 0 and without a leader (§5.2)", () =
   assert.deepEqual([node.role, node.term, node.lead], [Role.Follower, 0, none]);
 });
 
-test("whatever its role, a member that hears of a newer term follows in it (§5.1)", () => {
+test("a member in any role becomes a follower when it sees a higher term (§5.1)", () => {
   for (const role of [Role.Follower, Role.Candidate, Role.Leader]) {
     const cluster = new Cluster({ voters: [1n, 2n, 3n], config: plain });
     if (role === Role.Leader) cluster.elect(1n);
@@ -56,7 +56,7 @@ test("whatever its role, a member that hears of a newer term follows in it (§5.
   }
 });
 
-test("messages of old terms are ignored (§5.1)", () => {
+test("ignores messages from older terms (§5.1)", () => {
   const cluster = three(plain);
   cluster.elect(2n);
   const before = cluster.node(1n).status();
@@ -68,7 +68,7 @@ test("messages of old terms are ignored (§5.1)", () => {
   assert.equal(cluster.node(1n).lastIndex, 2);
 });
 
-test("a leader sends heartbeats at every interval and nothing between (§5.2)", () => {
+test("a leader sends heartbeats once per heartbeat interval (§5.2)", () => {
   const cluster = three({ heartbeatTicks: 3, electionTicks: 20 });
   const counts: number[] = [];
   for (let i = 0; i < 6; i++) {
@@ -78,7 +78,7 @@ test("a leader sends heartbeats at every interval and nothing between (§5.2)", 
   assert.deepEqual(counts, [0, 0, 2, 0, 0, 2]);
 });
 
-test("a follower that hears nothing stands in [T, 2T-1] ticks, by chance (§5.2)", () => {
+test("a follower without a leader campaigns after a random timeout of [T, 2T-1] ticks (§5.2)", () => {
   const seen = new Set<number>();
   for (let seed = 0; seed < 400; seed++) {
     const { node } = new Cluster({ voters: [1n, 2n, 3n], config: plain, seed }).member(1n);
@@ -92,7 +92,7 @@ test("a follower that hears nothing stands in [T, 2T-1] ticks, by chance (§5.2)
   );
 });
 
-test("a candidate starts a term, votes for itself and asks all others (§5.2)", () => {
+test("a candidate starts a new term, votes for itself and requests votes from all peers (§5.2)", () => {
   const cluster = new Cluster({ voters: [1n, 2n, 3n], config: plain });
   cluster.node(1n).campaign();
   const votes = sent(cluster, 1n);
@@ -106,7 +106,7 @@ test("a candidate starts a term, votes for itself and asks all others (§5.2)", 
   assert.deepEqual(cluster.member(1n).disk.hardState, { term: 1, vote: 1n, commit: 0 });
 });
 
-test("a vote is given once a term, first come first served, also after a crash (§5.2)", () => {
+test("grants one vote per term, first come first served, even across a crash (§5.2)", () => {
   const cluster = new Cluster({ voters: [1n, 2n, 3n], config: plain });
   cluster.node(1n).step(from2({ type: MessageType.Vote, term: 1 }));
   assert.deepEqual(
@@ -128,7 +128,7 @@ test("a vote is given once a term, first come first served, also after a crash (
   );
 });
 
-test("no vote is sent before it is on disk (§5.1)", () => {
+test("does not send a vote before it is persisted (§5.1)", () => {
   const cluster = new Cluster({ voters: [1n, 2n, 3n], config: plain });
   cluster.node(1n).step(from2({ type: MessageType.Vote, term: 1 }));
   cluster.processReady(cluster.member(1n));
@@ -138,13 +138,13 @@ test("no vote is sent before it is on disk (§5.1)", () => {
   assert.deepEqual(cluster.member(1n).disk.hardState, { term: 1, vote: 2n, commit: 0 });
 });
 
-test("a majority elects, and no fewer (§5.2)", () => {
+test("winning an election requires a majority (§5.2)", () => {
   const cluster = new Cluster({ voters: [1n, 2n, 3n, 4n, 5n], config: plain });
   cluster.node(1n).campaign();
   sent(cluster, 1n);
   cluster.node(1n).step(from2({ type: MessageType.VoteResp, term: 1 }));
   cluster.node(1n).step(from2({ type: MessageType.VoteResp, term: 1 }));
-  assert.equal(cluster.node(1n).role, Role.Candidate, "one voter, however often it answers");
+  assert.equal(cluster.node(1n).role, Role.Candidate, "duplicate responses count as one vote");
   cluster.node(1n).step(message({ type: MessageType.VoteResp, to: 1n, from: 4n, term: 1 }));
   assert.equal(cluster.node(1n).role, Role.Leader);
 });
@@ -158,7 +158,7 @@ test("a candidate yields to the leader of its term (§5.2)", () => {
   }
 });
 
-test("an entry is committed when a majority has it, and followers learn of it (§5.3)", () => {
+test("an entry is committed once a majority has it, and followers learn the commit index (§5.3)", () => {
   const cluster = three();
   cluster.loses = (m) => m.to === 3n || m.from === 3n;
   cluster.propose(1n, "a", "b");
@@ -170,10 +170,10 @@ test("an entry is committed when a majority has it, and followers learn of it (�
   cluster.loses = (m) => m.to !== 1n;
   cluster.propose(1n, "c");
   cluster.settle();
-  assert.equal(cluster.node(1n).commitIndex, 3, "nobody else has it");
+  assert.equal(cluster.node(1n).commitIndex, 3, "no follower has the entry");
 });
 
-test("an append is taken only behind an entry that both have (§5.3)", () => {
+test("accepts an append only if the preceding entry matches (§5.3)", () => {
   const logs = new Map([[1n, [1, 1, 2]]]);
   const cases: [index: number, logTerm: number, reject: boolean][] = [
     [0, 0, false],
@@ -191,7 +191,7 @@ test("an append is taken only behind an entry that both have (§5.3)", () => {
   }
 });
 
-test("a leader brings every log of figure 7 in line with its own, with few appends (§5.3)", () => {
+test("a leader repairs every follower log in figure 7 with few rejected appends (§5.3)", () => {
   const leaderLog = [1, 1, 1, 4, 4, 5, 5, 6, 6, 6];
   const followers: readonly (readonly number[])[] = [
     [1, 1, 1, 4, 4, 5, 5, 6, 6],
@@ -224,7 +224,7 @@ test("a leader brings every log of figure 7 in line with its own, with few appen
   }
 });
 
-test("a commit index counts only up to the last entry the append vouches for (figure 2)", () => {
+test("a follower's commit index advances only to the last entry that the append matches (figure 2)", () => {
   // The follower's second entry is not the leader's.
   const logs = new Map([[1n, [1, 1]]]);
   const cluster = new Cluster({ voters: [1n, 2n, 3n], logs, config: plain });
@@ -232,7 +232,7 @@ test("a commit index counts only up to the last entry the append vouches for (fi
   assert.equal(cluster.node(1n).commitIndex, 1);
 });
 
-test("an old append does not cut off what followed it (figure 2)", () => {
+test("a stale append does not truncate later entries (figure 2)", () => {
   const cluster = three();
   cluster.loses = (m) => m.to === 3n;
   cluster.propose(1n, "a");
@@ -253,7 +253,7 @@ test("an old append does not cut off what followed it (figure 2)", () => {
   assert.equal(cluster.node(2n).lastIndex, 3);
 });
 
-test("a vote goes only to who has at least the voter's log (§5.4.1)", () => {
+test("votes only for a candidate whose log is at least as up to date (§5.4.1)", () => {
   const logs = new Map([[1n, [1, 2, 2]]]);
   const cases: [index: number, logTerm: number, granted: boolean][] = [
     [3, 2, true],
@@ -273,7 +273,7 @@ test("a vote goes only to who has at least the voter's log (§5.4.1)", () => {
   }
 });
 
-test("figure 8: copies of an old term's entry commit nothing; one of the leader's own term commits all (§5.4.2)", () => {
+test("figure 8: an entry from an old term is committed only by an entry from the leader's term (§5.4.2)", () => {
   // (c): member 1 leads term 4 and has its entry 2, of term 2, on a majority.
   const logs = new Map([
     [1n, [1, 2]],
@@ -292,7 +292,7 @@ test("figure 8: copies of an old term's entry commit nothing; one of the leader'
   for (const from of [2n, 3n]) {
     cluster.node(1n).step(message({ type: MessageType.AppResp, to: 1n, from, term: 4, index: 2 }));
   }
-  assert.equal(cluster.node(1n).commitIndex, 0, "three of five have entry 2, of term 2");
+  assert.equal(cluster.node(1n).commitIndex, 0, "entry 2 is on a majority but is from term 2");
   for (const from of [2n, 3n]) {
     cluster.node(1n).step(message({ type: MessageType.AppResp, to: 1n, from, term: 4, index: 3 }));
   }
@@ -301,13 +301,13 @@ test("figure 8: copies of an old term's entry commit nothing; one of the leader'
   assert.equal(cluster.node(1n).commitIndex, 3);
 });
 
-test("a new leader's first entry is empty and of its term (§8)", () => {
+test("a new leader appends an empty entry in its own term (§8)", () => {
   const cluster = three();
   assert.deepEqual(termsOf(cluster.node(2n)), [1]);
   assert.equal(cluster.applied.get(1), "1 0 ");
 });
 
-test("a follower that lacks compacted entries gets a snapshot and goes on from there (§7)", () => {
+test("a follower that needs compacted entries receives a snapshot and continues from it (§7)", () => {
   const cluster = three();
   cluster.loses = (m) => m.to === 3n || m.from === 3n;
   for (let i = 0; i < 5; i++) {
@@ -328,7 +328,7 @@ test("a follower that lacks compacted entries gets a snapshot and goes on from t
   assert.equal(cluster.member(3n).state.index, 7);
 });
 
-test("a snapshot that the log already holds only moves the commit index (§7)", () => {
+test("a snapshot that the log already covers only advances the commit index (§7)", () => {
   const logs = new Map([[1n, [1, 1, 1]]]);
   const cluster = new Cluster({ voters: [1n, 2n, 3n], logs, config: plain });
   const snapshot = { index: 2, term: 1, confState: cluster.node(1n).confState, data: new Uint8Array(0) };

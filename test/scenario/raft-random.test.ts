@@ -236,7 +236,7 @@ class Run {
       cluster.settle();
       if (cluster.appliedMax > before && leader.answered.has(`healed ${round}`) && this.#caughtUp(leader)) return;
     }
-    assert.fail(`the cluster does not heal:\n${cluster.describe()}`);
+    assert.fail(`the cluster did not recover:\n${cluster.describe()}`);
   }
 
   #caughtUp(leader: ClusterMember): boolean {
@@ -247,7 +247,7 @@ class Run {
   }
 }
 
-test(`${seeds} random runs keep Raft's promises (§5.2, §5.3, §5.4.3, thesis §6.4)`, () => {
+test(`${seeds} random runs preserve Raft's safety properties (§5.2, §5.3, §5.4.3, thesis §6.4)`, () => {
   const totals = { applied: 0, reads: 0, snapshots: 0, terms: 0 };
   for (let seed = firstSeed; seed < firstSeed + seeds; seed++) {
     try {

@@ -71,7 +71,7 @@ function replay(folder: string, directives: readonly Directive[]): void {
   }
 }
 
-test("the replay notices a difference", () => {
+test("the replay detects a mismatch", () => {
   const wrong = parseTranscript("wrong", "committed cfg=(1,2,3) idx=(1,2,3)\n----\n3\n");
   assert.throws(() => replay("quorum", wrong));
   const changed = parseTranscript("changed", "simple\nv1\n----\nvoters=(2)\n");

@@ -42,7 +42,7 @@ function change(cluster: Cluster, id: bigint, text: string, transition: ConfChan
   assert.equal(cluster.node(id).proposeConfChange(EntryType.ConfChangeV2, data), "ok");
 }
 
-test("leadership is handed over to a member with the whole log, at once (§3.10)", () => {
+test("transfers leadership as soon as the transferee's log has caught up (§3.10)", () => {
   const cluster = three();
   isolate(cluster, 2n);
   cluster.propose(1n, "a");
@@ -60,7 +60,7 @@ test("leadership is handed over to a member with the whole log, at once (§3.10)
   assert.equal(cluster.node(1n).commitIndex, 4);
 });
 
-test("a transfer that does not come about is given up after an election timeout (§3.10)", () => {
+test("aborts an incomplete leadership transfer after an election timeout (§3.10)", () => {
   const cluster = three({ checkQuorum: false });
   isolate(cluster, 2n);
   cluster.node(1n).transferLeader(2n);
@@ -69,7 +69,7 @@ test("a transfer that does not come about is given up after an election timeout 
   assert.equal(cluster.propose(1n, "a"), "ok");
 });
 
-test("a learner gets the log, but neither counts nor leads (§4.2.1)", () => {
+test("a learner receives the log but does not count toward the quorum or become leader (§4.2.1)", () => {
   const cluster = new Cluster({ voters: [1n, 2n], learners: [3n] });
   cluster.elect(1n);
   isolate(cluster, 2n);
@@ -84,7 +84,7 @@ test("a learner gets the log, but neither counts nor leads (§4.2.1)", () => {
   assert.equal(cluster.node(1n).status().leadTransferee, 0n);
 });
 
-test("a learner votes when asked, since whoever asks may know that it was promoted (§4.2.1)", () => {
+test("a learner grants votes, since the candidate may know that it was promoted (§4.2.1)", () => {
   const cluster = new Cluster({ voters: [1n, 2n], learners: [3n] });
   cluster.node(3n).step(message({ type: MessageType.Vote, to: 3n, from: 1n, term: 1 }));
   cluster.processReady(cluster.member(3n));
@@ -95,7 +95,7 @@ test("a learner votes when asked, since whoever asks may know that it was promot
   );
 });
 
-test("one change at a time: the next waits until the last is applied (§4.1)", () => {
+test("rejects a config change until the previous one is applied (§4.1)", () => {
   const cluster = three();
   cluster.add(4n);
   cluster.add(5n);
@@ -108,7 +108,7 @@ test("one change at a time: the next waits until the last is applied (§4.1)", (
   assert.deepEqual(cluster.node(4n).confState.voters, [1n, 2n, 3n, 4n, 5n]);
 });
 
-test("no member stands before the changes that it knows committed are applied (§4.1)", () => {
+test("does not campaign while committed config changes are unapplied (§4.1)", () => {
   const cluster = three();
   change(cluster, 1n, "v4");
   for (let i = 0; i < 3; i++) cluster.processReady(cluster.member(1n));
@@ -150,7 +150,7 @@ function joint(): Cluster {
 
 const noPreVote = { preVote: false, checkQuorum: false };
 
-test("a joint configuration commits by both majorities (§4.3)", () => {
+test("committing in a joint configuration requires both majorities (§4.3)", () => {
   for (const cut of [
     [2n, 3n],
     [4n, 5n],
@@ -167,7 +167,7 @@ test("a joint configuration commits by both majorities (§4.3)", () => {
   }
 });
 
-test("a joint configuration elects by both majorities (§4.3)", () => {
+test("an election in a joint configuration requires both majorities (§4.3)", () => {
   for (const cut of [
     [1n, 2n],
     [4n, 5n],
@@ -182,7 +182,7 @@ test("a joint configuration elects by both majorities (§4.3)", () => {
   }
 });
 
-test("a joint configuration is left by itself where that was asked for, and by an empty change else (§4.3)", () => {
+test("an implicit joint configuration is left automatically, an explicit one by an empty change (§4.3)", () => {
   const explicit = joint();
   explicit.elect(4n);
   change(explicit, 4n, "");
@@ -197,7 +197,7 @@ test("a joint configuration is left by itself where that was asked for, and by a
   assert.deepEqual(implicit.node(3n).confState.votersOutgoing, []);
 });
 
-test("a leader that is removed leads until that is committed, then steps down where that is set (§4.2.2)", () => {
+test("a removed leader leads until its removal is committed, then steps down if stepDownOnRemoval is set (§4.2.2)", () => {
   for (const stepDownOnRemoval of [true, false]) {
     const cluster = three({ stepDownOnRemoval });
     const [single] = parseChanges("r1");
@@ -209,7 +209,7 @@ test("a leader that is removed leads until that is committed, then steps down wh
   }
 });
 
-test("a snapshot's configuration is not undone by older changes that are still with apply", () => {
+test("older config changes that are still being applied do not undo a snapshot's configuration", () => {
   const cluster = three();
   const member = cluster.member(3n);
   change(cluster, 1n, "l9");
@@ -236,7 +236,7 @@ test("a leader without a quorum steps down within two election timeouts (§6.2)"
   assert.equal(without.node(1n).role, Role.Leader);
 });
 
-test("members that hear their leader ignore votes, unless the leader wants them (§4.2.3)", () => {
+test("members with an active leader ignore vote requests, except during a leadership transfer (§4.2.3)", () => {
   const cluster = three({ preVote: false });
   cluster.elect(3n);
   assert.deepEqual([cluster.node(3n).role, cluster.node(1n).role], [Role.Candidate, Role.Leader]);
@@ -247,7 +247,7 @@ test("members that hear their leader ignore votes, unless the leader wants them 
   assert.equal(willing.leader?.id, 3n);
 });
 
-test("a member that comes back from a higher term gets the leader to step down, and is free (§4.2.3)", () => {
+test("a member that returns with a higher term makes the leader step down and then rejoins (§4.2.3)", () => {
   const cluster = three({ preVote: false });
   isolate(cluster, 3n);
   for (let i = 0; i < 60; i++) cluster.node(3n).tick();
@@ -262,7 +262,7 @@ test("a member that comes back from a higher term gets the leader to step down, 
   );
 });
 
-test("with pre-vote a member that was cut off disturbs nobody (§9.6)", () => {
+test("with pre-vote, a member that was partitioned does not disrupt the cluster (§9.6)", () => {
   const cluster = three();
   isolate(cluster, 3n);
   for (let i = 0; i < 100; i++) {
@@ -282,7 +282,7 @@ test("with pre-vote a member that was cut off disturbs nobody (§9.6)", () => {
   );
 });
 
-test("a read is answered once a quorum still follows (§6.4)", () => {
+test("a read completes once a quorum confirms the leader (§6.4)", () => {
   const cluster = three();
   cluster.propose(1n, "a");
   cluster.settle();
@@ -292,7 +292,7 @@ test("a read is answered once a quorum still follows (§6.4)", () => {
   assert.equal(cluster.readsAnswered, 0);
   cluster.loses = (m) => m.to === 3n;
   tick(cluster, 1);
-  assert.equal(cluster.readsAnswered, 1, "the next heartbeat carries it");
+  assert.equal(cluster.readsAnswered, 1, "the next heartbeat carries the read request");
 });
 
 test("a follower's read goes through the leader (§6.4)", () => {
@@ -318,7 +318,7 @@ test("reads wait for a new leader's first commit (§6.4)", () => {
   assert.equal(cluster.readsAnswered, 2);
 });
 
-test("several reads ride on one heartbeat, and are answered in order (§6.4)", () => {
+test("one heartbeat confirms several reads, which complete in order (§6.4)", () => {
   const cluster = three();
   isolate(cluster, 1n);
   for (const name of ["a", "b", "c"]) cluster.read(cluster.member(1n), name);
@@ -328,7 +328,7 @@ test("several reads ride on one heartbeat, and are answered in order (§6.4)", (
   assert.deepEqual([...cluster.member(1n).answered], ["a", "b", "c"]);
 });
 
-test("lease-based reads need no quorum's answer, but a commit of the term and a leader that is not forgotten (§6.4.1)", () => {
+test("lease-based reads need a commit in the term but no quorum round, and forgetLeader is ignored (§6.4.1)", () => {
   const config = { preVote: false, readOnlyOption: "leaseBased" } as const;
   const cluster = new Cluster({ voters: [1n, 2n, 3n], config });
   cluster.loses = (m) => m.type === MessageType.AppResp;
@@ -346,10 +346,10 @@ test("lease-based reads need no quorum's answer, but a commit of the term and a 
   cluster.node(2n).forgetLeader();
   assert.equal(cluster.node(2n).lead, 1n);
   tick(cluster, 20);
-  assert.notEqual(cluster.node(1n).role, Role.Leader, "the lease has ended");
+  assert.notEqual(cluster.node(1n).role, Role.Leader, "the lease has expired");
 });
 
-test("a leader that leads again counts and is asked anew (figure 2, §6.4)", () => {
+test("a re-elected leader resets follower progress and pending reads (figure 2, §6.4)", () => {
   const cluster = three(noPreVote);
   cluster.propose(1n, "a");
   cluster.settle();
@@ -375,7 +375,7 @@ test("a leader that leads again counts and is asked anew (figure 2, §6.4)", () 
   );
 });
 
-test("a leader commits by its followers' disks before its own (§10.2.1)", () => {
+test("a leader can commit an entry before its own write is durable (§10.2.1)", () => {
   const cluster = three();
   const leader = cluster.member(1n);
   cluster.propose(1n, "a");
@@ -389,13 +389,13 @@ test("a leader commits by its followers' disks before its own (§10.2.1)", () =>
   }
   assert.equal(leader.node.commitIndex, 2);
   cluster.processReady(leader);
-  assert.equal(leader.applies.length, 0, "it applies what is durable here");
+  assert.equal(leader.applies.length, 0, "the leader applies only entries that are durable locally");
   while (leader.appends.length > 0) cluster.processAppend(leader);
   cluster.processReady(leader);
   assert.equal(leader.applies.length, 1);
 });
 
-test("an answer to a write of an older term does not make entries durable (§10.2.1)", () => {
+test("a storage response from an older term does not mark entries as durable (§10.2.1)", () => {
   // Raft's ABA transcript, in short: entry 1 of term 1, replaced in term 2, comes back in term 3.
   const cluster = new Cluster({ voters: [1n, 2n, 3n], config: noPreVote });
   const member = cluster.member(1n);
@@ -410,13 +410,13 @@ test("an answer to a write of an older term does not make entries durable (§10.
   append(3, 1);
   cluster.processAppend(member);
   if (member.node.hasReady()) cluster.processReady(member);
-  assert.equal(member.applies.length, 0, "the write of term 2 will still replace it");
+  assert.equal(member.applies.length, 0, "the pending write from term 2 will still overwrite the entry");
   while (member.appends.length > 0) cluster.processAppend(member);
   cluster.processReady(member);
   assert.equal(member.applies.length, 1);
 });
 
-test("appends are split by size and limited in number; a probe is one at a time", () => {
+test("appends respect the size and in-flight limits, and probes are sent one at a time", () => {
   const cluster = three({ maxSizePerMessage: 30, maxInflightMessages: 3 });
   const { node } = cluster.member(1n);
   cluster.loses = (m) => m.to !== 1n;
@@ -441,7 +441,7 @@ test("appends are split by size and limited in number; a probe is one at a time"
   assert.equal(node.status().progress[1]!.state, ProgressState.Replicate);
 });
 
-test("proposals beyond the limit on uncommitted data are dropped; one is always taken", () => {
+test("drops proposals over the uncommitted size limit, but always accepts the first", () => {
   const cluster = three({ maxUncommittedSize: 10 });
   isolate(cluster, 1n);
   assert.equal(cluster.propose(1n, "0123456789abcdef"), "ok");
@@ -451,7 +451,7 @@ test("proposals beyond the limit on uncommitted data are dropped; one is always 
   assert.equal(cluster.propose(1n, "x"), "ok");
 });
 
-test("a follower passes proposals on, unless told not to", () => {
+test("a follower forwards proposals unless forwarding is disabled", () => {
   const cluster = three();
   assert.equal(cluster.propose(2n, "a", "b"), "ok");
   cluster.settle();

@@ -36,13 +36,17 @@ function committed(values: ReadonlyMap<string, string>, { incoming, outgoing, jo
   };
   if (!joint) {
     const index = majorityIndex(indexes(incoming));
-    assert.equal(index, slowMajorityIndex(indexes(incoming)), "the obvious way gives another result");
-    assert.equal(index, jointIndex(indexes(incoming), []), "joint with nobody");
+    assert.equal(index, slowMajorityIndex(indexes(incoming)), "the reference implementation gives a different result");
+    assert.equal(index, jointIndex(indexes(incoming), []), "joint with an empty configuration");
     assert.equal(index, jointIndex(indexes(incoming), indexes(incoming)), "joint with itself");
     return index === Number.POSITIVE_INFINITY ? "∞" : String(index);
   }
   const index = jointIndex(indexes(incoming), indexes(outgoing));
-  assert.equal(index, jointIndex(indexes(outgoing), indexes(incoming)), "the halves are equal in rank");
+  assert.equal(
+    index,
+    jointIndex(indexes(outgoing), indexes(incoming)),
+    "swapping the halves must not change the result",
+  );
   return index === Number.POSITIVE_INFINITY ? "∞" : String(index);
 }
 
@@ -59,6 +63,10 @@ function vote(values: ReadonlyMap<string, string>, { incoming, outgoing, joint }
   };
   if (!joint) return resultNames.get(majorityVote(ballots(incoming)))!;
   const result = jointVote(ballots(incoming), ballots(outgoing));
-  assert.equal(result, jointVote(ballots(outgoing), ballots(incoming)), "the halves are equal in rank");
+  assert.equal(
+    result,
+    jointVote(ballots(outgoing), ballots(incoming)),
+    "swapping the halves must not change the result",
+  );
   return resultNames.get(result)!;
 }

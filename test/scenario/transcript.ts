@@ -35,7 +35,7 @@ export function parseTranscript(file: string, text: string): Directive[] {
     const line = at + 1;
     const inputStart = ++at;
     while (lines[at] !== separator) {
-      if (at >= lines.length) throw new Error(`${file}:${line}: no ${separator} follows`);
+      if (at >= lines.length) throw new Error(`${file}:${line}: missing ${separator} separator`);
       at += 1;
     }
     const input = lines.slice(inputStart, at).join("\n");
@@ -55,7 +55,7 @@ function takeOutput(lines: readonly string[], start: number): { text: string; ne
   }
   at += 1;
   while (!(lines[at] === separator && lines[at + 1] === separator)) {
-    if (at >= lines.length) throw new Error(`output from line ${start} on has no end`);
+    if (at >= lines.length) throw new Error(`unterminated output starting at line ${start}`);
     at += 1;
   }
   return { text: lines.slice(start + 1, at).join("\n"), next: at + 2 };

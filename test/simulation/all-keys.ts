@@ -25,7 +25,7 @@ export function checkAllKeys(world: World, members: readonly SimulatedMember[], 
     const shown = describeRange(decodeRangeResponse(reply.message));
     const expected = world.checker.oracle.all();
     if (shown !== expected)
-      world.fail("the keys are those of the log", `${member.name}: ${differenceOf(shown, expected)}`);
+      world.fail("all keys match the committed log", `${member.name}: ${differenceOf(shown, expected)}`);
     done();
   });
 }

@@ -90,7 +90,7 @@ export class ApplySide implements MemberApply {
     const view = new DataView(this.#inbox.buffer);
     let any = false;
     for (let length = this.toMain!.receive(this.#inbox); length !== 0; length = this.toMain!.receive(this.#inbox)) {
-      assert(length > 0, "apply's messages to main are bounded");
+      assert(length > 0, "messages from the apply thread must fit in the inbox");
       for (let at = 0; at < length; at += mailboxPrefixBytes + Math.ceil(view.getUint32(at, true) / 8) * 8) {
         const start = at + mailboxPrefixBytes;
         if (view.getUint32(start, true) === ApplyMessageKind.Leases) this.#hooks.leases(view, start);

@@ -41,7 +41,7 @@ export class Chance {
 
   pick<T>(items: readonly T[]): T {
     const item = items[this.#prng.below(items.length)];
-    if (item === undefined) throw new Error("pick from nothing");
+    if (item === undefined) throw new Error("cannot pick from an empty list");
     return item;
   }
 

@@ -99,7 +99,7 @@ export class Checker {
         if (index <= this.bootstrapIndex) continue;
         if (batch.typeOf(index) !== EntryType.Normal) this.#changeProposed(member, index, batch.term);
         else if (digest.length > 2) this.proposed(member, { index, term: batch.term, data: batch.dataOf(index) });
-      } else if (known !== digest) this.#fail("log matching", `${member.name} has another entry ${place}`);
+      } else if (known !== digest) this.#fail("log matching", `${member.name} has a different entry at ${place}`);
       const committed = this.#committed[index];
       if (committed !== undefined && committed.term !== batch.term) {
         this.#mayReplace(member, index, batch.term, committed.term);
@@ -114,7 +114,10 @@ export class Checker {
       other.index > appliedIndex && other.index < index && (other.term === term || disk.holds(other.index, other.term));
     const open = this.#confChanges.find(isOpen);
     if (open !== undefined)
-      this.#fail("one change at a time", `${member.name} proposes a change at ${index} before that at ${open.index}`);
+      this.#fail(
+        "one change at a time",
+        `${member.name} proposes a change at ${index} while the one at ${open.index} is pending`,
+      );
     this.#confChanges.push({ index, term });
   }
 
@@ -123,7 +126,7 @@ export class Checker {
     if (term > committedTerm) {
       this.#fail(
         "leader completeness",
-        `${member.name} writes entry ${index} of term ${term}, committed in ${committedTerm}`,
+        `${member.name} writes entry ${index} in term ${term}, but it was committed in term ${committedTerm}`,
       );
     }
   }
@@ -137,10 +140,10 @@ export class Checker {
       const known = this.#committed[index];
       if (known === undefined) this.#commit(member, { index, term: batch.term, type, data, digest });
       else if (known.term !== batch.term || known.digest !== digest) {
-        this.#fail("committed entries never change", `${member.name} applies another entry ${index}`);
+        this.#fail("committed entries never change", `${member.name} applies a different entry at ${index}`);
       }
       if (!member.disk.holds(index, batch.term)) {
-        this.#fail("apply after durable", `${member.name} applies entry ${index}, which its own log may lose`);
+        this.#fail("apply after durable", `${member.name} applies entry ${index}, which is not durable in its WAL`);
       }
     }
   }
@@ -156,7 +159,7 @@ export class Checker {
     if (index > this.bootstrapIndex && !this.#quorumHolds(index, term)) {
       this.#fail(
         "commit by a quorum",
-        `${member.name} applies entry ${index} of term ${term}, which no quorum has durably`,
+        `${member.name} applies entry ${index} of term ${term}, which is not durable on a quorum`,
       );
     }
     this.committed(index, term);
@@ -187,14 +190,14 @@ export class Checker {
         .map(({ id }) => id)
         .sort()
         .join();
-    if (!isSame) this.#fail("the members are those who vote and learn", `${member.name} at entry ${index}`);
+    if (!isSame) this.#fail("membership matches the Raft configuration", `${member.name} at entry ${index}`);
     const text = JSON.stringify(confState, (_, value: unknown) => (typeof value === "bigint" ? String(value) : value));
     const known = this.#confStates[index];
     if (known === undefined) {
       this.#confStates[index] = text;
       this.#recentConfStates = [...this.#recentConfStates, confState].slice(-confStatesKept);
     } else if (known !== text) {
-      this.#fail("equal configurations", `${member.name} has another configuration at entry ${index}`);
+      this.#fail("equal configurations", `${member.name} has a different configuration at entry ${index}`);
     }
   }
 
@@ -203,10 +206,10 @@ export class Checker {
     const committed = this.#committed[index];
     if (committed === undefined) this.#fail("apply after commit", `${member.name} has applied entry ${index}`);
     if (committed.term !== term)
-      this.#fail("equal terms", `${member.name} has applied entry ${index} as of term ${term}`);
+      this.#fail("equal terms", `${member.name} has applied entry ${index} with term ${term}`);
     this.#changes[index] ??= digest;
     if (this.#changes[index] !== digest) {
-      this.#fail("equal state", `${member.name} has changed other bytes in applying entry ${index}`);
+      this.#fail("equal state", `${member.name} made different changes when applying entry ${index}`);
     }
   }
 
@@ -215,8 +218,8 @@ export class Checker {
     const committed = this.#committed[index];
     if (index > 0 && (committed === undefined || !member.disk.holds(index, committed.term))) {
       this.#fail(
-        "consistent index within the log",
-        `${member.name} has flushed entry ${index}, which its log may lose`,
+        "consistent index within the WAL",
+        `${member.name} has flushed entry ${index}, which is not durable in its WAL`,
       );
     }
   }
@@ -226,7 +229,7 @@ export class Checker {
     if (index > flushedIndex) {
       this.#fail(
         "release after flush",
-        `${member.name} releases entry ${index}; its state is durable up to ${flushedIndex}`,
+        `${member.name} releases entry ${index}, but its backend is durable only up to ${flushedIndex}`,
       );
     }
   }
@@ -236,7 +239,7 @@ export class Checker {
     const before = member.disk.durable.hardState;
     const isBack =
       before !== null && (term < before.term || (term === before.term && before.vote !== 0n && vote !== before.vote));
-    if (isBack) this.#fail("term and vote are kept", `${member.name} forgets its vote in term ${before.term}`);
+    if (isBack) this.#fail("term and vote persist", `${member.name} forgets its vote in term ${before.term}`);
     if (this.#leaders.get(term) === member.id) this.#countsOwnTerm(member, term, commit);
     else this.#toldCommit = Math.max(this.#toldCommit, commit);
   }
@@ -246,7 +249,10 @@ export class Checker {
     if (index <= Math.max(this.#toldCommit, this.bootstrapIndex)) return;
     this.#toldCommit = index;
     if (!this.#logs.has(`${index}:${term}`))
-      this.#fail("commit by the own term", `${member.name} commits entry ${index} in term ${term}, which is older`);
+      this.#fail(
+        "commit only entries of the current term",
+        `${member.name} in term ${term} commits entry ${index}, which is from an older term`,
+      );
   }
 
   /** A message leaves a member. */
@@ -281,7 +287,7 @@ export class Checker {
       this.#leaders.set(term, member.id);
       this.elections++;
     } else if (known !== member.id)
-      this.#fail("one leader a term", `${member.name} leads in term ${term}, as another does`);
+      this.#fail("one leader per term", `${member.name} is the second leader in term ${term}`);
   }
 
   #votes_(member: CheckedMember, m: Message): void {
@@ -289,14 +295,14 @@ export class Checker {
     if (hardState === null || hardState.term < m.term || (hardState.term === m.term && hardState.vote !== m.to)) {
       this.#fail(
         "vote after durable",
-        `${member.name} votes for ${m.to.toString(16)} in term ${m.term}; its log says otherwise`,
+        `${member.name} votes for ${m.to.toString(16)} in term ${m.term}, but that vote is not in its WAL`,
       );
     }
     const key = `${member.id}:${m.term}`;
     const known = this.#votes.get(key);
     this.#votes.set(key, m.to);
     if (known !== undefined && known !== m.to)
-      this.#fail("one vote a term", `${member.name} votes twice in term ${m.term}`);
+      this.#fail("one vote per term", `${member.name} votes twice in term ${m.term}`);
   }
 
   /**
@@ -307,7 +313,7 @@ export class Checker {
   #acknowledges({ disk, name }: CheckedMember, m: Message): void {
     const { lastIndex, lastTerm } = disk.durable;
     if (m.index <= Math.max(lastIndex, disk.installedIndex) || m.term < lastTerm) return;
-    const detail = `${name} acknowledges entry ${m.index} in term ${m.term}; its log ends at ${lastIndex} of ${lastTerm}`;
+    const detail = `${name} acknowledges entry ${m.index} in term ${m.term}, but its WAL ends at entry ${lastIndex} of term ${lastTerm}`;
     this.#fail("acknowledge after durable", detail);
   }
 }

@@ -237,7 +237,7 @@ class Attempt {
     if (kind === "write") {
       const expected = oracle.answerOf(index);
       if (expected === undefined)
-        this.#world.fail("answer after apply", `${name} answers a write that is not committed`);
+        this.#world.fail("respond after apply", `${name} responds to a write that is not committed`);
       if (expected.text !== answer.text || expected.revision !== answer.revision) {
         this.#wrong(answer, `${expected.text} at ${expected.revision}`);
       }
@@ -250,7 +250,7 @@ class Attempt {
     if (kind === "read" && answer.revision < this.#floor) {
       this.#world.fail(
         "linearizable read",
-        `${name} reads at revision ${answer.revision}, but ${this.#floor} had been told before`,
+        `${name} reads at revision ${answer.revision}, but a client had already seen ${this.#floor}`,
       );
     }
   }
@@ -259,20 +259,23 @@ class Attempt {
   #checkCompacted({ text }: Reply): void {
     const { compactRevision } = this.#world.checker.oracle;
     if ((this.#request.revision ?? Infinity) < compactRevision) return;
-    this.#world.fail("right answers", `${this.#member.name}: revision ${this.#request.revision}: ${text}`);
+    this.#world.fail("correct responses", `${this.#member.name}: revision ${this.#request.revision}: ${text}`);
   }
 
   #checkOverQuota(): void {
     const expected = this.#world.checker.oracle.answerOf(this.#call.index)?.text;
     if (expected === refused) return this.#world.happened.note("write refused by a quota");
     const { keys, value } = this.#operation;
-    this.#world.fail("right answers", `${this.#member.name}: ${keys.join()} ${value} has room: ${expected}`);
+    this.#world.fail(
+      "correct responses",
+      `${this.#member.name}: ${keys.join()} ${value} is within the quota: ${expected}`,
+    );
   }
 
   #wrong(answer: Answer, expected: string): never {
     const what = `${this.#operation.kind} ${this.#operation.keys.join()}`;
     this.#world.fail(
-      "right answers",
+      "correct responses",
       `${this.#member.name}: ${what}: ${answer.text} at ${answer.revision}, not ${expected}`,
     );
   }

@@ -51,7 +51,7 @@ async function run(
 }
 
 /** The points of a run without crashes, so that each run below has one to crash at. */
-test("a follower that was away installs a snapshot", async () => {
+test("a follower that was partitioned installs a snapshot", async () => {
   const { installs, crashes } = await run([]);
   assert.ok(installs > 0);
   assert.equal(crashes, 0);
@@ -62,24 +62,24 @@ const crashAt = (point: FaultPoint, count: number): Fault => {
 };
 
 for (const point of [...installPoints, ...writePoints]) {
-  test(`a crash of ${point === "snapshotStored" ? "a member whose snapshot is stored" : point} loses nothing`, async () => {
+  test(`a crash at ${point === "snapshotStored" ? "the point where the snapshot is stored" : point} loses nothing`, async () => {
     for (const count of [1, 2]) {
       const { installs, crashes } = await run([crashAt(point, count)]);
-      assert.ok(installs > 0, `an installation, count ${count}`);
+      assert.ok(installs > 0, `expected an installation, count ${count}`);
       // A point may be passed once only.
       if (count === 1) assert.equal(crashes, 1);
     }
   });
 }
 
-test("one that takes its time gets no second snapshot, however large the log grows meanwhile", async () => {
+test("a slow follower gets only one snapshot, however much the Raft log grows during the installation", async () => {
   // A second and more to store a snapshot, in which some twenty puts make a log of twice its limit.
   const slow: Fault = { kind: "slowDisk", atMs: awayMs[0], member: away, forMs: 20_000, syncMs: 150, flushMs: 50 };
   const { installs } = await run([slow], { logBytesMax: 500, snapshotCount: 1000 });
   assert.equal(installs, 1);
 });
 
-test("it crashes again and again in the midst of it", async () => {
+test("survives repeated crashes during an installation", async () => {
   // At the start the installation begins anew, where the next crash waits for it.
   const points = ["beforeBuild", "afterBuild", "beforeReplace", "afterReplace"] as const;
   const faults = points.map((point, i): Fault => ({ ...crashAt(point, 1), atMs: awayMs[1] - 1 + downMs * i }));

@@ -11,7 +11,7 @@ import type { SimulatedMember } from "./member.js";
 /** etcd ends such streams after so many election timeouts without a leader (v3rpc, maxNoLeaderCnt). */
 const electionTimeoutsMax = 3;
 
-const rule = "hasleader: who needs a leader is told that there is none";
+const rule = "hasleader: clients that require a leader get an error when there is none";
 
 export class LeaderNeeds {
   readonly #member: SimulatedMember;
@@ -33,7 +33,7 @@ export class LeaderNeeds {
       electionTimeoutMs: electionTimeout,
       hasLeader: () => core.leader !== 0n,
       end: (callId) => {
-        if (core.leader !== 0n) this.#fail(`ends stream ${callId} while ${core.leader} leads`);
+        if (core.leader !== 0n) this.#fail(`ends stream ${callId} although ${core.leader} is leader`);
         end(callId, new ErrNoLeader());
       },
       after: (milliseconds, run) => void this.#later.push({ ticks: Math.ceil(milliseconds / heartbeatInterval), run }),
@@ -46,7 +46,9 @@ export class LeaderNeeds {
     const error = refusalOf(this.#core, needsLeader ? CallFlag.RequireLeader : 0, false);
     const mustRefuse = clusterVersion !== null && needsLeader && leader === 0n;
     if (mustRefuse !== error instanceof ErrNoLeader)
-      this.#fail(`answers a call with ${error?.message ?? "nothing yet"}; leader ${leader}, needed: ${needsLeader}`);
+      this.#fail(
+        `responds to a call with ${error?.message ?? "nothing yet"}; leader ${leader}, needed: ${needsLeader}`,
+      );
     return error;
   }
 

@@ -63,13 +63,13 @@ const faults: readonly [string, Fault][] = [
   ["is slow", { kind: "slowDisk", atMs: faultMs, member: leader, forMs: 20_000, syncMs: 3000, flushMs: 3000 }],
 ];
 for (const [what, fault] of faults) {
-  test(`a leader whose disk ${what} hands leadership over, and the others go on`, async () => {
+  test(`a leader whose disk ${what} transfers leadership, and its peers keep serving`, async () => {
     const trace = await run(3, [fault]);
     const [first, second, ...others] = leaders(trace);
-    assert.ok(second !== undefined && second.name !== first!.name, "somebody else leads");
+    assert.ok(second !== undefined && second.name !== first!.name, "another member is leader");
     const tookMs = second.atMs - faultMs;
     assert.ok(tookMs > 2 * electionMs && tookMs < 4 * electionMs, `after ${tookMs} ms`);
-    assert.deepEqual(others, [], "and goes on leading");
+    assert.deepEqual(others, [], "the new leader remains leader");
     // All that is asked of the others from then on is done.
     const calls = callsOf(trace, [second.atMs + 500, faultMs + 20_000], first!.name);
     assert.ok(calls.length > 100);
@@ -77,17 +77,17 @@ for (const [what, fault] of faults) {
   });
 }
 
-test("of two members, the one whose disk hangs goes on leading: the other could not write without it", async () => {
+test("in a two-member cluster, a leader whose disk hangs stays leader, since its peer could not commit alone", async () => {
   const trace = await run(2, [{ kind: "hungDisk", atMs: faultMs, member: leader, forMs: 10_000 }]);
   assert.equal(leaders(trace).length, 1);
 });
 
-test("a pause of the disk that is shorter changes nothing", async () => {
+test("a short disk stall does not trigger a leadership transfer", async () => {
   const trace = await run(3, [{ kind: "hungDisk", atMs: faultMs, member: leader, forMs: 1500 }]);
   assert.equal(leaders(trace).length, 1);
 });
 
-test("leadership is moved on an operator's word, and nothing is lost by it", async () => {
+test("transfers leadership on an operator's request without losing writes", async () => {
   const target = (await run(3, [])).notes.find(({ kind }) => kind === "leader")!.member === "m0" ? 1 : 0;
   const trace = await run(3, [{ kind: "moveLeader", atMs: faultMs, member: leader, target }]);
   const [, second] = leaders(trace);
@@ -97,7 +97,7 @@ test("leadership is moved on an operator's word, and nothing is lost by it", asy
 
 const crash = { kind: "crash", atMs: faultMs, member: leader, downMs: 10_000, point: null, count: 1 } as const;
 
-test("after the end of a leader's process the others elect one without waiting for a time-out", async () => {
+test("elects a new leader without waiting for the election timeout after the leader's process exits", async () => {
   for (const members of [3, 5]) {
     const [first, second, ...others] = leaders(await run(members, [crash]));
     assert.notEqual(second!.name, first!.name);
@@ -106,7 +106,7 @@ test("after the end of a leader's process the others elect one without waiting f
   }
 });
 
-test("whoever notices a leader's end first, the next one leads as soon as both others have", async () => {
+test("elects a new leader as soon as both followers detect the leader's exit, in either order", async () => {
   const noticeMs = 300;
   const durationMs = faultMs + 2000;
   const short = { noticeMs, durationMs, operations: puts(3).filter(({ atMs }) => atMs < durationMs) };

@@ -19,7 +19,7 @@ const travelMs = 2500;
 /** etcd's request IDs begin with so many bits of the member's ID. */
 const memberBits = 0xffffn;
 
-const wholeTime = "a renewal is for the whole time";
+const wholeTime = "a renewal restores the full TTL";
 
 /** Every member's clock at some moment. */
 type Clocks = ReadonlyMap<string, number>;
@@ -139,7 +139,7 @@ export class LeaseChecks {
     const isLeaders = (leader & memberBits) === (header?.ID ?? 0n) >> 48n;
     // An empty one is how etcd reads a change of tenants' settings.
     if (leaseCheckpoint !== undefined && leaseCheckpoint.checkpoints.length > 0) {
-      if (!isLeaders) this.#world.fail("the leader alone writes checkpoints", `entry ${index} of term ${term}`);
+      if (!isLeaders) this.#world.fail("only the leader writes checkpoints", `entry ${index} of term ${term}`);
       const by = { begun: this.clocks(), by: member.name, atMs: this.#world.timeline.now };
       const written = leaseCheckpoint.checkpoints.map(({ ID: id, remainingTTL }): Checkpoint => {
         return { id, index, term, ms: 1000 * remainingTTL, ...by, committed: false, forgotten: null };
@@ -151,7 +151,10 @@ export class LeaseChecks {
     if (id === undefined || this.#revokedByClients.has(id)) return;
     this.expired++;
     if (!isLeaders) {
-      this.#world.fail("the leader alone ends leases", `lease ${id} ends in term ${term}, by another than its leader`);
+      this.#world.fail(
+        "only the leader expires leases",
+        `lease ${id} is expired in term ${term} by a member that is not its leader`,
+      );
     }
     this.#fearEarly(`${index}:${term}`, this.#whyEarly(id, member));
   }
@@ -204,7 +207,7 @@ export class LeaseChecks {
       const isInLog = each.committed || each.term === term;
       if (each.ms === 0 && isInLog) return;
       if (each.ms === 0 || each.atMs >= askedMs) continue;
-      const detail = `${name} renews lease ${id}, of which entry ${each.index} of term ${each.term} leaves ${each.ms} ms`;
+      const detail = `${name} renews lease ${id}, but entry ${each.index} of term ${each.term} still limits it to ${each.ms} ms`;
       if (isInLog) this.#world.fail(wholeTime, detail);
       each.forgotten = detail;
     }
@@ -227,8 +230,8 @@ export class LeaseChecks {
     if (known === undefined) return null;
     const left = this.#leftMs(known, member);
     if (ms >= left - slackMs) return null;
-    const detail = `${member.name} leaves ${ms} ms of lease ${id} of ${known.ttl} s, which has ${left.toFixed(0)} ms`;
-    return { kind: "a checkpoint leaves what is left", detail };
+    const detail = `${member.name} checkpoints ${ms} ms for lease ${id} of ${known.ttl} s, which has ${left.toFixed(0)} ms left`;
+    return { kind: "a checkpoint covers the remaining TTL", detail };
   }
 
   #whyEarly(id: bigint, member: SimulatedMember): { kind: string; detail: string } | null {
@@ -238,7 +241,7 @@ export class LeaseChecks {
     const now = member.clock.monotonicMs(timeline.now);
     const left = this.#leftMs(known, member);
     if (left > slackMs) {
-      const detail = `${member.name} ends lease ${id} of ${known.ttl} s, which has ${left.toFixed(0)} ms left`;
+      const detail = `${member.name} expires lease ${id} of ${known.ttl} s, which has ${left.toFixed(0)} ms left`;
       return { kind: "no lease ends early", detail };
     }
     const promotion = this.#promotions.get(member.name);
@@ -247,7 +250,7 @@ export class LeaseChecks {
     const led = now - promotion.clockMs;
     const givenMs = Math.min(known.whole.ms, ...known.checkpoints.map(({ ms }) => ms));
     if (led >= givenMs + config.electionTimeout - slackMs) return null;
-    const detail = `${member.name} ends lease ${id} of ${known.ttl} s, leading ${led.toFixed(0)} ms`;
-    return { kind: "a new leader gives leases time", detail };
+    const detail = `${member.name} expires lease ${id} of ${known.ttl} s after leading for ${led.toFixed(0)} ms`;
+    return { kind: "a new leader extends leases", detail };
   }
 }

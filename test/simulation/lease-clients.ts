@@ -91,7 +91,8 @@ function checkedWrite(
     if (reply.code !== 0 && !isRefusal) return;
     const expected = world.checker.oracle.answerOf(index)?.text ?? "nothing: it is not committed";
     const got = isRefusal ? refused : describe(reply);
-    if (got !== expected) world.fail("right answers", `field ${fieldNumber}: ${got} (${reply.text}), not ${expected}`);
+    if (got !== expected)
+      world.fail("correct responses", `field ${fieldNumber}: ${got} (${reply.text}), not ${expected}`);
   };
   return { kind, field: fieldNumber, message, timeoutMs, left };
 }
@@ -245,7 +246,10 @@ class Life {
         this.#world.fail("time to live", `${at.name}: lease ${this.#id} of ${grantedTTL} s with ${keys.length} keys`);
       // Whole seconds, cut towards zero: of a lease that is overdue, too.
       if (ledIn !== null && leadsIn(at) === ledIn && TTL > Math.trunc(leftMax))
-        this.#world.fail("a checkpoint counts", `${at.name}: ${TTL} s left of lease ${this.#id}, not ${leftMax}`);
+        this.#world.fail(
+          "checkpoints are honored",
+          `${at.name}: ${TTL} s left of lease ${this.#id}, expected at most ${leftMax}`,
+        );
     });
   }
 }

@@ -29,12 +29,12 @@ const read = (value: number, begin: number, end: number): Call<RegisterOp> => ({
 
 const resultOf = (calls: readonly Call<RegisterOp>[]): string => checkLinearizable(register, calls).result;
 
-test("an empty history and one call after another", () => {
+test("accepts an empty history and a sequential one", () => {
   assert.equal(resultOf([]), "linearizable");
   assert.equal(resultOf([write(1, 0, 1), read(1, 2, 3), write(2, 4, 5), read(2, 6, 7)]), "linearizable");
 });
 
-test("concurrent calls may act in either order", () => {
+test("concurrent calls may take effect in either order", () => {
   assert.equal(resultOf([write(1, 0, 10), read(0, 1, 9)]), "linearizable");
   assert.equal(resultOf([write(1, 0, 10), read(1, 1, 9)]), "linearizable");
   assert.equal(resultOf([write(1, 0, 10), write(2, 0, 10), read(1, 11, 12), read(1, 13, 14)]), "linearizable");
@@ -44,11 +44,11 @@ test("a stale read fails", () => {
   assert.equal(resultOf([write(1, 0, 1), read(0, 2, 3)]), "violation");
 });
 
-test("a read of what was never written fails", () => {
+test("a read of a value that was never written fails", () => {
   assert.equal(resultOf([write(1, 0, 1), read(5, 2, 3)]), "violation");
 });
 
-test("two reads that see a concurrent write come and go fail", () => {
+test("a read that misses a concurrent write after an earlier read saw it fails", () => {
   assert.equal(resultOf([write(1, 0, 10), read(1, 1, 2), read(0, 3, 4)]), "violation");
 });
 
@@ -57,7 +57,7 @@ test("two readers that see two concurrent writes in opposite orders fail", () =>
   assert.equal(resultOf([...writes, read(1, 10, 11), read(2, 20, 21), read(2, 10, 11), read(1, 20, 21)]), "violation");
 });
 
-test("a write without an end may act late, or never, but once", () => {
+test("a write with an unknown outcome may take effect late or never, but at most once", () => {
   const unknown = write(1, 0, Infinity);
   assert.equal(resultOf([unknown, read(0, 1, 2)]), "linearizable");
   assert.equal(resultOf([unknown, read(0, 1, 2), read(1, 3, 4)]), "linearizable");
@@ -65,16 +65,20 @@ test("a write without an end may act late, or never, but once", () => {
   assert.equal(
     resultOf([unknown, read(1, 3, 4), write(2, 5, 6), read(2, 7, 8), read(1, 9, 10)]),
     "violation",
-    "it would act twice",
+    "the write would have to take effect twice",
   );
-  assert.equal(resultOf([write(1, 5, Infinity), read(1, 1, 2)]), "violation", "before it began");
+  assert.equal(
+    resultOf([write(1, 5, Infinity), read(1, 1, 2)]),
+    "violation",
+    "the read ended before the write started",
+  );
 });
 
-test("calls that touch at one moment are concurrent", () => {
+test("a call that starts exactly when another ends is concurrent with it", () => {
   assert.equal(resultOf([write(1, 0, 5), read(0, 5, 6)]), "linearizable");
 });
 
-test("the verdict names the longest order found and what cannot follow", () => {
+test("a violation reports the longest valid order and the calls that cannot follow", () => {
   const verdict = checkLinearizable(register, [write(1, 0, 1), write(2, 2, 3), read(1, 4, 5)]);
   assert.ok(verdict.result === "violation");
   assert.deepEqual(
@@ -105,7 +109,7 @@ function slowly(calls: readonly Call<RegisterOp>[], state = 0): boolean {
   });
 }
 
-test("agrees with a search through all orders", () => {
+test("agrees with a brute-force search", () => {
   const prng = new SeededPrng(7);
   let violations = 0;
   for (let i = 0; i < 3000; i++) {
@@ -195,7 +199,7 @@ test("two compare-and-swaps from one value cannot both succeed", () => {
   );
 });
 
-test("a revision that does not grow fails", () => {
+test("a revision that does not increase fails", () => {
   assert.equal(
     kvResult(
       answered(0, 1, { writes: [["a", "1"]], revision: 5 }),
@@ -212,7 +216,7 @@ test("a revision that does not grow fails", () => {
   );
 });
 
-test("a write with an unknown outcome explains what is seen later, once", () => {
+test("a write with an unknown outcome can explain a later read, but only once", () => {
   const lost = unanswered(0, [["a", "x"]]);
   const get = (begin: number, value: string, revision: number): Call<KvCall> =>
     answered(begin, begin + 1, { observed: [["a", value]], revision });
@@ -222,7 +226,7 @@ test("a write with an unknown outcome explains what is seen later, once", () => 
   assert.equal(kvResult(unanswered(0, [["a", "x"]], ["a", "9"]), get(5, "x", 2)), "violation", "its guard failed");
 });
 
-test("a write that nobody saw may have let another one act", () => {
+test("an unobserved write may have satisfied the guard of another write", () => {
   const put = answered(0, 1, { writes: [["a", "1"]], observed: [["a", null]], revision: 2 });
   const lost = unanswered(2, [["a", null]]);
   const create = unanswered(3, [["a", "x"]], ["a", null]);
@@ -231,7 +235,7 @@ test("a write that nobody saw may have let another one act", () => {
   assert.equal(kvResult(put, create, get), "violation");
 });
 
-test("a transaction over two keys is seen whole or not at all", () => {
+test("a transaction over two keys is atomic", () => {
   const both = answered(0, 10, {
     writes: [
       ["a", "1"],

@@ -94,7 +94,7 @@ async function replayed(rig: Rig): Promise<{ entries: string[]; term: number; ma
   return found;
 }
 
-test("what was synced is read back, later entries in place of earlier ones", async () => {
+test("replays synced entries, with later entries replacing earlier ones", async () => {
   const rig = new Rig();
   const wal = await rig.create();
   wal.append(append(1, 1, entries(1, 1, "a", "b", "c", "d")));
@@ -106,7 +106,7 @@ test("what was synced is read back, later entries in place of earlier ones", asy
   assert.ok(rig.disk.holds(3, 2) && !rig.disk.holds(3, 1) && !rig.disk.holds(4, 1));
 });
 
-test("a mark hides the entries up to it, and releases what lies before", async () => {
+test("a snapshot mark hides the entries it covers and lets earlier batches be released", async () => {
   const rig = new Rig();
   const wal = await rig.create();
   const confState = { voters: [5n], learners: [], votersOutgoing: [], learnersNext: [], autoLeave: false };
@@ -124,7 +124,7 @@ test("a mark hides the entries up to it, and releases what lies before", async (
   assert.ok(rig.disk.holds(3, 1), "terms of released entries stay known");
 });
 
-test("of a batch in flight a crash leaves all or nothing to be read", async () => {
+test("an unsynced batch is recovered completely or not at all after a crash", async () => {
   const seen = new Set<string>();
   for (let seed = 1; seed <= 60; seed++) {
     const rig = new Rig(new LogDisk(), seed);
@@ -152,7 +152,7 @@ test("of a batch in flight a crash leaves all or nothing to be read", async () =
   assert.deepEqual([...seen].sort(), ["1", "2"]);
 });
 
-test("a bit that turned over is refused, wherever it is", async () => {
+test("detects a flipped bit at any position", async () => {
   for (let seed = 1; seed <= 100; seed++) {
     const rig = new Rig(new LogDisk(), seed);
     const wal = await rig.create();
@@ -165,7 +165,7 @@ test("a bit that turned over is refused, wherever it is", async () => {
   }
 });
 
-test("a misdirected write is refused at the next start", async () => {
+test("detects a misdirected write at the next start", async () => {
   for (let seed = 1; seed <= 50; seed++) {
     const rig = new Rig(new LogDisk(), seed);
     const wal = await rig.create();
@@ -180,7 +180,7 @@ test("a misdirected write is refused at the next start", async () => {
   }
 });
 
-test("a sync that fails is told once and acknowledges nothing more", async () => {
+test("a failed sync is reported as fatal and nothing more is acknowledged", async () => {
   const rig = new Rig();
   const wal = await rig.create();
   wal.append(append(1, 1, entries(1, 1, "a")));

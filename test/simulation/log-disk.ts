@@ -83,7 +83,7 @@ export class LogDisk {
 
   /** Writes one batch of whole records; it is not durable yet. Tells where it will land. */
   write(records: Uint8Array, chance: Chance): "in its place" | "misdirected" {
-    if (this.#written !== null) throw new Error("log twin: a batch while another is in flight");
+    if (this.#written !== null) throw new Error("simulated WAL: write while another batch is in flight");
     const bytes = sealed(records, this.#next);
     const read = readRecords(records, records.length);
     const sector = this.#misdirected(chance) ?? this.#next.sector;
@@ -186,7 +186,7 @@ export class LogDisk {
 
   /** Reads the whole log, and cuts a torn last batch. Throws WalCorruptError. */
   recover(): Recovered {
-    if (this.metadata === null) throw new Error("log twin: no log was made");
+    if (this.metadata === null) throw new Error("simulated WAL: not created");
     const state = this.#head.clone();
     const batches: Batch[] = [];
     let place = this.#first;
@@ -222,7 +222,7 @@ export class LogDisk {
         : { kind: "end" };
     }
     const view = new DataView(head.buffer);
-    if (!isHead(head, place)) return { kind: "damaged", reason: "batch head" };
+    if (!isHead(head, place)) return { kind: "damaged", reason: "invalid batch header" };
     const bodyLength = view.getUint32(8, true);
     const sectors = Math.ceil((headBytes + bodyLength) / sectorBytes);
     const bytes = new Uint8Array(sectors * sectorBytes);
@@ -243,14 +243,14 @@ export class LogDisk {
     const follows = behind.some((sector) =>
       sectors === null ? isHeadAnywhere(this.#platter.get(sector)!, sector) : sector >= place.sector + sectors,
     );
-    if (follows) throw corrupt(place.sector, "torn batch, but more follows it");
+    if (follows) throw corrupt(place.sector, "data follows a torn batch");
     for (const sector of behind) this.#platter.delete(sector);
   }
 }
 
 function corrupt(sector: number, reason: string): WalCorruptError {
   const offset = sector * sectorBytes;
-  const message = `wal: ${segmentName} is damaged at ${offset}: ${reason}`;
+  const message = `wal: ${segmentName} is corrupt at ${offset}: ${reason}`;
   return new WalCorruptError(message, { segment: segmentName, offset, reason });
 }
 

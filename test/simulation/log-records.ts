@@ -56,7 +56,7 @@ export function readRecords(bytes: Uint8Array, length: number): LogRecord[] {
   const view = viewOf(bytes);
   for (let at = 0; at < length; at += view.getUint32(at + 4, true)) {
     const size = view.getUint32(at + 4, true);
-    if (size < headerBytes || at + size > length) throw new Error("log twin: record length");
+    if (size < headerBytes || at + size > length) throw new Error("simulated WAL: invalid record length");
     records.push(readRecord(copyOf(bytes, at, at + size)));
   }
   return records;
@@ -80,7 +80,7 @@ function readRecord(bytes: Uint8Array): LogRecord {
       return { kind: "entries", entries: { firstIndex: index, lastIndex, term: u64(view, headerBytes), bytes } };
     }
     default:
-      throw new Error("log twin: record kind");
+      throw new Error("simulated WAL: unknown record kind");
   }
 }
 
@@ -187,10 +187,10 @@ export class LogState {
       this.entries[this.entries.length - 1] = sliceEntries(last, last.firstIndex, firstIndex - 1);
     }
     if (this.entries.length > 0 && this.entries.at(-1)!.lastIndex !== firstIndex - 1) {
-      throw new Error(`log twin: entry ${firstIndex} leaves a gap`);
+      throw new Error(`simulated WAL: gap before entry ${firstIndex}`);
     }
     if (this.entries.length === 0 && firstIndex > (this.mark?.index ?? 0) + 1) {
-      throw new Error(`log twin: entry ${firstIndex} leaves a gap behind the mark`);
+      throw new Error(`simulated WAL: gap between the snapshot mark and entry ${firstIndex}`);
     }
     this.entries.push(record);
     if (this.mark !== null && firstIndex <= this.mark.index) this.#dropTo(this.mark.index);

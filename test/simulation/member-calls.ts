@@ -128,8 +128,8 @@ export class MemberCalls {
 
   /** Requests go into entries as they came. */
   #wrongEntry({ index, field }: ServerCall): never {
-    const detail = `${this.#member.name} takes entry ${index} for what a call of field ${field} has asked for`;
-    return this.#member.world.fail("an answer belongs to the entry that was proposed", detail);
+    const detail = `${this.#member.name} matches entry ${index} with a different request (field ${field})`;
+    return this.#member.world.fail("a response belongs to the proposed entry", detail);
   }
 
   /** A client's call arrives. */
@@ -280,7 +280,7 @@ export class MemberCalls {
     const call = this.#calls.get(reply.callId);
     if (call === undefined && this.#answerStream(reply)) return;
     if (call === undefined)
-      this.#member.world.fail("one answer a call", `${this.#member.name} answers call ${reply.callId} again`);
+      this.#member.world.fail("one response per call", `${this.#member.name} responds to call ${reply.callId} again`);
     this.#calls.delete(reply.callId);
     call.answered(reply);
   }

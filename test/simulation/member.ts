@@ -134,7 +134,7 @@ export class SimulatedMember implements CheckedMember {
   #newBackend(): MemoryBackend {
     const openSnapshot = (file: string): MemoryBackend => {
       const found = this.snapshots.get(file);
-      return found ?? this.world.fail("a mark's snapshot is on the disk", `${this.name} has no ${file}`);
+      return found ?? this.world.fail("every snapshot mark has its snapshot file", `${this.name} has no ${file}`);
     };
     return new MemoryBackend({ flushAtOnce: false, openSnapshot });
   }
@@ -213,20 +213,20 @@ export class SimulatedMember implements CheckedMember {
 
   /** Its log was read and found good. */
   recovered(): void {
-    if (this.disk.damaged) this.world.fail("damage is noticed", `${this.name} starts from a damaged log`);
+    if (this.disk.damaged) this.world.fail("corruption is detected", `${this.name} starts from a corrupt WAL`);
   }
 
   /** It has read all its records. Of the small buckets some may be read later, or written anew before. */
   storeRead(): void {
     if (this.storeDamage?.startsWith("revision ") === true)
-      this.world.fail("damage is noticed", `${this.name} starts from a damaged database: ${this.storeDamage}`);
+      this.world.fail("corruption is detected", `${this.name} starts from a corrupt database: ${this.storeDamage}`);
   }
 
   /** As the server checks at start: the store holds what the log has let go, and no more than the log. */
   checkHalvesFit(log: ReplayedLog, consistentIndex: number): void {
     if (consistentIndex > log.lastIndex || consistentIndex < log.mark.index) {
-      const detail = `log from ${log.mark.index} to ${log.lastIndex}, store at ${consistentIndex}`;
-      this.world.fail("log and store fit", `${this.name}: ${detail}`);
+      const detail = `WAL from ${log.mark.index} to ${log.lastIndex}, backend at ${consistentIndex}`;
+      this.world.fail("WAL matches backend", `${this.name}: ${detail}`);
     }
   }
 

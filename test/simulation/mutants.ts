@@ -16,7 +16,7 @@ const print = (line: string): void => void process.stdout.write(`${line}\n`);
 function row({ name, rule, unseen }: Mutation, { done, failures, simulatedMs }: SeedSummary): string {
   const [first] = failures;
   const found =
-    first?.kind.split("\n")[0]!.slice(0, 60) ?? (unseen === undefined ? "**not found**" : `cannot be: ${unseen}`);
+    first?.kind.split("\n")[0]!.slice(0, 60) ?? (unseen === undefined ? "**not found**" : `undetectable: ${unseen}`);
   return `| ${name} | ${rule} | ${found} | ${done} | ${(simulatedMs / 60_000).toFixed(1)} |`;
 }
 
@@ -35,7 +35,7 @@ const tree = new MutatedTree("mutants");
 const chosen = mutations.filter(
   ({ name }) => positionals.length === 0 || positionals.some((part) => name.includes(part)),
 );
-print("| mutation | rule | found as | seeds | simulated minutes |");
+print("| mutation | rule | detected as | seeds | simulated minutes |");
 print("| --- | --- | --- | --- | --- |");
 let missed = 0;
 let foundCount = 0;
@@ -51,7 +51,8 @@ for (const mutation of chosen) {
   };
   const summary = await runSeeds(run);
   undo();
-  if (summary.failures.some(({ kind }) => kind === processEnded)) throw new Error(`${mutation.name}: does not run`);
+  if (summary.failures.some(({ kind }) => kind === processEnded))
+    throw new Error(`${mutation.name}: the mutated server does not run`);
   if (summary.failures.length > 0) foundCount++;
   else if (mutation.unseen === undefined) missed++;
   print(row(mutation, summary));

@@ -38,7 +38,8 @@ export class MutatedTree {
       const path = join(this.root, compiledPath(each));
       const text = readFileSync(path, "utf8");
       if (!originals.has(path)) originals.set(path, text);
-      if (text.split(find).length !== 2) throw new Error(`${name}: ${file} does not hold exactly once: ${find}`);
+      if (text.split(find).length !== 2)
+        throw new Error(`${name}: ${file} must contain exactly one occurrence of: ${find}`);
       writeFileSync(
         path,
         text.replace(find, () => replace),

@@ -9,8 +9,8 @@ import { watchMutations } from "./mutations-watches.js";
  */
 const leases: readonly Mutation[] = [
   {
-    name: "leases end where nobody leads",
-    rule: "only the leader ends leases",
+    name: "a non-leader expires leases",
+    rule: "only the leader expires leases",
     // The clock of who leads no longer has no ends to name, so that has to go, too.
     edits: [
       edit("state/lease/lease-clock", "demote() {", "demote() {\n        if (this.#leads)\n            return;"),
@@ -23,8 +23,8 @@ const leases: readonly Mutation[] = [
     ],
   },
   {
-    name: "no time on top at a promotion",
-    rule: "a new leader gives each lease its time and an election timeout",
+    name: "leases are not extended on promotion",
+    rule: "a new leader gives each lease its TTL plus an election timeout",
     edits: [
       edit(
         "server/leases/lease-keeper",
@@ -34,13 +34,13 @@ const leases: readonly Mutation[] = [
     ],
   },
   {
-    name: "renewals do not count",
-    rule: "a renewed lease has its whole time again",
+    name: "renewals are ignored",
+    rule: "a renewal restores the full TTL",
     edits: [edit("state/lease/lease-clock", "this.#refresh(slot, now, Math.max(0, givenAt - now));", "")],
   },
   {
-    name: "a leader renews on an old confirmation",
-    rule: "a leader that may have been replaced asks a quorum before it renews (thesis §6.4.1)",
+    name: "a leader renews on a stale quorum confirmation",
+    rule: "a leader that may have been deposed confirms its quorum before it renews (thesis §6.4.1)",
     // The quorum check ends its leadership by then, nearly always early enough.
     edits: [
       edit("server/leases/lease-keeper", "const confirmedFor = 0.5;", "const confirmedFor = 4;"),
@@ -48,8 +48,8 @@ const leases: readonly Mutation[] = [
     ],
   },
   {
-    name: "a renewal leaves a checkpoint as it is",
-    rule: "a lease that is renewed has its whole time at the next leader, too",
+    name: "a renewal does not reset the checkpoint",
+    rule: "a renewed lease keeps its full TTL on the next leader",
     edits: [
       edit(
         "state/lease/lease-clock",
@@ -59,13 +59,13 @@ const leases: readonly Mutation[] = [
     ],
   },
   {
-    name: "a renewal passes over a checkpoint that is under way",
-    rule: "what is written of a lease before its renewal counts no more after it",
+    name: "a renewal ignores an in-flight checkpoint",
+    rule: "a checkpoint written before a renewal does not apply after it",
     edits: [edit("state/lease/lease-clock", " || this.#checkpoints.isUnderWay(slot)", "")],
   },
   {
-    name: "a new leader passes over checkpoints",
-    rule: "a lease has what the last checkpoint has left of it",
+    name: "a new leader ignores checkpoints",
+    rule: "a lease's remaining TTL comes from its last checkpoint",
     edits: [
       edit(
         "state/lease/lease-clock",
@@ -76,7 +76,7 @@ const leases: readonly Mutation[] = [
   },
   {
     name: "a checkpoint rounds down",
-    rule: "a checkpoint leaves a lease no less than it has",
+    rule: "a checkpoint never records less than the remaining TTL",
     edits: [
       edit(
         "state/lease/lease-clock",
@@ -86,8 +86,8 @@ const leases: readonly Mutation[] = [
     ],
   },
   {
-    name: "a new leader renews before it knows of former checkpoints",
-    rule: "a leader has applied what former ones have written before it promises",
+    name: "a new leader renews before applying earlier checkpoints",
+    rule: "a leader applies its predecessors' entries before it renews a lease",
     edits: [
       edit(
         "server/leases/lease-keeper",
@@ -97,15 +97,15 @@ const leases: readonly Mutation[] = [
     ],
   },
   {
-    name: "a lease that is not known is taken for gone",
-    rule: "a leader may not know yet what followers have applied",
+    name: "an unknown lease is assumed to be gone",
+    rule: "a leader may lag its followers in applying a grant",
     edits: [
       edit("server/leases/lease-keeper", "return this.#doubted.isGone(leaseIdOf(low, high)) ? 0 : null;", "return 0;"),
     ],
   },
   {
     name: "revokes are not checked",
-    rule: "a lease that is gone cannot be revoked",
+    rule: "a nonexistent lease cannot be revoked",
     edits: [
       edit(
         "apply/write/lease-writer",
@@ -115,8 +115,8 @@ const leases: readonly Mutation[] = [
     ],
   },
   {
-    name: "a revoked lease's last key stays",
-    rule: "a lease's keys end with it",
+    name: "a revoked lease's last key is not deleted",
+    rule: "revoking a lease deletes all of its keys",
     edits: [
       edit(
         "apply/write/lease-writer",
@@ -127,8 +127,8 @@ const leases: readonly Mutation[] = [
     ],
   },
   {
-    name: "a key that was put without its lease stays attached",
-    rule: "a put moves its key to its own lease, or to none",
+    name: "a key overwritten without a lease stays attached",
+    rule: "a put attaches its key to the request's lease, or detaches it",
     edits: [
       edit(
         "state/lease/lease-table",
@@ -141,8 +141,8 @@ const leases: readonly Mutation[] = [
 
 const compaction: readonly Mutation[] = [
   {
-    name: "a compaction removes what it must keep",
-    rule: "the newest revision up to a compaction's stays",
+    name: "a compaction removes a revision that it must keep",
+    rule: "a key's newest revision at or before the compaction revision is kept",
     edits: [
       edit(
         "storage/mvcc/compaction",
@@ -153,7 +153,7 @@ const compaction: readonly Mutation[] = [
   },
   {
     name: "a compaction goes one revision too far",
-    rule: "what is newer than a compaction stays",
+    rule: "revisions after the compaction revision are kept",
     edits: [
       edit(
         "storage/mvcc/compaction",
@@ -163,8 +163,8 @@ const compaction: readonly Mutation[] = [
     ],
   },
   {
-    name: "the index forgets a revision that a compaction keeps",
-    rule: "the newest revision up to a compaction's stays",
+    name: "the key index drops a revision that a compaction keeps",
+    rule: "a key's newest revision at or before the compaction revision is kept",
     edits: [
       edit(
         "storage/mvcc/key-index-generations",
@@ -175,7 +175,7 @@ const compaction: readonly Mutation[] = [
   },
   {
     name: "compacted revisions are read",
-    rule: "what is compacted cannot be read",
+    rule: "compacted revisions cannot be read",
     edits: [
       edit(
         "storage/mvcc/store",
@@ -185,16 +185,16 @@ const compaction: readonly Mutation[] = [
     ],
   },
   {
-    name: "a compaction that was cut short is not resumed",
-    rule: "what is compacted is removed on every member",
+    name: "an interrupted compaction is not resumed",
+    rule: "every member removes compacted revisions",
     edits: [edit("apply/apply-thread", "        compactor.resume();\n", "")],
   },
 ];
 
 const membership: readonly Mutation[] = [
   {
-    name: "a change is applied twice",
-    rule: "a change is judged once",
+    name: "a membership change is applied twice",
+    rule: "a membership change is validated and applied once",
     edits: [
       edit(
         "apply/write/cluster-applier",
@@ -205,18 +205,18 @@ const membership: readonly Mutation[] = [
   },
   {
     name: "a removed member is stored as a voter",
-    rule: "who is removed does not count",
+    rule: "a removed member does not count toward the quorum",
     edits: [
       edit("state/membership/conf-state", "return { ...state, voters, learners };", "return { ...state, learners };"),
     ],
   },
   {
     name: "Raft still counts a removed member",
-    rule: "who is removed does not count",
+    rule: "a removed member does not count toward the quorum",
     edits: [edit("raft/conf-change", "#remove(id) {\n        this.#voters.delete(id);", "#remove(id) {")],
   },
   {
-    name: "learners count",
+    name: "learners count toward the quorum",
     rule: "learners do not vote (thesis §4.2.1)",
     edits: [
       edit(
@@ -227,7 +227,7 @@ const membership: readonly Mutation[] = [
     ],
   },
   {
-    name: "changes overlap",
+    name: "config changes overlap",
     rule: "one change at a time (thesis §4.1)",
     edits: [edit("raft/raft", "this.pendingConfIndex > this.log.applied", "false")],
   },
@@ -235,7 +235,7 @@ const membership: readonly Mutation[] = [
     name: "one half of a joint configuration decides",
     rule: "both halves must agree (thesis §4.3)",
     unseen:
-      "etcd's API changes one member at a time, so no joint configuration comes about; raft's transcripts have them",
+      "etcd's API changes one member at a time and never enters a joint configuration; raft's transcripts cover this",
     edits: [
       edit(
         "raft/quorum",
@@ -249,15 +249,15 @@ const membership: readonly Mutation[] = [
 const snapshots: readonly Mutation[] = [
   {
     name: "an older snapshot is accepted",
-    rule: "a snapshot never takes committed entries back (§7)",
+    rule: "a snapshot never discards committed entries (§7)",
     edits: [
       edit("raft/append", "if (snapshot.index <= log.committed)\n        return false;", ""),
       edit("raft/log", "if (index <= this.#committed)\n            fail(", "if (false)\n            fail("),
     ],
   },
   {
-    name: "an older snapshot is installed at the start",
-    rule: "what is installed already is not installed again",
+    name: "an older snapshot is installed at startup",
+    rule: "an installed snapshot is not installed again",
     edits: [
       edit(
         "apply/maintenance/snapshot-installer",
@@ -267,13 +267,13 @@ const snapshots: readonly Mutation[] = [
     ],
   },
   {
-    name: "the configuration of before a snapshot is kept",
+    name: "the configuration from before a snapshot is kept",
     rule: "a snapshot replaces all of the state (§7)",
     edits: [edit("raft/append", "switchToConf(raft, { confState, fresh });", "")],
   },
   {
-    name: "the state is the snapshot's before the store is",
-    rule: "a snapshot replaces all of the state at one moment",
+    name: "in-memory state switches to a snapshot before the backend does",
+    rule: "a snapshot replaces all of the state atomically",
     edits: [
       edit(
         "apply/maintenance/snapshot-installer",
@@ -283,8 +283,8 @@ const snapshots: readonly Mutation[] = [
     ],
   },
   {
-    name: "the snapshot of another entry is installed",
-    rule: "a mark's snapshot is the state at its entry",
+    name: "the snapshot for a different index is installed",
+    rule: "a mark's snapshot holds the state at the mark's index",
     edits: [
       edit(
         "apply/maintenance/snapshot-installer",
@@ -298,8 +298,8 @@ const snapshots: readonly Mutation[] = [
 /** How the store's files are written is the twin's in memory here; the real ones have tests of their own. */
 const database: readonly Mutation[] = [
   {
-    name: "the applied index is stored an entry late",
-    rule: "the applied index is stored with what it is of",
+    name: "the stored applied index lags by one entry",
+    rule: "the applied index is stored atomically with the entry's changes",
     edits: [
       edit(
         "storage/backend/memory-backend",
@@ -309,8 +309,8 @@ const database: readonly Mutation[] = [
     ],
   },
   {
-    name: "the database's checksums are not looked at",
-    rule: "damage is noticed",
+    name: "database checksums are not verified",
+    rule: "corruption is detected",
     edits: [
       edit("storage/backend/memory-backend", "if (damaged)", "if (false)"),
       edit("storage/backend/memory-backend", "if (this.#damagedSmall.get(bucket).has(text))", "if (false)"),
@@ -321,13 +321,13 @@ const database: readonly Mutation[] = [
 /** The disks are the simulation's own, so are their readers; those of the real ones have tests of their own. */
 const disks: readonly Mutation[] = [
   {
-    name: "a flipped record of the log is accepted",
-    rule: "damage is noticed",
+    name: "a WAL record with a flipped bit is accepted",
+    rule: "corruption is detected",
     edits: [edit("test/simulation/log-disk", "if (crc32c(0, bytes.subarray(headBytes)) !== crc)", "if (false)")],
   },
   {
     name: "a misdirected write is accepted",
-    rule: "damage is noticed",
+    rule: "corruption is detected",
     edits: [
       edit("test/simulation/log-disk", "=== magic && follows && isHeadAnywhere(sector, place.sector)", "=== magic"),
     ],

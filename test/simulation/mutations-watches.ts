@@ -3,12 +3,12 @@ import { edit, type Mutation } from "./mutation.js";
 
 const events: readonly Mutation[] = [
   {
-    name: "the first event is lost in catching up",
-    rule: "a watcher sees every event from its start on",
+    name: "the first event is lost during catch-up",
+    rule: "a watcher sees every event from its start revision",
     edits: [edit("apply/watch/catch-up", "if (main < watchers.minRevision(", "if (main <= watchers.minRevision(")],
   },
   {
-    name: "a held watcher loses the event that did not fit",
+    name: "a blocked watcher loses the event that did not fit",
     rule: "a watcher sees every event",
     edits: [
       edit(
@@ -19,7 +19,7 @@ const events: readonly Mutation[] = [
     ],
   },
   {
-    name: "a watcher that is held in catching up loses the next event",
+    name: "a watcher blocked during catch-up loses the next event",
     rule: "a watcher sees every event",
     edits: [
       edit(
@@ -30,7 +30,7 @@ const events: readonly Mutation[] = [
     ],
   },
   {
-    name: "a watcher that is given up in catching up begins anew",
+    name: "a watcher dropped from a catch-up restarts from revision 1",
     rule: "a watcher sees an event once",
     edits: [
       edit(
@@ -41,8 +41,8 @@ const events: readonly Mutation[] = [
     ],
   },
   {
-    name: "events of a revision in the wrong order",
-    rule: "a watcher sees events in their order",
+    name: "events within a revision are reordered",
+    rule: "a watcher sees events in order",
     edits: [
       edit(
         "apply/watch/event-batch",
@@ -59,7 +59,7 @@ const events: readonly Mutation[] = [
     ],
   },
   {
-    name: "events are repeated when a turn tells of no more",
+    name: "events are repeated when a turn reaches its delivery limit",
     rule: "a watcher sees an event once",
     edits: [
       edit(
@@ -81,13 +81,13 @@ const events: readonly Mutation[] = [
     ],
   },
   {
-    name: "watchers do not hear of a snapshot",
-    rule: "a watcher sees what a snapshot holds beyond its state",
+    name: "watchers are not notified of a snapshot",
+    rule: "a watcher sees the events that an installed snapshot adds",
     edits: [edit("apply/watch/synced-watchers", "this.#fallBehind(this.#toldRevision + 1, false);", "")],
   },
   {
-    name: "watchers join the others a revision early",
-    rule: "those behind join the others when they have all there is",
+    name: "watchers become synced one revision early",
+    rule: "an unsynced watcher becomes synced only once it has every event",
     edits: [
       edit(
         "apply/watch/catch-up",
@@ -107,27 +107,27 @@ const events: readonly Mutation[] = [
     ],
   },
   {
-    name: "progress is told to those behind",
-    rule: "progress is told after every event up to its revision",
+    name: "progress is reported to unsynced watchers",
+    rule: "a progress notification follows every event up to its revision",
     edits: [
       edit("apply/watch/watches", "progressDue(watcher) && this.#synced.has(watcher) &&", "progressDue(watcher) &&"),
     ],
   },
   {
-    name: "watchers of what is compacted are not told",
-    rule: "a watcher hears when what it wants is gone",
+    name: "watchers of compacted revisions are not canceled",
+    rule: "a watcher is notified when its revision has been compacted",
     edits: [edit("apply/watch/catch-up", "this.#refuseCompacted();", "")],
   },
 ];
 
 const leaderNeeds: readonly Mutation[] = [
   {
-    name: "calls that need a leader are taken without one",
-    rule: "hasleader: a call is refused where no leader is known",
+    name: "calls that require a leader are accepted without one",
+    rule: "hasleader: a call is rejected when no leader is known",
     edits: [edit("api/grpc/admission", "(flags & CallFlag.RequireLeader) !== 0 && core.leader === 0n", "false")],
   },
   {
-    name: "streams that need a leader stay without one",
+    name: "streams that require a leader stay open without one",
     rule: "hasleader: a stream ends after three election timeouts without a leader",
     edits: [edit("api/grpc/leader-streams", "if (this.#looks >= looksMax) {", "if (false) {")],
   },

@@ -9,7 +9,7 @@ import { stateMutations } from "./mutations-state.js";
 const raftMutations: readonly Mutation[] = [
   {
     name: "vote not persisted",
-    rule: "term and vote are durable before they count (figure 2)",
+    rule: "term and vote are durable before they take effect (figure 2)",
     edits: [
       edit(
         "server/raft/raft-loop",
@@ -20,12 +20,12 @@ const raftMutations: readonly Mutation[] = [
   },
   {
     name: "vote forgotten at a restart",
-    rule: "one vote a term, whatever happens between (figure 2)",
+    rule: "one vote per term, even across restarts (figure 2)",
     edits: [edit("raft/raft", "this.#vote = hardState?.vote ?? none;", "this.#vote = none;")],
   },
   {
     name: "vote sent before it is durable",
-    rule: "answers wait for the log (figure 2)",
+    rule: "responses wait for the WAL write (figure 2)",
     edits: [
       edit(
         "raft/election",
@@ -36,7 +36,7 @@ const raftMutations: readonly Mutation[] = [
   },
   {
     name: "acknowledge before fsync",
-    rule: "a follower acknowledges what is on its disk (§5.3)",
+    rule: "a follower acknowledges only durable entries (§5.3)",
     edits: [
       edit(
         "raft/append",
@@ -47,7 +47,7 @@ const raftMutations: readonly Mutation[] = [
   },
   {
     name: "leader counts itself before fsync",
-    rule: "a leader acknowledges itself what is on its disk (thesis §10.2.1)",
+    rule: "a leader counts itself only for durable entries (thesis §10.2.1)",
     edits: [
       edit(
         "raft/raft",
@@ -57,8 +57,8 @@ const raftMutations: readonly Mutation[] = [
     ],
   },
   {
-    name: "all is durable at once",
-    rule: "nothing counts as written before the log says so",
+    name: "writes count as durable immediately",
+    rule: "nothing counts as durable until the WAL reports it",
     edits: [
       edit(
         "server/raft/raft-loop",
@@ -78,16 +78,16 @@ const raftMutations: readonly Mutation[] = [
     edits: [edit("raft/election", "if (!mayVote || !raft.log.isUpToDate(m.index, m.logTerm)) {", "if (!mayVote) {")],
   },
   {
-    name: "votes twice a term",
-    rule: "one vote a term (§5.2)",
+    name: "votes twice in one term",
+    rule: "one vote per term (§5.2)",
     edits: [
       edit("raft/election", "if (!mayVote || ", "if ("),
       edit("raft/raft", "if (this.#vote !== none && this.#vote !== candidate) {", "if (false) {"),
     ],
   },
   {
-    name: "majority of half",
-    rule: "more than half is a quorum",
+    name: "half of the voters commit an entry",
+    rule: "a quorum is more than half of the voters",
     edits: [
       edit(
         "raft/quorum",
@@ -98,7 +98,7 @@ const raftMutations: readonly Mutation[] = [
   },
   {
     name: "elected by half",
-    rule: "more than half elects (§5.2)",
+    rule: "an election requires more than half of the voters (§5.2)",
     edits: [
       edit(
         "raft/quorum",
@@ -108,13 +108,13 @@ const raftMutations: readonly Mutation[] = [
     ],
   },
   {
-    name: "append without looking at the entry before",
-    rule: "logs match up to where an append begins (§5.3)",
+    name: "append without checking the preceding entry",
+    rule: "logs match up to the start of an append (§5.3)",
     edits: [edit("raft/append", "if (!log.matches(m.index, m.logTerm)) {", "if (m.index > log.lastIndex) {")],
   },
   {
-    name: "every append cuts the log",
-    rule: "an append replaces only what conflicts with it (figure 2)",
+    name: "every append truncates the log",
+    rule: "an append replaces only conflicting entries (figure 2)",
     edits: [
       edit(
         "raft/append",
@@ -124,7 +124,7 @@ const raftMutations: readonly Mutation[] = [
     ],
   },
   {
-    name: "committed entries are cut",
+    name: "committed entries are truncated",
     rule: "committed entries never change (§5.4)",
     edits: [
       edit(
@@ -138,8 +138,8 @@ const raftMutations: readonly Mutation[] = [
     ],
   },
   {
-    name: "heartbeats commit what a follower may not have",
-    rule: "a heartbeat's commit index is within what the follower has acknowledged (§5.3)",
+    name: "heartbeats commit entries that a follower may lack",
+    rule: "a heartbeat's commit index does not exceed the follower's match index (§5.3)",
     edits: [
       edit(
         "raft/replication",
@@ -150,7 +150,7 @@ const raftMutations: readonly Mutation[] = [
   },
   {
     name: "ReadIndex without a quorum",
-    rule: "a leader makes sure that it leads before it answers a read (thesis §6.4)",
+    rule: "a leader confirms its leadership before it serves a read (thesis §6.4)",
     edits: [
       edit(
         "raft/read-index",
@@ -160,28 +160,28 @@ const raftMutations: readonly Mutation[] = [
     ],
   },
   {
-    name: "ReadIndex before a commit of the term",
-    rule: "a new leader knows what is committed once an entry of its term is (thesis §6.4)",
+    name: "ReadIndex before a commit in the current term",
+    rule: "a new leader knows the commit index only after committing in its term (thesis §6.4)",
     edits: [edit("raft/read-index", "if (!raft.committedInTerm) {", "if (false) {")],
   },
   {
     name: "read released at any index",
-    rule: "a read is answered at its read index or later",
+    rule: "a read is served at or after its read index",
     edits: [edit("server/requests/read-index", "calls.send(index, bytes", "calls.send(0, bytes")],
   },
   {
     name: "read does not wait for apply",
-    rule: "a read is answered once its index is applied",
+    rule: "a read is served only once its index is applied",
     edits: [edit("apply/calls", "if (header.minAppliedIndex > this.#appliedIndex) {", "if (false) {")],
   },
   {
-    name: "reads of a former run are taken for this one's",
-    rule: "a read's answer belongs to the run that asked",
+    name: "ReadIndex responses from before a restart are accepted",
+    rule: "a ReadIndex response belongs to the process that requested it",
     edits: [edit("server/requests/read-index", "this.#context = options.firstContext;", "this.#context = 0;")],
   },
   {
     name: "apply before durable",
-    rule: "only entries on a member's own disk are applied there",
+    rule: "a member applies only entries that are durable on its own disk",
     edits: [
       edit(
         "raft/log",
@@ -192,7 +192,7 @@ const raftMutations: readonly Mutation[] = [
   },
   {
     name: "entries are applied again after a restart",
-    rule: "what the store holds is not applied again",
+    rule: "entries that the backend contains are not applied again",
     edits: [
       edit("server/raft/raft-node", "applied: ready.consistentIndex,", "applied: log.mark.index,"),
       edit("apply/write/applier", "this.#appliedIndex = options.backend.consistentIndex;", "this.#appliedIndex = 0;"),
@@ -201,15 +201,15 @@ const raftMutations: readonly Mutation[] = [
     ],
   },
   {
-    name: "log released beyond what is flushed",
-    rule: "the log keeps what the store may lose",
+    name: "WAL released beyond the flushed index",
+    rule: "the WAL keeps every entry that the backend may lose",
     edits: [
       edit("server/raft/raft-loop", "Math.min(apply.progress.flushedIndex, node.appliedIndex)", "node.appliedIndex"),
     ],
   },
   {
     name: "configuration not stored",
-    rule: "who votes is stored with the entry that says so (thesis §4.1)",
+    rule: "the configuration is stored with the entry that changes it (thesis §4.1)",
     edits: [
       edit(
         "apply/write/cluster-applier",
@@ -219,8 +219,8 @@ const raftMutations: readonly Mutation[] = [
     ],
   },
   {
-    name: "refused changes are in force",
-    rule: "a change that was refused when applied changes nothing",
+    name: "rejected config changes take effect",
+    rule: "a config change that is rejected when applied has no effect",
     edits: [
       edit("apply/write/cluster-applier", "nodeId: refusal === null ? change.nodeId : 0n,", "nodeId: change.nodeId,"),
       edit("server/raft/raft-node", "nodeId: accepted ? nodeId : none", "nodeId"),
@@ -228,7 +228,7 @@ const raftMutations: readonly Mutation[] = [
   },
   {
     name: "apply depends on the member",
-    rule: "equal entries change equal bytes",
+    rule: "applying an entry makes the same changes on every member",
     edits: [
       edit(
         "apply/write/applier",
@@ -238,8 +238,8 @@ const raftMutations: readonly Mutation[] = [
     ],
   },
   {
-    name: "answers go to the wrong request",
-    rule: "an answer belongs to the entry that was proposed",
+    name: "responses go to the wrong request",
+    rule: "a response belongs to the proposed entry",
     edits: [
       edit(
         "server/requests/waiters",
@@ -249,13 +249,13 @@ const raftMutations: readonly Mutation[] = [
     ],
   },
   {
-    name: "another member's entry answers",
-    rule: "an answer belongs to the entry that was proposed",
+    name: "a peer's entry completes a local request",
+    rule: "a response belongs to the proposed entry",
     edits: [edit("server/requests/request-header", "if (Math.floor(high / highOfSequence) !== prefix)", "if (false)")],
   },
   {
-    name: "an entry that comes twice is answered twice",
-    rule: "a call has one answer",
+    name: "a duplicated entry gets two responses",
+    rule: "one response per call",
     edits: [
       edit(
         "server/requests/waiters",
@@ -265,8 +265,8 @@ const raftMutations: readonly Mutation[] = [
     ],
   },
   {
-    name: "IDs go on where the log ends",
-    rule: "two runs of a member never make the same request ID",
+    name: "request IDs resume from the last one in the log",
+    rule: "a member never reuses a request ID after a restart",
     edits: [
       edit(
         "server/requests/request-id",
@@ -276,18 +276,18 @@ const raftMutations: readonly Mutation[] = [
     ],
   },
   {
-    name: "time-outs are never told",
-    rule: "every request ends",
+    name: "timeouts are never reported",
+    rule: "every request completes",
     edits: [edit("server/requests/waiters", "group.deadlineMs <= nowMs", "false")],
   },
   {
     name: "no heartbeats",
-    rule: "a leader is heard from (§5.2)",
+    rule: "a leader sends heartbeats (§5.2)",
     edits: [edit("raft/step", "broadcastHeartbeat(raft);", "")],
   },
   {
-    name: "an old leader goes on",
-    rule: "whoever hears of a newer term follows (§5.1)",
+    name: "a leader ignores higher terms",
+    rule: "a member that sees a higher term becomes a follower (§5.1)",
     edits: [
       edit(
         "raft/step",
@@ -298,7 +298,7 @@ const raftMutations: readonly Mutation[] = [
   },
   {
     name: "snapshot acknowledged before its mark is durable",
-    rule: "what is acknowledged is on the disk (§5.3, §7)",
+    rule: "acknowledged data is durable (§5.3, §7)",
     edits: [
       edit(
         "raft/append",
@@ -309,7 +309,7 @@ const raftMutations: readonly Mutation[] = [
   },
   {
     name: "snapshot installed before its mark is durable",
-    rule: "the store is never ahead of the log",
+    rule: "the backend is never ahead of the WAL",
     edits: [
       edit(
         "server/raft/raft-loop",
@@ -319,17 +319,17 @@ const raftMutations: readonly Mutation[] = [
     ],
   },
   {
-    name: "an installation that was cut short is not repeated",
-    rule: "the store holds what the log has let go",
+    name: "an interrupted installation is not repeated",
+    rule: "the backend contains everything that the WAL has released",
     edits: [edit("apply/apply-thread", "await installAtStart(", "if (false) await installAtStart(")],
   },
   {
     name: "entries are applied while a snapshot is being installed",
-    rule: "entries are applied in order, upon the snapshot (§7)",
+    rule: "entries are applied in order, after the snapshot (§7)",
     edits: [edit("apply/apply-loop", "!this.#suspended && !this.#installing &&", "!this.#suspended &&")],
   },
   {
-    name: "the key index of before the snapshot is kept",
+    name: "the key index from before a snapshot is kept",
     rule: "a snapshot replaces all of the state (§7)",
     edits: [edit("storage/mvcc/store", "this.#index.adopt(other.#index);", "")],
   },

@@ -137,7 +137,8 @@ export class Operator {
     this.#world.trace?.note(null, "change", `${change.kind}: ${error?.message ?? "done"}`);
     if (error !== null) {
       this.refused++;
-      if (!refusals.has(error.message)) this.#world.fail("etcd's refusals", `${change.kind}: ${error.message}`);
+      if (!refusals.has(error.message))
+        this.#world.fail("only etcd's errors are returned", `${change.kind}: ${error.message}`);
       return;
     }
     this.done++;

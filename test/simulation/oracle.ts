@@ -98,7 +98,7 @@ type Puts = readonly { readonly key: Uint8Array; readonly value: Uint8Array }[];
 /** The shortest TTL, in seconds. */
 const leaseTtlMin = 2;
 /** What a refused request is answered. */
-export const refused = "refused";
+export const refused = "rejected";
 
 export class Oracle {
   readonly #tracks = new Map<string, Track>();
@@ -262,7 +262,7 @@ export class Oracle {
       case "version":
         return (stored?.version ?? 0) === targetUnion.value;
       default:
-        throw new Error("oracle: compare");
+        throw new Error("oracle: unsupported comparison");
     }
   }
 
@@ -279,7 +279,7 @@ export class Oracle {
       case "requestRange":
         return this.rangeAt(textOf(request.value.key), main);
       default:
-        throw new Error("oracle: request in a transaction");
+        throw new Error("oracle: unsupported request in a transaction");
     }
   }
 }

@@ -29,7 +29,7 @@ export class SimulatedFile implements SnapshotBytes {
   }
 
   [Symbol.asyncIterator](): never {
-    fail("a simulated disk takes the store as it is");
+    fail("a simulated snapshot cannot be read as bytes");
   }
 }
 
@@ -59,7 +59,7 @@ export class SimulatedPeers implements PeerNetwork {
 
   sendSnapshot(message: Message, file: SnapshotBytes, done: (error: Error | null) => void): void {
     const { main, member } = this.#process;
-    if (!(file instanceof SimulatedFile)) fail("a file of another disk");
+    if (!(file instanceof SimulatedFile)) fail("expected a simulated snapshot file");
     member.world.checker.sent(member, message);
     let isOver = false;
     member.world.network.sendSnapshot(member, this.#wire.carrySnapshot(message), file, (delivered) =>

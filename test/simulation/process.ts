@@ -157,7 +157,7 @@ export class MemberProcess {
         this.#firstDurable = null;
         this.#core?.onDurable(token);
       },
-      onFatal: () => this.member.exit("the log's disk failed"),
+      onFatal: () => this.member.exit("WAL disk failure"),
     };
   }
 
@@ -215,7 +215,7 @@ export class MemberProcess {
     );
     member.storeRead();
     this.#applyThread.wake();
-    if (ready === null) throw new Error("apply did not tell that it is ready");
+    if (ready === null) throw new Error("the apply thread did not report that it is ready");
     return ready;
   }
 
@@ -329,7 +329,7 @@ export class MemberProcess {
         leaseCheckpointMs: world.scenario.leaseCheckpointMs ?? 0,
         nowMs: this.#nowMs,
         startMs: member.clock.wallMs(world.timeline.now),
-        fatal: (message) => world.fail("a member can go on", `${member.name}: ${message}`),
+        fatal: (message) => world.fail("no fatal errors", `${member.name}: ${message}`),
         unblocked: () => this.calls.wake(),
         wallMs: () => member.clock.wallMs(world.timeline.now),
         stateChanged: () => this.#leaderChanged(),
@@ -395,7 +395,7 @@ export class MemberProcess {
     keep: ({ snapshot }, file) => {
       const { member } = this;
       const { manner, world } = member;
-      if (!(file instanceof SimulatedFile)) throw new Error("a file of another disk");
+      if (!(file instanceof SimulatedFile)) throw new Error("expected a simulated snapshot file");
       return new Promise((resolve) => {
         this.#flusher.run(10 * manner.syncMs * (0.5 + world.diskChance.fraction()), () => {
           member.snapshots.set(snapshotPath("", snapshot!.index), file.backend);

@@ -27,4 +27,4 @@ for (const { name, scenario } of kept) {
   process.exitCode = 1;
   process.stdout.write(`${name}: ${failure.message}\n`);
 }
-process.stdout.write(`${kept.length} kept scenarios\n`);
+process.stdout.write(`${kept.length} regression scenarios`);

@@ -21,7 +21,7 @@ export async function runScenario(
   scenario: Scenario,
   traced = false,
 ): Promise<Outcome & { readonly trace: Trace | null }> {
-  if (current !== null) throw new Error("one run at a time");
+  if (current !== null) throw new Error("another scenario is already running");
   takeStrayErrors();
   const trace = traced ? new Trace() : null;
   current = new World(scenario, trace);

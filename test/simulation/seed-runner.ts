@@ -34,7 +34,7 @@ export interface SeedSummary {
 }
 
 /** A failure of the process rather than of a check. */
-export const processEnded = "process ended";
+export const processEnded = "worker exited";
 
 /** Seeds that a worker gets at a time. */
 const chunkSize = 10;
@@ -103,7 +103,7 @@ class Run {
     worker.on("exit", (code, signal) => {
       this.#workers.delete(worker);
       if (expected.length > 0 && !this.#over) {
-        this.#lost(expected, `worker ended with ${code ?? signal}`);
+        this.#lost(expected, `worker exited with ${code ?? signal}`);
         // One that cannot even begin would do no better the next time.
         if (results === 0) this.#end();
         else if (this.#next < this.#run.firstSeed + this.#run.count) this.#startWorker();

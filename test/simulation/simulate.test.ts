@@ -40,24 +40,24 @@ const simulate = async (args: readonly string[], env: NodeJS.ProcessEnv = {}): P
 
 const sizeOf = ({ faults, operations }: Scenario): number => faults.length + operations.length;
 
-test("a failure is told, shrunk, kept and drawn, and can be replayed", { timeout: 600_000 }, async () => {
+test("a failure is reported, shrunk, saved with an SVG, and can be replayed", { timeout: 600_000 }, async () => {
   const { first, count } = seeds;
   const many = await simulate(["--seeds", `${count}`, "--first", `${first}`, "--workers", "2"]);
   assert.equal(many.code, 1, many.lines.join("\n"));
   assert.match(many.lines[0]!, new RegExp(`^seeds ${first} to ${first + count - 1}, commit [0-9a-f]{7,}|unknown`));
   assert.ok(
     many.lines.some((line) => line.startsWith(`${count}/${count} seeds, 0.`) && line.includes("simulated hours")),
-    "how far it is",
+    "progress is reported",
   );
   assert.ok(many.lines.includes("shrinking"));
-  const path = many.lines.find((line) => line.startsWith("kept "))!.match(/^kept (.*)\.json and /)![1]!;
+  const path = many.lines.find((line) => line.startsWith("saved "))!.match(/^saved (.*)\.json and /)![1]!;
   const seed = Number(/\d+$/.exec(path));
   assert.equal(path, join(tree.root, ".build", "simulation", `seed-${seed}`));
   assert.ok(many.lines.some((line) => line.startsWith(`FAILED seed ${seed}: `)));
 
   const kept = JSON.parse(readFileSync(`${path}.json`, "utf8")) as Scenario;
   const whole = drawScenario(seed, shortRun);
-  assert.ok(sizeOf(kept) < sizeOf(whole), `${sizeOf(kept)} parts are left of ${sizeOf(whole)}`);
+  assert.ok(sizeOf(kept) < sizeOf(whole), `shrunk to ${sizeOf(kept)} of ${sizeOf(whole)} faults and operations`);
   const drawing = readFileSync(`${path}.svg`, "utf8");
   assert.match(drawing, /^<svg /);
   assert.ok(drawing.trimEnd().endsWith("</svg>"));
@@ -71,9 +71,9 @@ test("a failure is told, shrunk, kept and drawn, and can be replayed", { timeout
   assert.match(alone.lines[0]!, new RegExp(`^seed ${seed}, commit `));
 });
 
-test("what makes no sense is told without a stack", async () => {
+test("usage errors are reported without a stack trace", async () => {
   for (const [args, said] of [
-    [["--seeds", "none"], '--seeds is a whole number from 1 to 1000000000, not "none"'],
+    [["--seeds", "none"], '--seeds must be an integer from 1 to 1000000000, not "none"'],
     [["--nonsense"], "Unknown option '--nonsense'"],
     [["--scenario", "/nowhere.json"], "cannot use the scenario /nowhere.json"],
   ] as const) {

@@ -20,19 +20,19 @@ const seedMax = 2 ** 32 - 1;
 
 const usage = `usage: npm run simulate -- [options]
 
-Runs whole clusters on a simulated network, disk and clock, and checks what they do.
+Runs whole clusters on a simulated network, disk and clock, and checks their correctness.
 
-  (no options)       1,000 short seeds, the first one drawn by chance
-  --seeds N          so many seeds
-  --first SEED       from this one on
-  --long             an hour of simulated time each, in place of some seconds
-  --workers N        so many processes, in place of one a core
-  --scenario FILE    one scenario that was kept
-  --no-shrink        failures are kept as they are
-  --help             this text
+  (no options)       run 1,000 short seeds, starting at a random one
+  --seeds N          number of seeds to run
+  --first SEED       first seed
+  --long             simulate an hour per seed instead of a few seconds
+  --workers N        number of worker processes (default: one per core)
+  --scenario FILE    replay a saved scenario
+  --no-shrink        save failing scenarios without shrinking them
+  --help             show this help
 
-SEED=81247 npm run simulate runs that seed alone, exactly as it was (with --long, the long one).
-A failure is shrunk and drawn: .build/simulation/seed-N.json and .svg.`;
+SEED=81247 npm run simulate replays that one seed exactly (add --long for its long run).
+A failing scenario is shrunk and saved with its trace as .build/simulation/seed-N.json and .svg.`;
 
 const print = (line: string): void => void process.stdout.write(`${line}\n`);
 
@@ -55,10 +55,10 @@ function summaryLines({ done, simulatedMs, cpuMs, events, counts, happened, fail
       .map(([name, value]) => `${value} ${name}`)
       .join(", ");
   return [
-    `${done} seeds, ${hours} simulated hours, ${perSeed} ms CPU a seed, ${events} events`,
+    `${done} seeds, ${hours} simulated hours, ${perSeed} ms CPU per seed, ${events} events`,
     counted(counts),
     `faults: ${counted(happened)}`,
-    failures.length === 0 ? "all hold" : `FAILED: ${failures.map(({ seed }) => seed).join(", ")}`,
+    failures.length === 0 ? "all passed" : `FAILED: ${failures.map(({ seed }) => seed).join(", ")}`,
   ];
 }
 
@@ -88,7 +88,7 @@ async function keep(scenario: Scenario, name: string): Promise<void> {
   const path = join(outDir, name);
   writeFileSync(`${path}.json`, `${JSON.stringify(scenario, null, 2)}\n`);
   writeFileSync(`${path}.svg`, drawSvg(scenario, trace!));
-  print(`kept ${path}.json and ${path}.svg`);
+  print(`saved ${path}.json and ${path}.svg`);
 }
 
 function sizeOf({ members, durationMs, ...lists }: Scenario): string {
@@ -104,7 +104,7 @@ async function runOne(scenario: Scenario, mayShrink: boolean): Promise<boolean> 
   const { failure, simulatedMs, events, counts } = await runScenario(scenario);
   print(`${(simulatedMs / 1000).toFixed(1)} simulated seconds, ${events} events, ${JSON.stringify(counts)}`);
   if (failure === null) {
-    print(`seed ${scenario.seed} holds`);
+    print(`seed ${scenario.seed} passed`);
     return true;
   }
   print(`FAILED seed ${scenario.seed}: ${failure.message}`);
@@ -140,7 +140,7 @@ class UsageError extends Error {}
 function wholeNumber(name: string, text: string, lo: number, hi: number): number {
   const value = Number(text);
   if (text.trim() === "" || !Number.isInteger(value) || value < lo || value > hi)
-    throw new UsageError(`${name} is a whole number from ${lo} to ${hi}, not "${text}"`);
+    throw new UsageError(`${name} must be an integer from ${lo} to ${hi}, not "${text}"`);
   return value;
 }
 
@@ -183,7 +183,7 @@ function readScenario(path: string): Scenario {
   try {
     const scenario = JSON.parse(readFileSync(path, "utf8")) as Partial<Scenario>;
     for (const field of ["seed", "members", "durationMs", "faults", "operations", "weather", "limits"] as const) {
-      if (scenario[field] === undefined) throw new Error(`it has no "${field}"`);
+      if (scenario[field] === undefined) throw new Error(`missing field "${field}"`);
     }
     // The fields that a run begins with are there; it says itself what it cannot do.
     return scenario as Scenario;

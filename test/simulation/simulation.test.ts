@@ -9,7 +9,7 @@ import { runSeeds, type SeedSummary } from "./seed-runner.js";
 
 const seeds = Number(process.env["SIMULATION_SEEDS"] ?? 1000);
 
-test(`${seeds} seeds hold`, async (t) => {
+test(`${seeds} seeds pass`, async (t) => {
   const { failures, simulatedMs, done, happened } = await runSeeds({
     firstSeed: 1,
     count: seeds,
@@ -26,16 +26,16 @@ test(`${seeds} seeds hold`, async (t) => {
     assert.deepEqual(
       happenings.filter((what) => (happened[what] ?? 0) === 0),
       [],
-      "faults that never happened",
+      "faults that never took effect",
     );
 });
 
-test("scenarios that once failed hold", async () => {
+test("regression scenarios pass", async () => {
   const file = fileURLToPath(new URL("regressions.js", import.meta.url));
   await promisify(execFile)(process.execPath, [file]);
 });
 
-test("a seed is the same whenever it runs", async () => {
+test("a seed's run is deterministic", async () => {
   const run = (): Promise<SeedSummary> => runSeeds({ firstSeed: 7001, count: 5, isLong: false, workers: 1 });
   const [first, second] = [await run(), await run()];
   const facts = ({ simulatedMs, events, counts }: SeedSummary): unknown => ({ simulatedMs, events, counts });

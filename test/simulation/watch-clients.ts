@@ -177,22 +177,22 @@ class WatchClient {
     const revision = response.header?.revision ?? 0;
     if (response.created) return this.#wasCreated(response, revision, from);
     if (response.canceled) return this.#wasCancelled(response, from);
-    if (!this.#created) this.#fail(from, "a response before the answer to the creation");
+    if (!this.#created) this.#fail(from, "received a response before the creation response");
     if (response.watchId !== this.#watchId && response.watchId !== noWatchId)
-      this.#fail(from, `a response of watch ${response.watchId}`);
+      this.#fail(from, `received a response for watch ${response.watchId}`);
     if (response.events.length === 0) return this.#progress(revision, from);
     for (const event of response.events) this.#event(event, from);
     const last = response.events.at(-1)!.kv!.modRevision;
     if (response.fragment) return;
-    if (this.#missing()?.revision === last) this.#fail(from, "half a revision");
+    if (this.#missing()?.revision === last) this.#fail(from, "received an incomplete revision");
     this.#next = last + 1;
   }
 
   #wasCreated(response: WatchResponse, revision: number, from: string): void {
-    if (response.canceled) this.#fail(from, `creation refused: ${response.cancelReason}`);
+    if (response.canceled) this.#fail(from, `creation rejected: ${response.cancelReason}`);
     this.#created = true;
     this.#watchId = response.watchId;
-    if (this.#life.watchId !== 0 && response.watchId !== BigInt(this.#life.watchId)) this.#fail(from, "another ID");
+    if (this.#life.watchId !== 0 && response.watchId !== BigInt(this.#life.watchId)) this.#fail(from, "wrong watch ID");
     if (this.#next === 0) this.#next = revision + 1;
   }
 
@@ -200,7 +200,7 @@ class WatchClient {
     if (this.#cancelled) return;
     const { oracle } = this.#world.checker;
     if (compactRevision === 0 || compactRevision > oracle.compactRevision || this.#next > compactRevision)
-      this.#fail(from, `cancelled at ${this.#next}, compacted to ${compactRevision}`);
+      this.#fail(from, `canceled at ${this.#next}, compacted to ${compactRevision}`);
     // What is gone is gone: it goes on with what there is, on a new stream.
     this.#next = compactRevision + 1;
     this.#stream?.close();

@@ -155,7 +155,7 @@ export class World {
   /** A message was taken by a member, or not. */
   received(member: SimulatedMember, message: Message, result: StepResult): void {
     if (!harmless.has(result))
-      this.fail("honest messages are taken", `${member.name}: ${result} for type ${message.type}`);
+      this.fail("valid messages are accepted", `${member.name}: ${result} for type ${message.type}`);
   }
 
   /** Runs to the end. Nothing else may happen in this process meanwhile. */
@@ -231,14 +231,14 @@ export class World {
 
   async #expect(kind: string, withinMs: number, done: () => boolean): Promise<void> {
     if (done() || (await this.#until(this.timeline.now + withinMs, done))) return;
-    this.fail(kind, `not within ${withinMs} ms after everything has healed: ${this.#describe()}`);
+    this.fail(kind, `not reached within ${withinMs} ms after all faults healed: ${this.#describe()}`);
   }
 
   #describe(): string {
     const watches = this.watchClients.describe();
     const members = this.members
       .map(({ name, process, refused, up }) => {
-        if (refused) return `${name} refused`;
+        if (refused) return `${name} corrupt`;
         if (process === null || !up) return `${name} down`;
         const { term, commitIndex, leader } = process.core!;
         const open = `${process.openCalls} calls open`;

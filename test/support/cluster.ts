@@ -100,7 +100,7 @@ export class ClusterMember {
         (given) => ((answer = given), true),
         () => false,
       );
-    await until(isAnswered, `${this.name} answers ${path} ${JSON.stringify(request)}`);
+    await until(isAnswered, `${this.name} responds to ${path} ${JSON.stringify(request)}`);
     return answer;
   }
 
@@ -250,7 +250,7 @@ export class Cluster {
       const ids = said.map((status) => String((status?.["header"] as JsonObject | undefined)?.["member_id"]));
       leader = leaders.size === 1 ? running[ids.indexOf([...leaders][0]!)] : undefined;
       return leader !== undefined;
-    }, "all members know one leader");
+    }, "all members agree on a leader");
     return leader!;
   }
 
@@ -265,7 +265,7 @@ export class Cluster {
       });
       return false;
     };
-    await until(leads, `${to.name} leads`);
+    await until(leads, `${to.name} is leader`);
   }
 
   /** HashKV of each member at `revision`, once all have applied it. */

@@ -150,7 +150,7 @@ const go = async (args: readonly string[], cwd: string): Promise<void> => {
     child.once("error", reject);
     child.once("close", resolve);
   });
-  if (code !== 0) throw new Error(`go ${args.join(" ")} ended with ${String(code)}`);
+  if (code !== 0) throw new Error(`go ${args.join(" ")} exited with ${String(code)}`);
 };
 
 /** Renames are atomic within the cache folder: a reader sees no program or a whole one. */
@@ -279,7 +279,7 @@ export const apiserverTests = (part: "storage" | "factory"): Promise<string | nu
 const edit = async (path: string, ...changes: readonly (readonly [string, string])[]): Promise<void> => {
   let text = await readFile(path, "utf8");
   for (const [from, to] of changes) {
-    if (text.split(from).length !== 2) throw new Error(`${path} does not have this once: ${from}`);
+    if (text.split(from).length !== 2) throw new Error(`${path} must contain exactly one occurrence of: ${from}`);
     text = text.replace(from, to);
   }
   await writeFile(path, text);

@@ -169,7 +169,7 @@ export class GrpcClient {
       const onSessionError = (error: Error): void => fail(error);
       const guard = setTimeout(() => {
         stream.close(http2.constants.NGHTTP2_CANCEL);
-        fail(new Error(`${call.path}: no answer within ${call.guardMs ?? hangMs} ms`));
+        fail(new Error(`${call.path}: no response within ${call.guardMs ?? hangMs} ms`));
       }, call.guardMs ?? hangMs);
       const settle = (): void => {
         clearTimeout(guard);
@@ -207,7 +207,7 @@ export class GrpcClient {
       stream.on("error", () => {});
       stream.once("close", () => {
         settle();
-        if (session.destroyed && !gathering.hasHeaders) reject(new Error("connection closed before an answer"));
+        if (session.destroyed && !gathering.hasHeaders) reject(new Error("connection closed before a response"));
         else resolve(gathering.finish(stream.rstCode ?? 0));
       });
       sendBody(stream, call.body, 0);

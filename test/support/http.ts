@@ -134,14 +134,16 @@ export class HttpClient {
         settle(false);
         reject(error);
       };
-      const guard = setTimeout(() => fail(new Error(`${request.path}: no answer within ${hangMs} ms`)), hangMs);
+      const guard = setTimeout(() => fail(new Error(`${request.path}: no response within ${hangMs} ms`)), hangMs);
       socket.on("data", (chunk) => {
         chunks.push(chunk);
         check(false);
       });
       const onClosed = (): void => {
         if (check(true)) return;
-        fail(chunks.length === 0 ? new ClosedBeforeAnswer() : new Error("connection closed in the midst of an answer"));
+        fail(
+          chunks.length === 0 ? new ClosedBeforeAnswer() : new Error("connection closed in the middle of a response"),
+        );
       };
       socket.once("error", onClosed);
       socket.once("close", onClosed);
@@ -152,6 +154,6 @@ export class HttpClient {
 
 class ClosedBeforeAnswer extends Error {
   constructor() {
-    super("connection closed before an answer");
+    super("connection closed before a response");
   }
 }

@@ -86,7 +86,7 @@ export class LineStream {
 
   #until(holds: () => boolean): Promise<void> {
     return new Promise((resolve, reject) => {
-      const guard = setTimeout(() => reject(new Error("nothing came in time")), hangMs);
+      const guard = setTimeout(() => reject(new Error("timed out waiting for the response")), hangMs);
       this.#wake = () => {
         if (!holds()) return;
         clearTimeout(guard);

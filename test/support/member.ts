@@ -277,7 +277,7 @@ export class Member {
     }, hangMs);
     const exit = await this.exited;
     clearTimeout(timer);
-    if (hung) throw new Error(`SIGTERM did not end the process within ${hangMs} ms`);
+    if (hung) throw new Error(`the process did not exit within ${hangMs} ms of SIGTERM`);
     return exit;
   }
 
@@ -288,7 +288,7 @@ export class Member {
   async stopWhole(triesLeft = 5): Promise<void> {
     await this.stop();
     if (this.#lines.some((line) => line.includes("closed etcd server"))) return;
-    if (triesLeft === 0) throw new Error("each stop was cut off");
+    if (triesLeft === 0) throw new Error("no shutdown ran to completion");
     const again = new Member(this.options, this.#args);
     await again.ready();
     await again.stopWhole(triesLeft - 1);
@@ -317,7 +317,7 @@ export class Member {
 
   #endedWithout(text: string): Error {
     const tail = this.#lines.slice(-15).join("\n");
-    const state = this.#exit === null ? "still runs" : `ended (${this.#exit.code ?? this.#exit.signal})`;
-    return new Error(`${this.options.command.join(" ")} ${state} without: ${text}\n${tail}`);
+    const state = this.#exit === null ? "is still running" : `exited (${this.#exit.code ?? this.#exit.signal})`;
+    return new Error(`${this.options.command.join(" ")} ${state} without logging: ${text}\n${tail}`);
   }
 }

@@ -58,7 +58,7 @@ export class Prng {
   /** One of `items`, all equally likely. */
   pick<T>(items: readonly [T, ...T[]] | readonly T[]): T {
     const item = items[this.below(items.length)];
-    if (item === undefined) throw new Error("pick from nothing");
+    if (item === undefined) throw new Error("cannot pick from an empty list");
     return item;
   }
 
@@ -85,7 +85,8 @@ export class Prng {
 const seedFrom = (given: string): number => {
   if (given === "new") return Math.floor(Math.random() * 2 ** 32);
   const seed = Number(given);
-  if (!Number.isSafeInteger(seed) || seed < 0) throw new Error(`SEED=${given} is neither a whole number nor "new"`);
+  if (!Number.isSafeInteger(seed) || seed < 0)
+    throw new Error(`SEED=${given} is neither a non-negative integer nor "new"`);
   return seed;
 };
 

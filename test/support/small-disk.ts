@@ -54,7 +54,7 @@ export class StandingDisk {
     const made = spawnSync("sh", ["-c", script, path, image], { encoding: "utf8" });
     if (made.status === 0) return new StandingDisk(path);
     spawnSync("umount", [path]);
-    return `cannot mount an ext4 in a file: ${made.error?.message ?? made.stderr.trim()}`;
+    return `cannot mount an ext4 image: ${made.error?.message ?? made.stderr.trim()}`;
   }
 
   stand(): void {

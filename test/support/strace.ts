@@ -68,7 +68,7 @@ export class TracedMember {
 
   /** Returns once `holds`; the trace is a file, and no event tells that it has grown. */
   until(holds: () => boolean): Promise<void> {
-    return until(holds, "what the trace is to show");
+    return until(holds, "the expected system calls appear in the trace");
   }
 
   /** kill -9 of the member itself: strace takes no signals. */

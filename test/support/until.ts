@@ -15,6 +15,6 @@ const pollMs = 20;
 export const until = async (holds: () => boolean | Promise<boolean>, what: string | (() => string)): Promise<void> => {
   for (const end = performance.now() + hangMs; !(await holds()); await delay(pollMs)) {
     if (performance.now() > end)
-      throw new Error(`not within ${hangMs / 1000} s: ${typeof what === "string" ? what : what()}`);
+      throw new Error(`timed out after ${hangMs / 1000} s: ${typeof what === "string" ? what : what()}`);
   }
 };

@@ -26,7 +26,7 @@ export function importFindings(tree: Tree, table: Table): string[] {
       if (why !== undefined) findings.push(`${path}: ${specifier}: ${why}`);
     }
     if (path.startsWith("src/") && folderOf(path, table) === undefined)
-      findings.push(`${path}: its folder is not in the import table`);
+      findings.push(`${path}: its directory is not in the import table`);
   }
   return findings;
 }
@@ -35,25 +35,28 @@ function packageFinding(path: string, specifier: string, table: Table): string |
   const folder = path.startsWith("src/") ? folderOf(path, table) : undefined;
   if (folder === undefined) return undefined;
   const { packages = [], pure = false } = table[folder]!;
-  if (specifier.startsWith("node:")) return pure && !isTest(path) ? `${folder} does no I/O` : undefined;
-  return packages.includes(packageOf(specifier)) ? undefined : `not a package of ${folder}`;
+  if (specifier.startsWith("node:")) return pure && !isTest(path) ? `${folder} must not do I/O` : undefined;
+  return packages.includes(packageOf(specifier)) ? undefined : `not an allowed package for ${folder}`;
 }
 
 function fileFinding(path: string, target: string, table: Table): string | undefined {
   const from = path.startsWith("src/") ? folderOf(path, table) : undefined;
   const top = target.slice(0, target.indexOf("/"));
   if (top !== "src") {
-    if (path.startsWith("src/") || (top !== path.slice(0, path.indexOf("/")) && top !== "test")) return "not from here";
-    return top === "test" && path.startsWith("scripts/") ? "not from here" : undefined;
+    if (path.startsWith("src/") || (top !== path.slice(0, path.indexOf("/")) && top !== "test"))
+      return "cannot be imported from here";
+    return top === "test" && path.startsWith("scripts/") ? "cannot be imported from here" : undefined;
   }
   const to = folderOf(target, table);
-  if (to === undefined) return "its folder is not in the import table";
+  if (to === undefined) return "its directory is not in the import table";
   if (from === to || allowedInside.has(`${path} → ${target}`)) return undefined;
   // From outside src/, the index.ts of a part such as api/http/ will do, and what is there for tests.
   if (from === undefined)
-    return /\/index\.ts$|\.test-support\.ts$/.test(target) ? undefined : "only an index.js is for others";
+    return /\/index\.ts$|\.test-support\.ts$/.test(target)
+      ? undefined
+      : "only an index.js may be imported from outside";
   const isForTests = isTest(path) && target.endsWith(".test-support.ts");
-  if (target !== `src/${to}/index.ts` && !isForTests) return `only src/${to}/index.js is for others`;
+  if (target !== `src/${to}/index.ts` && !isForTests) return `only src/${to}/index.js may be imported from outside`;
   if (to === "platform/base" || table[from]!.folders.includes(to)) return undefined;
   return `${from} may not import ${to}`;
 }
@@ -73,13 +76,15 @@ export function roomFindings(tree: Tree, order: Readonly<Record<string, readonly
     const rooms = order[folder]!;
     const from = roomOf(path, folder);
     if (from === "") continue;
-    if (!rooms.includes(from)) findings.push(`${path}: its room is not in the order of ${folder}/`);
+    if (!rooms.includes(from)) findings.push(`${path}: its layer is not in the layer order of ${folder}/`);
     for (const { specifier } of importsOf(text)) {
       const target = targetOf(path, specifier);
       if (target === undefined || !target.startsWith(`src/${folder}/`)) continue;
       const to = roomOf(target, folder);
       if (to === "" || rooms.indexOf(to) > rooms.indexOf(from))
-        findings.push(`${path}: ${specifier}: ${from}/ stands below ${to === "" ? `the top of ${folder}` : to}/`);
+        findings.push(
+          `${path}: ${specifier}: ${from}/ is a lower layer than ${to === "" ? `the top of ${folder}` : to}/`,
+        );
     }
   }
   return findings;
@@ -131,5 +136,5 @@ export function cycleFindings(tree: Tree, table: Table): string[] {
   }
   const between = (what: string, cycle: string | undefined): string[] =>
     cycle === undefined ? [] : [`cycle between ${what}: ${cycle}`];
-  return [...between("folders", cycleIn(folders)), ...between("files", cycleIn(files))];
+  return [...between("directories", cycleIn(folders)), ...between("files", cycleIn(files))];
 }

@@ -7,7 +7,16 @@ const tables = /^src\/(platform\/config\/options|platform\/metrics\/definitions|
 
 const topLevel = new Set([
   ...["src", "test", "bench", "scripts", "native", "docs"],
-  ...["package.json", "package-lock.json", "tsconfig.json", "README.md", "CHANGELOG.md", "LICENSE", "CONTRIBUTING.md", "SECURITY.md"],
+  ...[
+    "package.json",
+    "package-lock.json",
+    "tsconfig.json",
+    "README.md",
+    "CHANGELOG.md",
+    "LICENSE",
+    "CONTRIBUTING.md",
+    "SECURITY.md",
+  ],
 ]);
 
 const isSource = (path: string): boolean => /^src\/.*\.ts$/.test(path);
@@ -30,19 +39,19 @@ export function openingFindings(tree: Tree): string[] {
     ...each(
       tree,
       (path) => isSource(path) && !isTest(path) && !tables.test(path),
-      (_, text) => (text.startsWith("/**") ? [] : ["does not open with a doc comment"]),
+      (_, text) => (text.startsWith("/**") ? [] : ["does not start with a doc comment"]),
     ),
     ...each(
       tree,
       (path) => /^native\/.*\/src\/.*\.rs$/.test(path),
-      (_, text) => (text.startsWith("//!") ? [] : ["does not open with a //! comment"]),
+      (_, text) => (text.startsWith("//!") ? [] : ["does not start with a //! comment"]),
     ),
   ];
 }
 
 const banned: readonly (readonly [RegExp, string])[] = [
   [/(?<=^[ \t]*)@\w+/gm, "decorator"],
-  [/^export\s+\*\s+from\b(?!\s+"\.\/gen\/)/gm, "re-export of everything"],
+  [/^export\s+\*\s+from\b(?!\s+"\.\/gen\/)/gm, "wildcard re-export"],
 ];
 
 /**
@@ -81,7 +90,10 @@ export function assertionFindings(tree: Tree): string[] {
     (_, text) =>
       [...codeOnly(text).matchAll(/(?<![.#\w])assert\([^;]*;/g)]
         .filter(([assertion]) => comparison.test(assertion))
-        .map(({ index }) => `line ${text.slice(0, index).split("\n").length}: compares, and shows no values`),
+        .map(
+          ({ index }) =>
+            `line ${text.slice(0, index).split("\n").length}: the assertion compares values without reporting them`,
+        ),
   );
 }
 
@@ -103,9 +115,9 @@ export function machineFindings(tree: Tree): string[] {
     tree,
     () => true,
     (path, text) => [
-      ...(machinePaths.test(text) ? [`the path ${machinePaths.exec(text)![0]}… of one machine`] : []),
+      ...(machinePaths.test(text) ? [`machine-specific path ${machinePaths.exec(text)![0]}…`] : []),
       ...(path === "package-lock.json" && /"resolved": "(?!https:\/\/registry\.npmjs\.org\/)/.test(text)
-        ? ["an address other than the public registry's"]
+        ? ["a package URL outside the public npm registry"]
         : []),
     ],
   );
@@ -118,7 +130,7 @@ export function todoFindings(tree: Tree): string[] {
     (path) => isCode(path) || path.endsWith(".rs"),
     (path, text) =>
       !path.startsWith("test/tidy") && /\b(?:TODO|FIXME|XXX)\b(?![^\n]*#\d)/.test(text)
-        ? ["a TODO without its issue"]
+        ? ["a TODO without an issue number"]
         : [],
   );
 }
@@ -128,7 +140,7 @@ export function layoutFindings(tree: Tree): string[] {
   const tops = new Set([...tree.keys()].map((path) => path.split("/")[0]!));
   return [...tops]
     .filter((top) => !top.startsWith(".") && !topLevel.has(top))
-    .map((top) => `${top}: not in the layout`);
+    .map((top) => `${top}: not an allowed top-level entry`);
 }
 
 /** Versions are pinned exactly; an upgrade is its own commit. */
@@ -138,7 +150,7 @@ export function pinFindings(tree: Tree): string[] {
   return groups.flatMap((group) =>
     Object.entries(manifest[group] ?? {})
       .filter(([, version]) => !/^\d+\.\d+\.\d+(-[\w.]+)?$/.test(version))
-      .map(([name, version]) => `package.json: ${name} is ${version}, not one version`),
+      .map(([name, version]) => `package.json: ${name} is ${version}, not an exact version`),
   );
 }
 
@@ -161,8 +173,8 @@ export function optionFindings(tree: Tree, table: Readonly<Record<string, Option
   return Object.entries(table).flatMap(([name, { noEffect }]) => {
     const property = name.replace(/-([a-z0-9])/g, (_, letter: string) => letter.toUpperCase());
     const isRead = new RegExp(`\\b${property}\\b`).test(code);
-    if (noEffect !== undefined && isRead) return [`${name} says it has no effect, and is read`];
-    return !isRead && noEffect === undefined ? [`${name} is read by nothing and does not say so`] : [];
+    if (noEffect !== undefined && isRead) return [`${name} is marked noEffect but is read`];
+    return !isRead && noEffect === undefined ? [`${name} is never read but is not marked noEffect`] : [];
   });
 }
 
@@ -189,7 +201,7 @@ export function namedCodeFindings(tree: Tree): string[] {
     (path) => /^docs\/.*\.md$/.test(path),
     (_, text) => {
       const named = [...text.matchAll(/`([^`\n]+)`/g)].map(([, span]) => span!);
-      return named.filter((span) => !isThere(span)).map((span) => `names ${span}, which is not there`);
+      return named.filter((span) => !isThere(span)).map((span) => `names ${span}, which does not exist`);
     },
   );
 }

@@ -10,13 +10,13 @@ function terminal(answer: string, isTTY: boolean): { input: PassThrough; output:
   return { input, output, said: () => String(output.read() ?? "") };
 }
 
-test("an empty cluster is loaded without a word", async () => {
+test("loads an empty cluster without prompting", async () => {
   const quiet = terminal("", false);
   assert.equal(await mayLoad(0, false, quiet), true);
   assert.equal(quiet.said(), "");
 });
 
-test("a cluster in use needs a yes", async () => {
+test("requires confirmation for a cluster that holds other data", async () => {
   for (const [answer, agreed] of [
     ["y\n", true],
     ["YES\n", true],
@@ -25,11 +25,11 @@ test("a cluster in use needs a yes", async () => {
   ] as const) {
     const asked = terminal(answer, true);
     assert.equal(await mayLoad(1234, false, asked), agreed, answer);
-    assert.match(asked.said(), /holds 1,234 keys.*Go on\?/s);
+    assert.match(asked.said(), /holds 1,234 keys.*Continue\?/s);
   }
 });
 
-test("without anybody to ask it needs --yes, and is warned of all the same", async () => {
+test("requires --yes without a terminal, and still prints the warning", async () => {
   await assert.rejects(mayLoad(1, false, terminal("y\n", false)), /--yes/);
   const agreed = terminal("", false);
   assert.equal(await mayLoad(1, true, agreed), true);

@@ -15,15 +15,15 @@ export async function mayLoad(
 ): Promise<boolean> {
   if (otherKeys === 0) return true;
   output.write(
-    `This cluster holds ${otherKeys.toLocaleString("en-US")} keys that are not the bench's.\n` +
-      "The load will slow down whoever uses it, and its history stays in the database until the next compaction.\n",
+    `This cluster holds ${otherKeys.toLocaleString("en-US")} keys that the benchmark did not write.\n` +
+      "The load will slow down its other clients, and the benchmark's history stays in the database until the next compaction.\n",
   );
   if (isAgreed) return true;
-  if (input.isTTY !== true) throw new Error("a cluster in use is only loaded with --yes");
+  if (input.isTTY !== true) throw new Error("--yes is required to load a cluster that holds other data");
   // Without a terminal of its own, so that Ctrl-C ends the program here as anywhere.
   const lines = createInterface({ input, output, terminal: false });
   try {
-    return /^y(es)?$/i.test((await lines.question("Go on? [y/N] ")).trim());
+    return /^y(es)?$/i.test((await lines.question("Continue? [y/N] ")).trim());
   } finally {
     lines.close();
   }

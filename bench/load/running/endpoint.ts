@@ -12,7 +12,7 @@ export interface Endpoint {
 
 /** Host and port of `host:port` or `http://host:port`; throws on anything else. */
 export function readEndpoint(text: string): { readonly host: string; readonly port: number } {
-  if (/^https:/i.test(text)) throw new Error(`${text}: the load generator does not speak TLS`);
+  if (/^https:/i.test(text)) throw new Error(`${text}: the load generator does not support TLS`);
   const [, host, digits] = /^(?:http:\/\/)?(\[[0-9a-fA-F:.]+\]|[^/:\s]+):(\d+)\/?$/i.exec(text) ?? [];
   const port = Number(digits);
   if (host === undefined || port < 1 || port > 65_535) throw new Error(`--endpoints: "${text}" is not host:port`);

@@ -40,10 +40,11 @@ export async function loadRunning(options: BenchOptions): Promise<boolean> {
 /** Those whose places are among the endpoints. */
 function choose(cluster: RunningCluster, only: readonly string[]): Scenario[] {
   const names = clusterScenarios.map(({ name }) => name);
-  for (const name of only) if (!names.includes(name)) throw new Error(`--only: ${name} is none of ${names.join(", ")}`);
+  for (const name of only)
+    if (!names.includes(name)) throw new Error(`--only: unknown name ${name}; expected one of ${names.join(", ")}`);
   const chosen = clusterScenarios.filter(({ name }) => only.length === 0 || only.includes(name));
   for (const { title, place } of chosen) {
-    if (!cluster.has(place)) console.log(`left out, as none of the endpoints is a ${place}: ${title}`);
+    if (!cluster.has(place)) console.log(`skipped because no endpoint is a ${place}: ${title}`);
   }
   return chosen.filter(({ place }) => cluster.has(place));
 }
@@ -68,7 +69,7 @@ async function measureAll(
     await cluster.put(`${prefix}000000000000`, new Uint8Array(options.valueBytes).fill(97));
     for (const scenario of chosen) {
       if (cluster.members.some(isNearlyFull)) {
-        console.log("The database has reached 60 % of its quota: no further load.");
+        console.log("The database has reached 60 % of its quota; stopping the load.");
         break;
       }
       console.error(`bench: ${scenario.title}`);
@@ -91,9 +92,9 @@ async function clean(cluster: RunningCluster, keys: number): Promise<void> {
     await cluster.clean(keys);
     // Where others keep a history, it is theirs to end.
     if (cluster.isAlone) await cluster.call("KV/Compact", { revision: String(await cluster.revision()) });
-    console.error(`bench: all keys below ${prefix} are deleted`);
+    console.error(`bench: deleted all keys under ${prefix}`);
   } catch (error) {
-    console.error(`bench: keys are left (${(error as Error).message}): etcdctl del --prefix ${prefix}`);
+    console.error(`bench: failed to delete the keys (${(error as Error).message}); run etcdctl del --prefix ${prefix}`);
     process.exitCode = 1;
   }
 }

@@ -10,7 +10,7 @@ export class Interruption {
   signal: NodeJS.Signals | null = null;
   readonly #onSignal = (signal: NodeJS.Signals): void => {
     // npm passes on what the terminal has sent already: the second one is no second wish.
-    if (this.signal === null) process.stderr.write(`\nbench: ${signal}: the load ends, what was written is deleted\n`);
+    if (this.signal === null) process.stderr.write(`\nbench: ${signal}: stopping the load and deleting its keys\n`);
     this.signal ??= signal;
     rmSync(this.whileFile, { force: true });
   };

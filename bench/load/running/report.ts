@@ -21,11 +21,11 @@ export function memberTable(members: readonly RunningMember[]): string {
     isLeader ? "leader" : "follower",
     number(dbBytes / 2 ** 20, 0),
   ];
-  return table([["member", "version", "", "database, MiB"], ...members.map(row)]);
+  return table([["member", "version", "role", "database, MiB"], ...members.map(row)]);
 }
 
 function resultTable(measured: readonly Measured[]): string {
-  const head = ["", "req/s", "mean ms", "p50", "p99", "failed", "fsync p99 ms", "CPU of each member"];
+  const head = ["scenario", "req/s", "mean ms", "p50 ms", "p99 ms", "failed", "fsync p99 ms", "cores per member"];
   const row = ({ scenario, result, readings }: Measured): string[] => {
     const { mean, p50, p99 } = latencyOf(result.latency!);
     const fsyncs = readings.map((reading) => quantile(reading.fsyncs, 0.99) * 1000);
@@ -48,7 +48,7 @@ function budgetTable(budgets: readonly Budget[]): string {
     `${max} ${unit}`.trim(),
     met ? "met" : "not met",
   ];
-  return table([["budget", "here", "at most", ""], ...budgets.map(row)]);
+  return table([["budget", "measured", "limit", "status"], ...budgets.map(row)]);
 }
 
 const partsText = ({ parts }: Finding, say: (value: number) => string): string =>
@@ -69,7 +69,7 @@ export function reportRun(cluster: RunningCluster, measured: readonly Measured[]
   const latency = single && latencyLimit(single.readings, latencyOf(single.result.latency!).mean);
   if (latency) {
     const parts = partsText(latency, (ms) => `${ms.toFixed(2)} ms`);
-    console.log(`A put by itself waits most for the ${latency.limit}: ${parts}.`);
+    console.log(`The latency of a single put is dominated by the ${latency.limit}: ${parts}.`);
   }
   const many = of("put-100x10");
   const rate =
@@ -80,7 +80,7 @@ export function reportRun(cluster: RunningCluster, measured: readonly Measured[]
     });
   if (rate) {
     const parts = partsText(rate, (share) => `${(100 * share).toFixed(0)} % busy`);
-    console.log(`Puts a second are limited by the ${rate.limit}: ${parts}.`);
+    console.log(`Put throughput is limited by the ${rate.limit}: ${parts}.`);
   }
   const scenarios = measured.map(({ scenario, result, readings }) => ({
     name: scenario.name,

@@ -58,10 +58,10 @@ export class RunningCluster extends Subject {
     const answers = await Promise.all(this.#endpoints.map(readStatus));
     this.members = answers.map(({ member }) => member);
     if (new Set(answers.map(({ clusterId }) => clusterId)).size > 1) {
-      throw new Error("--endpoints: these are members of different clusters");
+      throw new Error("--endpoints: the endpoints belong to different clusters");
     }
     if (new Set(this.members.map(({ id }) => id)).size < this.members.length) {
-      throw new Error("--endpoints: two of these are one member");
+      throw new Error("--endpoints: two endpoints refer to the same member");
     }
   }
 
@@ -73,7 +73,7 @@ export class RunningCluster extends Subject {
     await this.refresh();
     const { members } = this;
     const loaded = place === "all" ? members : members.filter(({ isLeader }) => isLeader === (place === "leader"));
-    if (loaded.length === 0) throw new Error(`none of the endpoints is a ${place} now`);
+    if (loaded.length === 0) throw new Error(`no endpoint is currently a ${place}`);
     const addresses = loaded.map(({ host, port }) => `${host}:${port}`);
     return { address: (place === "all" ? addresses : addresses.slice(0, 1)).join(), pids: [] };
   }
@@ -134,7 +134,7 @@ async function retried<T>(call: (tries: number) => Promise<T>): Promise<T> {
 
 async function readStatus(endpoint: Endpoint): Promise<{ member: RunningMember; clusterId: string }> {
   const answer = await callMember(endpoint, "Maintenance/Status", {}, answerMsMax).catch((error: Error) => {
-    throw new Error(`${endpoint.name} does not answer: ${error.message}`);
+    throw new Error(`${endpoint.name} does not respond: ${error.message}`);
   });
   const header = answer["header"] as JsonObject;
   const id = String(header["member_id"]);

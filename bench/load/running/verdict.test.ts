@@ -26,20 +26,20 @@ const reading = (host: string, what: Partial<MemberReading>): MemberReading => (
   ...what,
 });
 
-test("a budget is that of the slowest member, and what nobody measured has none", () => {
+test("evaluates each budget on the slowest member, and omits those without measurements", () => {
   const slow = reading("b", { fsyncs: times(10, 0.05), roundTrips: times(0, 0) });
   const budgets = budgetsOf([reading("a", { roundTrips: times(0, 0) }), slow], Number.NaN);
   assert.deepEqual(
     budgets.map(({ what, met }) => [what.split(",")[0], met]),
     [
-      ["fsync of the log", false],
-      ["commit of the database", true],
-      ["changes of the leader meanwhile", true],
+      ["WAL fsync", false],
+      ["backend commit", true],
+      ["leader changes during the load", true],
     ],
   );
 });
 
-test("a single put waits for the disk of a quorum, for the network, or for work", () => {
+test("attributes the latency of a single put to a quorum's disks, the network or the CPU", () => {
   const members = [reading("a", {}), reading("b", {}), reading("c", { fsyncs: times(9, 1) })];
   assert.deepEqual(latencyLimit(members, 1.75), { limit: "disk", parts: { disk: 1, network: 0.5, CPU: 0.25 } });
   assert.equal(latencyLimit(members, 9).limit, "CPU");
@@ -47,7 +47,7 @@ test("a single put waits for the disk of a quorum, for the network, or for work"
   assert.equal(latencyLimit(far, 22).limit, "network");
 });
 
-test("many puts are limited by what is busy, else by the network or by others", () => {
+test("attributes the throughput limit to a busy resource, or else to the network or other processes", () => {
   const calm = { generatorShare: 0.1, putMeanMs: 2 };
   const apart = ["a", "b", "c"].map((host) => reading(host, { cpuSeconds: 10 }));
   assert.equal(rateLimit(apart, calm).limit, "network");
@@ -58,7 +58,7 @@ test("many puts are limited by what is busy, else by the network or by others", 
   assert.equal(rateLimit([reading("a", { fsyncs: times(1000, 0.009) })], calm).limit, "disk");
 });
 
-test("a database is not filled up to its quota", () => {
+test("detects a database that is close to its quota", () => {
   assert.equal(isNearlyFull({ dbBytes: 700, quotaBytes: 1000 }), true);
   assert.equal(isNearlyFull({ dbBytes: 2 ** 30, quotaBytes: 0 }), false);
 });

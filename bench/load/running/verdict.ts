@@ -23,22 +23,22 @@ export function budgetsOf(readings: readonly MemberReading[], putP99Ms: number):
   const changes = Math.max(0, ...readings.map(({ leaderChanges }) => leaderChanges));
   return [
     ...budget(
-      "fsync of the log, p99 of the slowest member",
+      "WAL fsync, p99 of the slowest member",
       worstMs(readings, ({ fsyncs }) => fsyncs),
       10,
     ),
     ...budget(
-      "commit of the database, p99 of the slowest member",
+      "backend commit, p99 of the slowest member",
       worstMs(readings, ({ commits }) => commits),
       25,
     ),
     ...budget(
-      "round trip between members, p99 of the slowest",
+      "peer round trip, p99 of the slowest member",
       worstMs(readings, ({ roundTrips }) => roundTrips),
       100,
     ),
-    ...budget("puts at 2,000 a second, p99", putP99Ms, 100),
-    ...budget("changes of the leader meanwhile", changes, 0, ""),
+    ...budget("put latency at 2,000 per second, p99", putP99Ms, 100),
+    ...budget("leader changes during the load", changes, 0, ""),
   ];
 }
 

@@ -14,10 +14,10 @@ const tlsPuts: Trial = {
   title: "puts over TLS, 100 × 10",
   hasTls: true,
   figures: {
-    secure: ["puts a second over TLS", 0],
-    secureCpu: ["server's CPU a put, µs", 1],
-    plain: ["puts a second in plain text", 0],
-    plainCpu: ["server's CPU a put, µs", 1],
+    secure: ["puts per second over TLS", 0],
+    secureCpu: ["server CPU per put, µs", 1],
+    plain: ["puts per second in plaintext", 0],
+    plainCpu: ["server CPU per put, µs", 1],
   },
   run: async (arena) => {
     await arena.warmUp();
@@ -37,8 +37,12 @@ const tlsPuts: Trial = {
     return medians(found);
   },
   goals: (ours, etcd) => [
-    { goal: "puts a second over TLS, times etcd's (at least)", value: times("secure", ours, etcd), min: 4 },
-    { goal: "the same, times those in plain text (at least)", value: ours["secure"]! / ours["plain"]!, min: 0.75 },
+    { goal: "puts per second over TLS relative to etcd (at least)", value: times("secure", ours, etcd), min: 4 },
+    {
+      goal: "puts per second over TLS relative to plaintext (at least)",
+      value: ours["secure"]! / ours["plain"]!,
+      min: 0.75,
+    },
   ],
 };
 
@@ -50,9 +54,9 @@ interface Connected {
 
 const tlsConnect: Trial = {
   name: "tls-connect",
-  title: "1,000 clients that connect at once over TLS",
+  title: "1,000 clients connecting simultaneously over TLS",
   hasTls: true,
-  figures: { ms: ["until each has an answer, ms", 0], cpu: ["server's CPU a client, µs", 0] },
+  figures: { ms: ["time until all have a response, ms", 0], cpu: ["server CPU per client, µs", 0] },
   run: async (arena) => {
     const connections = arena.scaled(1000);
     const { address, tls } = arena.server.secureTarget;
@@ -67,7 +71,7 @@ const tlsConnect: Trial = {
     }
     return medians(found);
   },
-  goals: (ours, etcd) => [{ goal: "time, times etcd's (at most)", value: times("ms", ours, etcd), max: 0.5 }],
+  goals: (ours, etcd) => [{ goal: "time relative to etcd (at most)", value: times("ms", ours, etcd), max: 0.5 }],
 };
 
 const password = "a password";
@@ -89,16 +93,16 @@ async function login({ server }: Arena, name: "root" | "app"): Promise<string> {
 
 const authCalls: Trial = {
   name: "auth-calls",
-  title: "puts and gets with auth on, 100 × 10",
+  title: "puts and gets with authentication, 100 × 10",
   figures: {
-    puts: ["puts a second without", 0],
-    authPuts: ["  with", 0],
-    putsCpu: ["server's CPU a put without, µs", 2],
-    authPutsCpu: ["  with", 2],
-    gets: ["linearizable gets a second without", 0],
-    authGets: ["  with", 0],
-    getsCpu: ["server's CPU a get without, µs", 2],
-    authGetsCpu: ["  with", 2],
+    puts: ["puts per second without auth", 0],
+    authPuts: ["  with auth", 0],
+    putsCpu: ["server CPU per put without auth, µs", 2],
+    authPutsCpu: ["  with auth", 2],
+    gets: ["linearizable gets per second without auth", 0],
+    authGets: ["  with auth", 0],
+    getsCpu: ["server CPU per get without auth, µs", 2],
+    authGetsCpu: ["  with auth", 2],
   },
   run: async (arena) => {
     const { server } = arena;
@@ -124,8 +128,16 @@ const authCalls: Trial = {
     return medians(found);
   },
   goals: (ours) => [
-    { goal: "puts a second, times those without (at least)", value: ours["authPuts"]! / ours["puts"]!, min: 0.95 },
-    { goal: "gets a second, times those without (at least)", value: ours["authGets"]! / ours["gets"]!, min: 0.95 },
+    {
+      goal: "puts per second relative to those without auth (at least)",
+      value: ours["authPuts"]! / ours["puts"]!,
+      min: 0.95,
+    },
+    {
+      goal: "gets per second relative to those without auth (at least)",
+      value: ours["authGets"]! / ours["gets"]!,
+      min: 0.95,
+    },
   ],
 };
 
@@ -133,11 +145,11 @@ const loginsPerSecond = 10;
 
 const logins: Trial = {
   name: "auth-logins",
-  title: "ten logins a second",
+  title: "ten logins per second",
   figures: {
-    calmP99: ["puts' p99 undisturbed, ms", 2],
-    putP99: ["puts' p99 meanwhile, ms", 2],
-    loginP50: ["a login, p50, ms", 0],
+    calmP99: ["baseline put p99, ms", 2],
+    putP99: ["put p99 during the logins, ms", 2],
+    loginP50: ["login p50, ms", 0],
   },
   run: async (arena) => {
     await addUsers(arena);
@@ -152,7 +164,7 @@ const logins: Trial = {
     return { calmP99, putP99, loginP50: median(took) };
   },
   goals: (ours) => [
-    { goal: "puts' p99, times what it is undisturbed (at most)", value: ours["putP99"]! / ours["calmP99"]!, max: 1.5 },
+    { goal: "put p99 relative to the baseline (at most)", value: ours["putP99"]! / ours["calmP99"]!, max: 1.5 },
   ],
 };
 

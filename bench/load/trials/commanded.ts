@@ -31,7 +31,7 @@ export class Commanded {
     const timer = setTimeout(() => this.close(), answerMs);
     const line: IteratorResult<string, unknown> = await this.#lines.next();
     clearTimeout(timer);
-    if (line.done === true) throw new Error(`${this.#name} has ended`);
+    if (line.done === true) throw new Error(`${this.#name} has exited`);
     return JSON.parse(line.value) as Answer;
   }
 

@@ -4,7 +4,7 @@ import { outageMs, ratesAround } from "./failover-trials.js";
 
 const at = (ms: number): number => ms * 1000;
 
-test("an outage is the longest time without an answer to a put that was due after it began", () => {
+test("measures the longest time without a response to a put scheduled after the failure", () => {
   const answers = [
     [at(90), at(95)],
     [at(99), at(130)],
@@ -15,7 +15,7 @@ test("an outage is the longest time without an answer to a put that was due afte
   assert.equal(outageMs(answers, at(100), at(520)), 300);
 });
 
-test("a pause that begins later than a second after the leader went is not its doing", () => {
+test("ignores a pause that starts more than a second after the failure", () => {
   const answers = [
     [at(101), at(150)],
     [at(900), at(1050)],
@@ -25,11 +25,11 @@ test("a pause that begins later than a second after the leader went is not its d
   assert.equal(outageMs(answers, at(100), at(6100)), 900);
 });
 
-test("an outage that does not end lasts as long as was looked", () => {
+test("an outage that never ends lasts until the end of the measurement", () => {
   assert.equal(outageMs([[at(1), at(2)]], at(100), at(7100)), 7000);
 });
 
-test("rates are counted by when the answers came", () => {
+test("computes rates from response times", () => {
   const rates = ratesAround(
     [
       [at(1), at(10_050)],

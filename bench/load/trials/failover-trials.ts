@@ -76,7 +76,9 @@ export async function strikeLeader(
   await server.leader();
   const grown = (await server.settledRevision()) - before;
   if (grown < succeededMin || grown > succeededMax) {
-    throw new Error(`${server.name}: ${succeededMin} … ${succeededMax} puts counted, but ${grown} happened`);
+    throw new Error(
+      `${server.name}: counted ${succeededMin} … ${succeededMax} successful puts, but the revision increased by ${grown}`,
+    );
   }
   const answers = readAnswers(timelineFile);
   arena.remove("timeline");
@@ -99,15 +101,15 @@ const failover = (
   name,
   title,
   figures: {
-    outage: ["longest time without an answered put, ms", 0],
-    failed: [`puts without an answer, of ${((beforeMs + afterMs) * rate) / 1000}`, 0],
+    outage: ["longest time without a successful put, ms", 0],
+    failed: [`failed puts, out of ${((beforeMs + afterMs) * rate) / 1000}`, 0],
   },
   run: (arena) => run(arena, signal, title),
-  goals: (ours) => [{ goal: "until the next one serves, ms (at most)", value: ours["outage"]!, max: withinMs }],
+  goals: (ours) => [{ goal: "time until the new leader serves, ms (at most)", value: ours["outage"]!, max: withinMs }],
 });
 
 export const failoverTrials: readonly Trial<ServerCluster>[] = [
   failover("failover-kill", "the leader is killed (kill -9)", { signal: "SIGKILL", withinMs: 300 }),
-  failover("failover-pause", "the leader stands still (SIGSTOP)", { signal: "SIGSTOP", withinMs: 1500 }),
-  failover("failover-stop", "the leader is stopped in order (SIGTERM)", { signal: "SIGTERM", withinMs: 100 }),
+  failover("failover-pause", "the leader is paused (SIGSTOP)", { signal: "SIGSTOP", withinMs: 1500 }),
+  failover("failover-stop", "the leader shuts down gracefully (SIGTERM)", { signal: "SIGTERM", withinMs: 100 }),
 ];

@@ -58,7 +58,7 @@ export function trialRows({ trial, ours, etcd }: TrialSummary): Rows {
       Number.isFinite(ratio) ? `${ratio.toFixed(2)} ×` : "–",
     ];
   });
-  return [[trial.title, "ours", "etcd", ""], ...rows];
+  return [[trial.title, "etcd-ts", "etcd", "ratio"], ...rows];
 }
 
 export function trialVerdicts({ trial, ours, etcd }: TrialSummary): Verdict[] {

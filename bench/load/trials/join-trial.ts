@@ -5,9 +5,9 @@ import { putFigures, putGoal, times, type Trial } from "./trial.js";
 
 export const joinTrial: Trial<ServerCluster> = {
   name: "join",
-  title: "a member without data joins 1 GB",
+  title: "an empty member joins a cluster with 1 GB",
   figures: {
-    ms: ["until it serves, ms", 0],
+    ms: ["time until it serves, ms", 0],
     ...putFigures,
   },
   run: async (arena) => {
@@ -26,7 +26,7 @@ export const joinTrial: Trial<ServerCluster> = {
     return { ms, calmP99, putP99 };
   },
   goals: (ours, etcd) => [
-    { goal: "time, times etcd's (at most)", value: times("ms", ours, etcd), max: 0.7 },
+    { goal: "time relative to etcd (at most)", value: times("ms", ours, etcd), max: 0.7 },
     putGoal(ours, etcd),
   ],
 };

@@ -49,10 +49,10 @@ export interface Step {
 /** Why the server does not serve a cluster of this size; null: it does. */
 function shortcoming(step: Step): string | null {
   if (step.failed > 0) return `${step.failed} calls failed`;
-  if (step.unfinished > 0) return `${step.unfinished} calls were not answered in time`;
+  if (step.unfinished > 0) return `${step.unfinished} calls timed out`;
   if (step.writes.p99 > writeMsMax) return `writes take more than ${writeMsMax} ms`;
-  if (step.writesCompacting.p99 > lateMsMax) return `writes beside a compaction take more than ${lateMsMax} ms`;
-  if (step.watched.p99 > lateMsMax) return `watches are more than ${lateMsMax} ms behind`;
+  if (step.writesCompacting.p99 > lateMsMax) return `writes during a compaction take more than ${lateMsMax} ms`;
+  if (step.watched.p99 > lateMsMax) return `watches lag by more than ${lateMsMax} ms`;
   return null;
 }
 
@@ -61,12 +61,12 @@ function tell({ server }: Arena, step: Step, verdict: string): void {
   const cores = (cpuSeconds: number): string => (cpuSeconds / seconds).toFixed(2);
   console.error(
     `bench: ${server.name}, ${nodes} nodes: ${Math.round(writes.count / seconds)} writes/s, p50 ${writes.p50} ms, ` +
-      `p99 ${writes.p99} ms, beside a compaction ${writesCompacting.p99} ms; watched after ${watched.p99} ms; ` +
-      `a page ${pages.p99} ms; cores: server ${cores(serverCpuSeconds)}, generator ${cores(ownCpuSeconds)}, ` +
-      `which sent within ${unsent.p99} ms; ${verdict}`,
+      `p99 ${writes.p99} ms, during a compaction ${writesCompacting.p99} ms; watch delay ${watched.p99} ms; ` +
+      `list page ${pages.p99} ms; cores: server ${cores(serverCpuSeconds)}, generator ${cores(ownCpuSeconds)}, ` +
+      `send delay ${unsent.p99} ms; ${verdict}`,
   );
   if (ownCpuSeconds > generatorShareMax * seconds) {
-    console.error("bench: the load generator itself is at its limit: the server may serve more");
+    console.error("bench: the load generator is saturated, so the server may sustain more");
   }
 }
 
@@ -78,7 +78,7 @@ async function run(arena: Arena): Promise<Readings> {
   const measure = async (nodes: number): Promise<Step> => {
     const idle = new IdleCheck({ pids });
     const step = await generator.ask<Step>(`step ${nodes} ${arena.scaled(steadyMs)} ${arena.scaled(compactingMs)}`);
-    tell(arena, step, shortcoming(step) ?? "served");
+    tell(arena, step, shortcoming(step) ?? "sustained");
     readings["foreign"] = Math.max(readings["foreign"] ?? 0, idle.foreignShare());
     return step;
   };
@@ -98,7 +98,7 @@ async function run(arena: Arena): Promise<Readings> {
       readings["rate"] = step.writes.count / step.seconds;
       readings["cpu"] = (step.serverCpuSeconds * 1e6) / step.writes.count;
       if (performance.now() > end) {
-        console.error(`bench: ${arena.server.name}: time is up; it may serve more than ${nodes} nodes`);
+        console.error(`bench: ${arena.server.name}: time limit reached; it may sustain more than ${nodes} nodes`);
         break;
       }
     }
@@ -110,23 +110,23 @@ async function run(arena: Arena): Promise<Readings> {
   } finally {
     generator.close();
   }
-  arena.draw("kubernetes", "Writes of an apiserver, by size of the cluster", points);
+  arena.draw("kubernetes", "kube-apiserver write latency by cluster size", points);
   return readings;
 }
 
 export const kubernetesTrial: Trial = {
   name: "kubernetes",
-  title: "a kube-apiserver's calls",
+  title: "kube-apiserver load",
   flags: kubernetesFlags,
   figures: {
-    nodes: ["largest cluster that is served, nodes", 0],
-    rate: ["  its writes a second", 0],
-    cpu: ["  server's CPU a write, with all else, µs", 0],
-    foreign: ["cores that other programs used meanwhile", 2],
+    nodes: ["largest cluster sustained, nodes", 0],
+    rate: ["  writes per second", 0],
+    cpu: ["  total server CPU per write, µs", 0],
+    foreign: ["cores used by other processes", 2],
     ...Object.fromEntries(
-      sizes.map((size) => [`p99At${size}`, [`writes' p99 at ${size.toLocaleString("en-US")} nodes, ms`, 1] as const]),
+      sizes.map((size) => [`p99At${size}`, [`write p99 at ${size.toLocaleString("en-US")} nodes, ms`, 1] as const]),
     ),
   },
   run,
-  goals: (ours, etcd) => [{ goal: "nodes, times etcd's (at least)", value: times("nodes", ours, etcd), min: 5 }],
+  goals: (ours, etcd) => [{ goal: "nodes relative to etcd (at least)", value: times("nodes", ours, etcd), min: 5 }],
 };

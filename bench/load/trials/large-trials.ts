@@ -13,7 +13,7 @@ const hashes = 30;
 const hash: Trial = {
   name: "hash",
   title: "HashKV after 10,000 puts of 100 bytes",
-  figures: { first: ["the first one, ms", 2], ms: ["median of the next 30, ms", 2] },
+  figures: { first: ["first call, ms", 2], ms: ["median of the next 30, ms", 2] },
   run: async (arena) => {
     const count = arena.scaled(10_000);
     await arena.load({
@@ -44,13 +44,13 @@ const hash: Trial = {
       client.close();
     }
   },
-  goals: (ours, etcd) => [{ goal: "time, times etcd's (at most)", value: times("ms", ours, etcd), max: 0.5 }],
+  goals: (ours, etcd) => [{ goal: "time relative to etcd (at most)", value: times("ms", ours, etcd), max: 0.5 }],
 };
 
 const besideLists: Trial = {
   name: "beside-lists",
-  title: "puts beside ten clients that list 100,000 keys without end",
-  figures: { ...putFigures, lists: ["lists a second", 1] },
+  title: "puts while ten clients continuously list 100,000 keys",
+  figures: { ...putFigures, lists: ["lists per second", 1] },
   run: async (arena) => {
     const count = arena.scaled(200_000);
     await fill(arena, count, count * 1000, 256);
@@ -63,7 +63,7 @@ const besideLists: Trial = {
   },
   goals: (ours, etcd) => {
     const allowed = Math.max(2 * ours["calmP99"]!, 0.3 * (etcd["putP99"] ?? 0) || 0);
-    return [{ goal: "puts' p99, of what it may be (at most)", value: ours["putP99"]! / allowed, max: 1 }];
+    return [{ goal: "put p99 relative to its limit (at most)", value: ours["putP99"]! / allowed, max: 1 }];
   },
 };
 
@@ -77,7 +77,7 @@ const largeValueBytes = 1024;
 
 /** What a server does with a large database while it goes on serving. */
 const upkeep: Readonly<Record<string, { title: string; run: (arena: Arena) => Promise<unknown> }>> = {
-  calm: { title: "undisturbed", run: () => delay(calmMs) },
+  calm: { title: "baseline", run: () => delay(calmMs) },
   compaction: {
     title: "compaction",
     run: async ({ server }) => server.call("KV/Compact", { revision: String(await server.revision()), physical: true }),
@@ -125,11 +125,11 @@ async function callsBeside(arena: Arena, fills: number, run: () => Promise<unkno
 
 function upkeepFigures(name: string, title: string): [string, Trial["figures"][string]][] {
   const figures = {
-    ...(name === "calm" ? {} : { Ms: "it took, ms" }),
-    PutP99: "puts' p99, ms",
-    GetP99: "gets' p99, ms",
-    Pause: "the longest pause of gets, ms",
-    Failed: "calls that failed",
+    ...(name === "calm" ? {} : { Ms: "duration, ms" }),
+    PutP99: "put p99, ms",
+    GetP99: "get p99, ms",
+    Pause: "longest pause of gets, ms",
+    Failed: "failed calls",
   };
   return Object.entries(figures).map(([figure, text]) => [
     `${name}${figure}`,
@@ -143,11 +143,11 @@ const large: Trial = {
   isLong: true,
   flags: ["--quota-backend-bytes=64000000000"],
   figures: {
-    puts: ["keys put a second until they are there", 0],
-    memory: ["memory not backed by files then, MiB", 0],
+    puts: ["keys put per second while filling", 0],
+    memory: ["anonymous memory after filling, MiB", 0],
     ...Object.fromEntries(Object.entries(upkeep).flatMap(([name, { title }]) => upkeepFigures(name, title))),
-    start: ["stopped in order and started again, until it serves, ms", 0],
-    restarted: ["memory not backed by files then, MiB", 0],
+    start: ["restart after a graceful shutdown, ms", 0],
+    restarted: ["anonymous memory after the restart, MiB", 0],
   },
   run: async (arena) => {
     const { server } = arena;
@@ -169,7 +169,7 @@ const large: Trial = {
   },
   goals: (ours) =>
     Object.entries(upkeep).map(([name, { title }]) => ({
-      goal: `${title}: the longest pause of gets, ms (at most)`,
+      goal: `${title}: longest pause of gets, ms (at most)`,
       value: ours[`${name}Pause`]!,
       max: 50,
     })),

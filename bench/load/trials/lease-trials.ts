@@ -27,10 +27,10 @@ const calls: Trial = {
   name: "lease-calls",
   title: "grant and keepalive, 100 × 10",
   figures: {
-    grants: ["grants a second", 0],
-    grantCpu: ["server's CPU a grant, µs", 1],
-    keepAlives: ["keepalives a second", 0],
-    keepAliveCpu: ["server's CPU a keepalive, µs", 1],
+    grants: ["grants per second", 0],
+    grantCpu: ["server CPU per grant, µs", 1],
+    keepAlives: ["keepalives per second", 0],
+    keepAliveCpu: ["server CPU per keepalive, µs", 1],
   },
   run: async (arena) => {
     const grants = await arena.requests({ call: "grant", measureMs: arena.scaled(measureMs) });
@@ -48,8 +48,8 @@ const calls: Trial = {
     };
   },
   goals: (ours, etcd) => [
-    { goal: "grants a second, times etcd's (at least)", value: times("grants", ours, etcd), min: 3 },
-    { goal: "keepalives a second, times etcd's (at least)", value: times("keepAlives", ours, etcd), min: 3 },
+    { goal: "grants per second relative to etcd (at least)", value: times("grants", ours, etcd), min: 3 },
+    { goal: "keepalives per second relative to etcd (at least)", value: times("keepAlives", ours, etcd), min: 3 },
   ],
 };
 
@@ -57,8 +57,8 @@ const memory: Trial = {
   name: "lease-memory",
   title: "100,000 leases",
   figures: {
-    memory: ["resident with them, MiB", 0],
-    leaseMemory: ["  of it by them, bytes a lease", 0],
+    memory: ["resident memory, MiB", 0],
+    leaseMemory: ["  per lease, bytes", 0],
   },
   run: async (arena) => {
     const leases = arena.scaled(100_000);
@@ -67,7 +67,7 @@ const memory: Trial = {
     const after = await arena.settledMemory();
     return { memory: after, leaseMemory: ((after - before) * 2 ** 20) / leases };
   },
-  goals: (ours, etcd) => [{ goal: "memory, times etcd's (at most)", value: times("memory", ours, etcd), max: 0.7 }],
+  goals: (ours, etcd) => [{ goal: "memory relative to etcd (at most)", value: times("memory", ours, etcd), max: 0.7 }],
 };
 
 /**
@@ -77,16 +77,16 @@ const memory: Trial = {
 function ending(count: number, ttl: number, withinMs: number): Trial {
   return {
     name: `lease-end-${count / 1000}k`,
-    title: `${count.toLocaleString("en-US")} leases that end together`,
+    title: `${count.toLocaleString("en-US")} leases expiring together`,
     figures: {
-      lateP50: ["keys deleted after the lease's end, p50, ms", 0],
-      lateMax: ["  the last one, ms", 0],
+      lateP50: ["delay from lease expiry to key deletion, p50, ms", 0],
+      lateMax: ["  maximum, ms", 0],
       gone: ["keys deleted while puts were measured", 0],
       ...putFigures,
     },
     run: (arena) => runEnding(arena, arena.scaled(count), ttl, withinMs),
     goals: (ours, etcd) => [
-      { goal: "the last key, ms after its lease's end (at most)", value: ours["lateMax"]!, max: withinMs },
+      { goal: "maximum delay from lease expiry to key deletion, ms (at most)", value: ours["lateMax"]!, max: withinMs },
       putGoal(ours, etcd),
     ],
   };
@@ -103,12 +103,13 @@ async function runEnding(arena: Arena, leases: number, ttl: number, withinMs: nu
     const end = granted + ttl * 1000;
     // The puts' warm-up is over when the first leases end.
     const lead = 1000 + 500 + (granted - (await firstGranted(arena)));
-    if (end - lead < Date.now()) throw new Error(`${arena.server.name}: leases end before all is ready`);
+    if (end - lead < Date.now())
+      throw new Error(`${arena.server.name}: the leases expire before the setup is complete`);
     await delay(end - lead - Date.now());
     const putP99 = await arena.putsP99(lead - 1000 + 2 * withinMs + 2000);
     const told = arena.isEtcd ? await watchers.told(leases, 1) : await watchers.wait(leases, 4 * withinMs);
     const { lateUs, events } = told;
-    if (lateUs.min < -1_000_000) throw new Error(`a lease ended ${-lateUs.min} µs early`);
+    if (lateUs.min < -1_000_000) throw new Error(`a lease expired ${-lateUs.min} µs early`);
     return { calmP99, putP99, gone: events, lateP50: lateUs.p50 / 1000, lateMax: lateUs.max / 1000 };
   });
   arena.remove("granted");

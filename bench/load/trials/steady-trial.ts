@@ -17,14 +17,14 @@ const logMiBMax = 5 * 64;
 
 export const steadyTrial: Trial<ServerCluster> = {
   name: "steady",
-  title: `${minutes} minutes of puts, 5,000 a second`,
+  title: `${minutes} minutes of 5,000 puts per second`,
   figures: {
-    early: ["resident, all members, after a third, MiB", 0],
+    early: ["resident memory of all members after a third of the time, MiB", 0],
     late: ["  at the end, MiB", 0],
-    logEarly: ["log of the leader after a third, MiB", 0],
+    logEarly: ["leader's WAL after a third of the time, MiB", 0],
     logLate: ["  at the end, MiB", 0],
-    p99: ["puts' p99, ms", 1],
-    failed: ["puts that failed", 0],
+    p99: ["put p99, ms", 1],
+    failed: ["failed puts", 0],
   },
   run: async (arena) => {
     const { server } = arena;
@@ -53,10 +53,10 @@ export const steadyTrial: Trial<ServerCluster> = {
   },
   goals: (ours) => [
     {
-      goal: "memory, times what it was after a third (at most)",
+      goal: "final memory relative to that after a third of the time (at most)",
       value: ours["late"]! / ours["early"]!,
       max: growthMax,
     },
-    { goal: "log at the end, MiB (at most)", value: ours["logLate"]!, max: logMiBMax },
+    { goal: "final WAL size, MiB (at most)", value: ours["logLate"]!, max: logMiBMax },
   ],
 };

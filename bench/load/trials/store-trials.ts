@@ -34,7 +34,7 @@ export async function fill<S extends Subject>(
 const compaction: Trial = {
   name: "compaction",
   title: "compaction of 1,000,000 revisions of 200,000 keys",
-  figures: { ...putFigures, ms: ["the compaction took, ms", 0] },
+  figures: { ...putFigures, ms: ["compaction time, ms", 0] },
   run: async (arena) => {
     const keys = arena.scaled(200_000);
     const revision = await fill(arena, arena.scaled(1_000_000), keys, valueBytes);
@@ -55,9 +55,9 @@ const snapshot: Trial = {
   title: "snapshot of 1 GB",
   figures: {
     ...putFigures,
-    bytes: ["its size, MB", 0],
-    ms: ["it took, ms", 0],
-    cpu: ["server's CPU for it and the puts, s", 1],
+    bytes: ["size, MB", 0],
+    ms: ["duration, ms", 0],
+    cpu: ["server CPU for the snapshot and the puts, s", 1],
   },
   run: async (arena) => {
     // Values of 4 KiB, so that the fill is short; each new key is a page of its own, nearly.
@@ -68,11 +68,11 @@ const snapshot: Trial = {
       arena.load<{ bytes: number; announced: number; ms: number; cpuSeconds: number }>({ call: "snapshot" }),
     );
     if (got.bytes === 0 || got.announced !== got.bytes - hashBytes)
-      throw new Error(`${got.bytes} bytes of ${got.announced}`);
+      throw new Error(`received ${got.bytes} snapshot bytes, but ${got.announced} were announced`);
     return { calmP99, putP99, bytes: got.bytes / 1e6, ms: got.ms, cpu: got.cpuSeconds };
   },
   goals: (ours, etcd) => [
-    { goal: "time, times etcd's (at most)", value: times("ms", ours, etcd), max: 2 },
+    { goal: "time relative to etcd (at most)", value: times("ms", ours, etcd), max: 2 },
     putGoal(ours, etcd),
   ],
 };
@@ -93,7 +93,7 @@ const listing: Trial = {
   figures: Object.fromEntries(
     Object.entries(lists).flatMap(([name, { title }]) => [
       [name, [`${title}, /s`, 0]],
-      [`${name}Cpu`, ["server's CPU for each, ms", 2]],
+      [`${name}Cpu`, ["server CPU per request, ms", 2]],
     ]),
   ),
   run: async (arena) => {
@@ -113,7 +113,7 @@ const listing: Trial = {
   },
   goals: (ours, etcd) =>
     Object.entries(lists).map(([name, { title, min }]) => ({
-      goal: `${title}, times etcd's`,
+      goal: `${title}, relative to etcd (at least)`,
       value: times(name, ours, etcd),
       min,
     })),
@@ -121,12 +121,12 @@ const listing: Trial = {
 
 const restart: Trial = {
   name: "restart",
-  title: "start with 1,000,000 keys of 256 bytes",
+  title: "restart with 1,000,000 keys of 256 bytes",
   figures: {
-    puts: ["puts a second until they are there", 0],
-    loaded: ["memory not backed by files then, MiB", 0],
-    ms: ["stopped in order and started again, until it serves, ms", 0],
-    restarted: ["memory not backed by files then, MiB", 0],
+    puts: ["puts per second while filling", 0],
+    loaded: ["anonymous memory after filling, MiB", 0],
+    ms: ["restart after a graceful shutdown, ms", 0],
+    restarted: ["anonymous memory after the restart, MiB", 0],
   },
   run: async (arena) => {
     const { server } = arena;
@@ -141,9 +141,9 @@ const restart: Trial = {
     return { puts, loaded, ms, restarted: await memory() };
   },
   goals: (ours, etcd) => [
-    { goal: "puts a second, times etcd's (at least)", value: times("puts", ours, etcd), min: 5 },
-    { goal: "until it serves, times etcd's (at most)", value: times("ms", ours, etcd), max: 0.25 },
-    { goal: "memory, times etcd's (at most)", value: times("restarted", ours, etcd), max: 0.4 },
+    { goal: "puts per second relative to etcd (at least)", value: times("puts", ours, etcd), min: 5 },
+    { goal: "restart time relative to etcd (at most)", value: times("ms", ours, etcd), max: 0.25 },
+    { goal: "memory relative to etcd (at most)", value: times("restarted", ours, etcd), max: 0.4 },
   ],
 };
 

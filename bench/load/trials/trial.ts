@@ -180,14 +180,14 @@ export interface ArenaOptions {
 
 /** The figures of every trial that disturbs puts. */
 export const putFigures = {
-  calmP99: ["puts' p99 undisturbed, ms", 2],
-  putP99: ["puts' p99 meanwhile, ms", 2],
+  calmP99: ["baseline put p99, ms", 2],
+  putP99: ["put p99 during the workload, ms", 2],
 } as const;
 
 /** A disturbance may raise puts' p99 to twice what it is without, or to half of etcd's. */
 export function putGoal(ours: Readings, etcd: Readings): TrialGoal {
   const allowed = Math.max(2 * ours["calmP99"]!, 0.5 * (etcd["putP99"] ?? 0) || 0);
-  return { goal: "puts' p99, of what it may be (at most)", value: ours["putP99"]! / allowed, max: 1 };
+  return { goal: "put p99 relative to its limit (at most)", value: ours["putP99"]! / allowed, max: 1 };
 }
 
 /** Ours as a multiple of etcd's. */

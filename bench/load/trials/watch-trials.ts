@@ -13,9 +13,9 @@ const fanOut: Trial = {
   name: "watch-fanout",
   title: "10,000 watchers on one key",
   figures: {
-    p50: ["until all have an event, p50, ms", 1],
-    p99: ["until all have an event, p99, ms", 1],
-    cpu: ["server's CPU an event, µs", 2],
+    p50: ["time until all receive an event, p50, ms", 1],
+    p99: ["time until all receive an event, p99, ms", 1],
+    cpu: ["server CPU per event, µs", 2],
   },
   run: async (arena) => {
     const watches = arena.scaled(100);
@@ -29,8 +29,8 @@ const fanOut: Trial = {
     });
   },
   goals: (ours, etcd) => [
-    { goal: "time until all have it, p99, times etcd's (at most)", value: times("p99", ours, etcd), max: 0.4 },
-    { goal: "CPU, times etcd's (at most)", value: times("cpu", ours, etcd), max: 0.4 },
+    { goal: "p99 delivery time relative to etcd (at most)", value: times("p99", ours, etcd), max: 0.4 },
+    { goal: "CPU relative to etcd (at most)", value: times("cpu", ours, etcd), max: 0.4 },
   ],
 };
 
@@ -38,11 +38,11 @@ const manyKeys: Trial = {
   name: "watch-keys",
   title: "100,000 watches on 100,000 keys",
   figures: {
-    openMs: ["until all are there, ms", 0],
-    memory: ["resident with them, MiB", 0],
-    watchMemory: ["  of it by them, bytes a watch", 0],
-    rate: ["puts a second with them", 0],
-    cpu: ["server's CPU a put, µs", 1],
+    openMs: ["time to create all watches, ms", 0],
+    memory: ["resident memory, MiB", 0],
+    watchMemory: ["  per watch, bytes", 0],
+    rate: ["puts per second", 0],
+    cpu: ["server CPU per put, µs", 1],
   },
   run: async (arena) => {
     // Without puts before it: they leave more in the memory of who takes more of them.
@@ -64,8 +64,8 @@ const manyKeys: Trial = {
     });
   },
   goals: (ours, etcd) => [
-    { goal: "memory, times etcd's (at most)", value: times("memory", ours, etcd), max: 0.5 },
-    { goal: "puts a second, times etcd's (at least)", value: times("rate", ours, etcd), min: 3 },
+    { goal: "memory relative to etcd (at most)", value: times("memory", ours, etcd), max: 0.5 },
+    { goal: "puts per second relative to etcd (at least)", value: times("rate", ours, etcd), min: 3 },
   ],
 };
 
@@ -78,9 +78,9 @@ const slowReaders: Trial = {
   title: "1,000 watchers that do not read",
   figures: {
     ...putFigures,
-    memory: ["resident after it, MiB", 0],
-    growth: ["  grown meanwhile, MiB", 0],
-    drainMs: ["until ten of them have all, ms", 0],
+    memory: ["resident memory afterwards, MiB", 0],
+    growth: ["  increase, MiB", 0],
+    drainMs: ["time for ten watchers to catch up, ms", 0],
   },
   run: async (arena) => {
     await arena.warmUp();
@@ -103,8 +103,8 @@ const slowReaders: Trial = {
 
 const history: Trial = {
   name: "watch-history",
-  title: "a watch that reads 100,000 revisions of 256 bytes",
-  figures: { ms: ["until it has them, ms", 0], cpu: ["server's CPU an event, µs", 2] },
+  title: "a watch that replays 100,000 revisions of 256 bytes",
+  figures: { ms: ["time to receive all events, ms", 0], cpu: ["server CPU per event, µs", 2] },
   run: async (arena) => {
     const count = arena.scaled(100_000);
     // The first revision is that of an empty store.
@@ -115,7 +115,7 @@ const history: Trial = {
       return { ms: watchers.openedMs + ms, cpu: ((processCpuSeconds(arena.server.pid) - cpuBefore) * 1e6) / events };
     });
   },
-  goals: (ours, etcd) => [{ goal: "time, times etcd's (at most)", value: times("ms", ours, etcd), max: 0.5 }],
+  goals: (ours, etcd) => [{ goal: "time relative to etcd (at most)", value: times("ms", ours, etcd), max: 0.5 }],
 };
 
 export const watchTrials: readonly Trial[] = [fanOut, manyKeys, slowReaders, history];

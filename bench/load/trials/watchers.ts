@@ -50,7 +50,7 @@ class Watchers {
   /** Reads until so many events have come; throws when that takes too long, or when one is wrong. */
   async wait(events: number, ms: number): Promise<Told> {
     const told = await this.told(events, ms);
-    if (told.events !== events) throw new Error(`${this.#name}: ${told.events} events of ${events}`);
+    if (told.events !== events) throw new Error(`${this.#name}: received ${told.events} of ${events} events`);
     return told;
   }
 

@@ -102,18 +102,18 @@ class FakeMember implements ConcurrencyClient {
   }
 }
 
-test("a contender's key is the name, a slash and the lease in hex, with Go's sign", () => {
+test("a contender's key is the name, a slash and the lease ID in hex, signed as in Go", () => {
   assert.equal(text(contenderOf(bytes("a"), 0x7f3n).key), "a/7f3");
   assert.equal(text(contenderOf(bytes(""), -5n).key), "/-5");
   assert.equal(text(prefixEnd(bytes("a/"))), "a0");
 });
 
-test("only keys of the prefix that are older are waited for, the youngest of them first", () => {
+test("waits only for older keys under the prefix, newest first", () => {
   const { key, rangeEnd, limit, maxCreateRevision } = youngestUntil(bytes("a/"), 8);
   assert.deepEqual([text(key), text(rangeEnd), limit, maxCreateRevision], ["a/", "a0", 1, 8]);
 });
 
-test("acquiring makes the key only where there is none", () => {
+test("acquire creates the key only if it does not exist", () => {
   const { compare, success, failure } = acquire(contenderOf(bytes("a"), 7n));
   assert.deepEqual(compare![0]!.targetUnion, { case: "createRevision", value: 0 });
   assert.deepEqual(
@@ -125,7 +125,7 @@ test("acquiring makes the key only where there is none", () => {
   );
 });
 
-test("a lock that nobody holds is there with one transaction, in a lease of its own", async () => {
+test("acquires a free lock in one transaction, with a new lease", async () => {
   const member = new FakeMember({ txn: [txn(5, true, ranged(5), ranged(5, kv("a/1f", 5)))] });
   const { key, header: answer } = await lock(member, { name: bytes("a"), lease: 0n });
   assert.equal(text(key), "a/1f");
@@ -133,7 +133,7 @@ test("a lock that nobody holds is there with one transaction, in a lease of its 
   assert.deepEqual(member.asked, ["grant", "txn"]);
 });
 
-test("one who waits watches the key before its own from the revision it was read at", async () => {
+test("a waiter watches its predecessor's key from the revision at which it read it", async () => {
   const member = new FakeMember({
     txn: [txn(9, true, ranged(9), ranged(9, kv("a/1", 3)))],
     range: [ranged(9, kv("a/2", 4)), ranged(12, kv("a/1", 3)), ranged(15), ranged(16, kv("a/7", 9))],
@@ -144,7 +144,7 @@ test("one who waits watches the key before its own from the revision it was read
   assert.deepEqual(member.asked, ["txn", "range", "watch a/2 9", "range", "watch a/1 12", "range", "range"]);
 });
 
-test("a lock whose key has gone meanwhile is not held, and nothing is deleted", async () => {
+test("fails to lock, and deletes nothing, if its key disappeared during the wait", async () => {
   const member = new FakeMember({
     txn: [txn(9, true, ranged(9), ranged(9, kv("a/1", 3)))],
     range: [ranged(9), ranged(9)],
@@ -153,7 +153,7 @@ test("a lock whose key has gone meanwhile is not held, and nothing is deleted", 
   assert.deepEqual(member.asked, ["txn", "range", "range"]);
 });
 
-test("whoever gives up waiting for a lock takes its key along", async () => {
+test("deletes its key when it stops waiting for a lock", async () => {
   for (const why of ["gone", new EtcdError(GrpcCode.Unknown, "etcdserver: server stopped")] as const) {
     const member = new FakeMember({
       txn: [txn(9, true, ranged(9), ranged(9, kv("a/1", 3)))],
@@ -165,7 +165,7 @@ test("whoever gives up waiting for a lock takes its key along", async () => {
   }
 });
 
-test("a watch that ends says why", async () => {
+test("reports why a watch ended", async () => {
   const ends: [WatchResponse[], string][] = [
     [[], "lost watcher waiting for delete"],
     [
@@ -187,7 +187,7 @@ test("a watch that ends says why", async () => {
   }
 });
 
-test("a candidate who stands with another value proclaims it before it waits", async () => {
+test("a candidate that campaigns again with a new value proclaims it before waiting", async () => {
   const member = new FakeMember({
     txn: [txn(9, false, ranged(9, kv("e/7", 4, "old"))), txn(10, true)],
     range: [ranged(10)],
@@ -197,7 +197,7 @@ test("a candidate who stands with another value proclaims it before it waits", a
   assert.deepEqual(member.txns[1]!.compare![0]!.targetUnion, { case: "createRevision", value: 4 });
 });
 
-test("a candidate resigns when its client has gone, and only then", async () => {
+test("a waiting candidate resigns only if its client has canceled", async () => {
   for (const why of ["gone", new EtcdError(GrpcCode.Unknown, "etcdserver: server stopped")] as const) {
     const member = new FakeMember({
       txn: [txn(9, true), txn(10, true)],
@@ -209,7 +209,7 @@ test("a candidate resigns when its client has gone, and only then", async () => 
   }
 });
 
-test("an observer sees the leader, what it proclaims, and who comes after it", async () => {
+test("an observer sees the leader, its proclamations and its successor", async () => {
   const member = new FakeMember({
     range: [ranged(9, kv("e/1", 3, "one")), ranged(12)],
     watch: [
@@ -225,7 +225,7 @@ test("an observer sees the leader, what it proclaims, and who comes after it", a
   assert.deepEqual(member.asked, ["range", "watch e/1 10", "range", "watch e/ 12", "watch e/2 14"]);
 });
 
-test("an observer whose watch is cancelled ends, so that its client observes anew", async () => {
+test("an observer's stream ends when its watch is canceled, so that the client restarts it", async () => {
   const cancelled = { ...watched(10), canceled: true, compactRevision: 12 };
   const member = new FakeMember({
     range: [ranged(9, kv("e/1", 3, "one"))],
@@ -236,7 +236,7 @@ test("an observer whose watch is cancelled ends, so that its client observes ane
   assert.deepEqual(seen, ["one"]);
 });
 
-test("a read holds the longest name twice; a limit that buffers could not have stays as it is", () => {
+test("readBytesMax allows for the longest name twice, but does not raise a limit that is above the cap", () => {
   assert.equal(readBytesMax(2 << 20), (4 << 20) + 128);
   assert.equal(readBytesMax(2 ** 31), 2 ** 31);
 });

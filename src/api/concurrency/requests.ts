@@ -99,7 +99,8 @@ export function deleteIfCreatedAt(revision: number, key: Uint8Array): TxnRequest
 /** The answer to a transaction's operation `index`, which was a range. */
 export function rangeAnswer({ responses }: TxnResponse, index: number): RangeResponse {
   const answer = responses[index]?.response;
-  if (answer?.case !== "responseRange") throw new Error(`transaction: operation ${index} is answered by no range`);
+  if (answer?.case !== "responseRange")
+    throw new Error(`transaction: operation ${index} did not return a range response`);
   return answer.value;
 }
 

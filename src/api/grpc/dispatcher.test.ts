@@ -112,7 +112,7 @@ class Rig {
   }
 }
 
-test("before the cluster has a version, no call of any kind is served, as by etcd without the v3 capability", () => {
+test("rejects every call until the cluster version is set, like etcd without the v3 capability", () => {
   for (const [method, { path }] of servedMethods.entries()) {
     const rig = new Rig();
     rig.call(7, method);
@@ -121,7 +121,7 @@ test("before the cluster has a version, no call of any kind is served, as by etc
   }
 });
 
-test("calls are served from the moment it has one", () => {
+test("serves calls as soon as the cluster version is set", () => {
   const rig = new Rig();
   const put = Uint8Array.of(0x0a, 1, 107);
   rig.call(1, methodIndex("/etcdserverpb.KV/Put"), put);
@@ -138,7 +138,7 @@ test("calls are served from the moment it has one", () => {
   assert.deepEqual(rig.reached, ["propose", "answer", "apply", "snapshot", "call"]);
 });
 
-test("a token that names an entry which is not there waits for what is committed, not for that entry", () => {
+test("a token with an uncommitted index waits for the commit index, not for its own index", () => {
   const rig = new Rig();
   rig.core.clusterVersion = "3.7.0";
   rig.core.requests.callers.isAuthOn = true;
@@ -147,10 +147,10 @@ test("a token that names an entry which is not there waits for what is committed
   rig.call(2, methodIndex("/etcdserverpb.KV/Put"), put, "x.999999999999");
   assert.deepEqual(rig.reached.splice(0), ["applied 10", "linearizable"]);
   rig.barriers.pop()!();
-  assert.deepEqual(rig.reached, ["propose"], "which refuses who is nobody");
+  assert.deepEqual(rig.reached, ["propose"], "the apply thread will reject the invalid token");
 });
 
-test("a stream whose token is waited for may send so much meanwhile, and its token is forgotten with it", () => {
+test("limits what a stream may send while its token is awaited, and forgets the token with the stream", () => {
   const rig = new Rig();
   rig.core.clusterVersion = "3.7.0";
   rig.core.requests.callers.isAuthOn = true;
@@ -165,10 +165,10 @@ test("a stream whose token is waited for may send so much meanwhile, and its tok
   rig.cancel(1, watch);
   rig.reached.length = 0;
   rig.message(1, watch, part);
-  assert.deepEqual(rig.reached, ["apply"], "it comes from nobody now");
+  assert.deepEqual(rig.reached, ["apply"], "the message no longer has a token");
 });
 
-test("who serves a call hears that its client is gone, and nobody else", () => {
+test("notifies only a call's owner of its cancellation", () => {
   const rig = new Rig();
   rig.core.clusterVersion = "3.7.0";
   for (const [path, heard] of [

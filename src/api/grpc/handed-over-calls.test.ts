@@ -19,7 +19,7 @@ function record(callId: number, message: Uint8Array, method = methods.lock): Cal
   return reader;
 }
 
-test("only calls that run are told of", () => {
+test("forwards events only for calls in flight", () => {
   const posted: ConcurrencyMessage[] = [];
   const calls = new HandedOverCalls((message) => posted.push(message));
   assert.equal(calls.start(record(1, encodeLockRequest({ lease: 7n }))), null);
@@ -34,12 +34,12 @@ test("only calls that run are told of", () => {
   );
 });
 
-test("calls that hold too much memory together are refused until some have ended", () => {
+test("rejects calls over the memory limit until others have finished", () => {
   const calls = new HandedOverCalls(() => {});
   const large = encodeLockRequest({ name: new Uint8Array(1 << 20) });
   let count = 0;
   while (calls.start(record(count, large)) === null) count++;
-  assert.ok(count > 0 && 4 * large.length * count <= 256 << 20, `${count} were taken`);
+  assert.ok(count > 0 && 4 * large.length * count <= 256 << 20, `${count} calls were accepted`);
   assert.ok(calls.start(record(count, large)) instanceof ErrTooManyRequests);
   // A cancelled one holds its share until it has been cleaned up.
   calls.cancel(0);
@@ -48,7 +48,7 @@ test("calls that hold too much memory together are refused until some have ended
   assert.equal(calls.start(record(count, large)), null);
 });
 
-test("what does not parse is refused as grpc-go refuses it, a stream in its own words", () => {
+test("rejects malformed requests with grpc-go's messages for unary and streaming calls", () => {
   const calls = new HandedOverCalls(() => assert.fail("nothing is handed over"));
   const cut = Buffer.from([0x0a, 0x05]);
   const texts = [methods.lock, methods.observe].map((method) => calls.start(record(1, cut, method))?.message ?? "");

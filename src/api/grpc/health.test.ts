@@ -52,7 +52,7 @@ class Rig {
 /** Whatever is to be done in turns is done. */
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-test("with the gate nothing is served while the database is defragmented, and streams hear of it", async () => {
+test("with the feature gate, reports NOT_SERVING during defragmentation and notifies streams", async () => {
   const rig = new Rig(true);
   for (let callId = 1; callId < 10; callId++) rig.quick.add(callId);
   rig.ask("watch", 1);
@@ -77,13 +77,13 @@ test("with the gate nothing is served while the database is defragmented, and st
   });
 });
 
-test("a stream whose client takes nothing owes it one message, and then what holds", () => {
+test("buffers one message for a client that does not read, then sends the current status", () => {
   const rig = new Rig(true);
   rig.ask("watch", 1);
   for (let n = 0; n < 100; n++) rig.defragmenting(n % 2 === 0);
   assert.deepEqual(rig.told.get(1), [serving]);
   rig.service.writable(1);
-  assert.deepEqual(rig.told.get(1), [serving], "nothing has changed for it");
+  assert.deepEqual(rig.told.get(1), [serving], "the status is the one it last received");
   rig.defragmenting(true);
   rig.defragmenting(false);
   assert.deepEqual(rig.told.get(1), [serving, notServing]);
@@ -92,7 +92,7 @@ test("a stream whose client takes nothing owes it one message, and then what hol
   rig.service.writable(2);
 });
 
-test("many streams hear of it in turns, and of the last change when it has changed again meanwhile", async () => {
+test("notifies many streams in batches, and sends the latest status if it changes again", async () => {
   const rig = new Rig(true);
   const streams = 2500;
   for (let callId = 1; callId <= streams; callId++) {
@@ -112,7 +112,7 @@ test("many streams hear of it in turns, and of the last change when it has chang
   assert.deepEqual([heard(serving, notServing, serving), heard(serving)], [2000, 500]);
 });
 
-test("without it a defragmentation changes nothing", async () => {
+test("without the feature gate, defragmentation does not change the status", async () => {
   const rig = new Rig(false);
   rig.quick.add(1);
   rig.ask("watch", 1);

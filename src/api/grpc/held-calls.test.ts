@@ -17,7 +17,7 @@ function message(length: number, first = 0): Uint8Array {
   return callRecord(1, bytes, 0, CallKind.Message);
 }
 
-test("a stream whose every record is held anew gives each once and in order, and copies none again", () => {
+test("delivers each record once and in order, without copying it again, when every record is held again", () => {
   const calls = new HeldCalls();
   let call = calls.hold(readerOf(message(4)));
   for (let i = 1; i <= 3_000; i++) assert.ok(calls.follow(readerOf(message(4, i))));
@@ -38,14 +38,14 @@ test("a stream whose every record is held anew gives each once and in order, and
   assert.equal(copies.size, 3_001);
 });
 
-test("what a call holds counts until it is released for good, or dropped", () => {
+test("counts a call's bytes until it is finally released or dropped", () => {
   const calls = new HeldCalls();
   const large = message(33 << 20);
   const call = calls.hold(readerOf(large));
   let again = call;
   calls.release(call, (record) => (again = calls.hold(readerOf(record))));
   assert.ok(calls.isHalfFull);
-  calls.release(call, () => assert.fail("it is not this one that waits"));
+  calls.release(call, () => assert.fail("a stale handle must not release the call"));
   calls.release(again, () => {});
   assert.ok(!calls.isHalfFull);
   calls.hold(readerOf(large));

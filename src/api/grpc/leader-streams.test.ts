@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LeaderStreams } from "./leader-streams.js";
 
-test("streams end at the third look in a row without a leader, and looking ends with them", () => {
+test("fails streams at the third consecutive check without a leader, then stops checking", () => {
   const timers: (() => void)[] = [];
   const ended: number[] = [];
   let hasLeader = true;
@@ -30,9 +30,9 @@ test("streams end at the third look in a row without a leader, and looking ends 
   assert.deepEqual(ended, []);
   look();
   assert.deepEqual(ended, [1, 3]);
-  assert.equal(timers.length, 0, "nobody is left to look for");
+  assert.equal(timers.length, 0, "no streams are left to check");
   streams.add(4, 8);
   look();
   look();
-  assert.deepEqual(ended, [1, 3], "counting starts anew");
+  assert.deepEqual(ended, [1, 3], "the count restarts");
 });

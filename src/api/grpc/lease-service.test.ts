@@ -49,7 +49,7 @@ class Rig {
   }
 }
 
-test("requests are passed on one after another, and the stream ends after the last answer", () => {
+test("forwards requests one at a time, and ends the stream after the last response", () => {
   const rig = new Rig();
   rig.ask(5n);
   rig.ask(6n);
@@ -63,7 +63,7 @@ test("requests are passed on one after another, and the stream ends after the la
   assert.deepEqual(rig.events, ["5 for 20", "6 for 0", "end 0"]);
 });
 
-test("a client may renew thousands of leases in one go", () => {
+test("a client can renew thousands of leases in one burst", () => {
   const rig = new Rig();
   const ids = Array.from({ length: 3_000 }, (_, i) => i + 1);
   for (const id of ids) rig.ask(BigInt(id));
@@ -74,12 +74,12 @@ test("a client may renew thousands of leases in one go", () => {
   );
 });
 
-test("requests that wait are bounded over all streams, and leave room when they are answered or their client goes", () => {
+test("limits queued requests across all streams, and frees capacity on a response or cancellation", () => {
   const rig = new Rig();
   const refused = new ErrTooManyRequests().message;
   let held = 0;
   for (; rig.events.length === 0; held++) rig.ask(5n);
-  assert.deepEqual(rig.events.splice(0), [refused], "its stream has ended, and what it held is dropped");
+  assert.deepEqual(rig.events.splice(0), [refused], "the stream has failed and its queued requests are dropped");
   rig.service.open(2);
   rig.service.open(3);
   for (let i = 1; i < held; i++) rig.ask(6n, 2);
@@ -90,18 +90,18 @@ test("requests that wait are bounded over all streams, and leave room when they 
   assert.deepEqual(rig.events, [refused]);
 });
 
-test("who becomes the leader meanwhile renews what waits itself", () => {
+test("a member that becomes the leader renews its queued requests itself", () => {
   const rig = new Rig();
   rig.ask(5n);
   rig.ask(6n);
   rig.isLeader = true;
   rig.service.leasesChanged();
-  assert.deepEqual(rig.events, [], "the first is still with the leader of before");
+  assert.deepEqual(rig.events, [], "the first request is still in flight to the previous leader");
   rig.asked[0]!.done("here");
   assert.deepEqual(rig.events, ["5 here", "6 here"]);
 });
 
-test("leases may change amid an answer: each request that waits is answered once", () => {
+test("responds to each queued request once, even if leases change during a response", () => {
   const rig = new Rig();
   rig.isLeader = true;
   rig.isSettled = false;
@@ -116,7 +116,7 @@ test("leases may change amid an answer: each request that waits is answered once
   assert.deepEqual(rig.events, ["7 here", "end 0", "5 here", "6 here"]);
 });
 
-test("without an answer in time the stream ends with etcd's error, and a client that goes is not asked for any more", () => {
+test("fails the stream with etcd's error if the leader does not respond, and stops forwarding on cancellation", () => {
   const rig = new Rig();
   rig.ask(5n);
   rig.ask(6n);

@@ -63,7 +63,7 @@ const puts = (...keys: readonly string[]): RequestOp[] =>
     };
   });
 
-test("requests go on at their rate, in order; others do not wait", () => {
+test("admits limited requests in order at their rate, and does not delay others", () => {
   const rig = new Rig(["a/=20"]);
   // What a tenth of a second allows, and one more, comes at once.
   const waits = [1, 2, 3, 4, 5].map((callId) => rig.isTooSoon(callId, `a/${callId}`));
@@ -78,7 +78,7 @@ test("requests go on at their rate, in order; others do not wait", () => {
   assert.equal(rig.isTooSoon(8, "a/"), false);
 });
 
-test("who would wait for more than a second is refused after one, and does not make others wait longer", () => {
+test("rejects a request after one second if it would wait longer, without delaying others", () => {
   const rig = new Rig(["a/=1"]);
   const waits = [1, 2, 3, 4].map((callId) => rig.isTooSoon(callId, "a/"));
   assert.deepEqual(waits, [false, true, true, true]);
@@ -91,7 +91,7 @@ test("who would wait for more than a second is refused after one, and does not m
   assert.match(text, /\{limit="prefix a\/",outcome="refused"\} 2\n/);
 });
 
-test("a request counts for each of its operations, and for its size", () => {
+test("weighs a request by its number of operations and its size", () => {
   const txn = { ...newTxnRequest(), success: puts("a/1", "b", "a/2"), failure: puts("a/3") };
   const nested: TxnRequest = { ...newTxnRequest(), failure: [{ request: { case: "requestTxn", value: txn } }] };
   for (const [keys, bytes, weight] of [
@@ -109,13 +109,13 @@ test("a request counts for each of its operations, and for its size", () => {
   }
 });
 
-test("users have rates of their own, whatever the keys", () => {
+test("applies user limits regardless of the keys", () => {
   const rig = new Rig([], ["bob=1"]);
   const waits = ["bob", "alice", "", "bobby", "bob"].map((user, callId) => rig.isTooSoon(callId, "k", { user }));
   assert.deepEqual(waits, [false, false, false, false, true]);
 });
 
-test("rates that were set for all members are in force beside a member's own", () => {
+test("applies cluster-wide limits in addition to the member's own", () => {
   const rig = new Rig(["a/=1"]);
   const rate = { user: "", prefix: Buffer.from("b/"), perSecond: 1 };
   rig.share([{ ...newTenantSetting(), rate }]);
@@ -125,7 +125,7 @@ test("rates that were set for all members are in force beside a member's own", (
   assert.equal(rig.isTooSoon(7, "b/"), false);
 });
 
-test("what is no rate is refused", () => {
+test("rejects malformed rates", () => {
   assert.deepEqual(requestRates({ prefixRates: ["a=b=5"], userRates: [] }), [
     { of: "prefix", name: Buffer.from("a=b"), perSecond: 5 },
   ]);

@@ -23,7 +23,7 @@ function placed(message: Uint8Array): [Uint8Array, number, number] {
 }
 const text = (all: Uint8Array, start: number, end: number): string => Buffer.from(all).toString("latin1", start, end);
 
-test("put: fields are found in place", () => {
+test("put: reads fields in place", () => {
   const init: PutRequestInit = { key: bytes("k"), value: bytes("value"), lease: -2n, prevKv: true };
   const [all, start, end] = placed(encodePutRequest(init));
   assert.equal(validator.checkPut(all, start, end), undefined);
@@ -35,7 +35,7 @@ test("put: fields are found in place", () => {
   assert.deepEqual([put.hasLease, put.prevKv, put.valueEnd - put.valueStart], [false, false, 0], "cleared");
 });
 
-test("put: etcd's checks in etcd's order", () => {
+test("put: applies etcd's checks in etcd's order", () => {
   const check = (init: PutRequestInit): string | undefined =>
     validator.checkPut(...placed(encodePutRequest(init)))?.message;
   const all = { value: bytes("v"), lease: 1n, ignoreValue: true, ignoreLease: true };
@@ -45,16 +45,16 @@ test("put: etcd's checks in etcd's order", () => {
   assert.equal(check({ key: bytes("k"), ignoreLease: true, ignoreValue: true }), undefined);
 });
 
-test("what does not parse is refused with grpc-go's text", () => {
+test("rejects malformed requests with grpc-go's message", () => {
   const check = (...message: number[]): string | undefined =>
     validator.checkPut(...placed(Buffer.from(message)))?.message;
   assert.equal(check(0x0a), malformed, "length missing");
-  assert.equal(check(0x0a, 2, 1), malformed, "cut off");
-  assert.equal(check(0x0c), malformed, "end of no group");
+  assert.equal(check(0x0a, 2, 1), malformed, "truncated");
+  assert.equal(check(0x0c), malformed, "end-group tag without a group");
   assert.equal(check(0x00, 0), malformed, "field number 0");
   assert.equal(check(0x0e), malformed, "wire type 6");
   assert.equal(check(0x0a, 1, 97, 0x0b, 0x0c), undefined, "a known field as a group is an unknown field");
-  assert.equal(check(0x0a, 1, 97, 0x0d, 1, 2, 3), malformed, "fixed32 cut off");
+  assert.equal(check(0x0a, 1, 97, 0x0d, 1, 2, 3), malformed, "truncated fixed32");
   assert.equal(check(0x0a, 1, 97, 0x0a, 0), "etcdserver: key is not provided", "the last value wins");
 });
 
@@ -95,7 +95,7 @@ test("delete range", () => {
   assert.equal(validator.checkDeleteRange(all, 0, 0)?.message, "etcdserver: key is not provided");
 });
 
-test("txn: decoded when sound", () => {
+test("txn: decodes a valid request", () => {
   const message = encodeTxnRequest({ success: [{ request: { case: "requestPut", value: { key: bytes("k") } } }] });
   assert.equal(validator.checkTxn(...placed(message)), undefined);
   assert.equal(validator.txn.success.length, 1);
@@ -116,7 +116,7 @@ function nested(levels: number): Uint8Array {
   return Buffer.concat(heads.reverse());
 }
 
-test("txn: any depth is answered and none takes the stack", () => {
+test("txn: handles any nesting depth without overflowing the stack", () => {
   const check = (levels: number, opsMax = 128): string | undefined => {
     const message = nested(levels);
     return new KvValidator({ txnOpsMax: opsMax }).checkTxn(message, 0, message.length)?.message;

@@ -35,7 +35,7 @@ const duplicate = "etcdserver: duplicate key given in txn request";
 const tooMany = "etcdserver: too many operations in txn request";
 const emptyKey = "etcdserver: key is not provided";
 
-test("one path puts a key once", () => {
+test("rejects a key that is put twice on one execution path", () => {
   assert.equal(check([put("a"), put("b")]), undefined);
   assert.equal(check([put("a"), put("a")]), duplicate);
   assert.equal(check([put("a")], [put("a")]), undefined);
@@ -44,7 +44,7 @@ test("one path puts a key once", () => {
   assert.equal(check([txn([put("a")]), txn([], [put("a")])]), duplicate);
 });
 
-test("a put keeps out of deleted ranges of its path", () => {
+test("rejects a put in a range that is deleted on the same path", () => {
   assert.equal(check([del("a"), put("a")]), duplicate);
   assert.equal(check([put("b"), del("a", "c")]), duplicate);
   assert.equal(check([put("c"), del("a", "c")]), undefined);
@@ -53,13 +53,13 @@ test("a put keeps out of deleted ranges of its path", () => {
   assert.equal(check([del("a", "c")], [put("b")]), undefined);
 });
 
-test("etcd's two holes are there", () => {
+test("has the same two gaps as etcd's overlap check", () => {
   assert.equal(check([txn([put("b")]), txn([del("a", "c")])]), undefined);
   assert.equal(check([txn([del("a", "c")]), txn([put("b")])]), duplicate);
   assert.equal(check([put("b"), del("a", "\0")]), undefined);
 });
 
-test("op counts shrink with depth, and come before the ops", () => {
+test("the op budget shrinks with depth, and is checked before the ops", () => {
   const many = Array.from({ length: 129 }, (_, i) => put(`k${i}`));
   assert.equal(check(many.slice(1)), undefined);
   assert.equal(check(many), tooMany);
@@ -71,7 +71,7 @@ test("op counts shrink with depth, and come before the ops", () => {
   assert.equal(checkTxn(made({ compare: [{}], success: many }), 129)?.message, emptyKey);
 });
 
-test("each op is checked like a request of its own", () => {
+test("checks each op like a standalone request", () => {
   assert.equal(check([{}]), "etcdserver: key not found");
   assert.equal(check([get("")]), emptyKey);
   assert.equal(check([del("", "z")]), emptyKey);
@@ -128,7 +128,7 @@ function slow(ops: readonly RequestOpInit[]): { puts: string[]; dels: [string, s
   return { puts, dels };
 }
 
-test("agrees with plain loops on random txns", () => {
+test("agrees with the naive implementation on random txns", () => {
   let state = 12345;
   const below = (bound: number): number => {
     state = (Math.imul(state, 1103515245) + 12345) >>> 0;
@@ -150,12 +150,12 @@ test("agrees with plain loops on random txns", () => {
     if (expected) refused++;
     assert.equal(check(success), expected, `round ${i}`);
   }
-  assert.ok(refused > 500 && refused < 4500, `${refused} refused`);
+  assert.ok(refused > 500 && refused < 4500, `${refused} rejected`);
 });
 
 const name = (i: number): string => String(i).padStart(6, "0");
 
-test("160,000 ops are checked as plain loops would", () => {
+test("checks 160,000 ops with the same result as the naive implementation", () => {
   const wide = (from: number): RequestOpInit[] =>
     Array.from({ length: 400 }, (_, i) =>
       i % 2 ? put(name(from + 2 * i)) : del(name(from + 2 * i), name(from + 2 * i + 1)),
@@ -167,7 +167,7 @@ test("160,000 ops are checked as plain loops would", () => {
   assert.equal(check([...success, txn([put(name(804))])], [], 1000), duplicate);
 });
 
-test("keys are held against deleted ranges without quadratic work", () => {
+test("checks keys against deleted ranges in less than quadratic time", () => {
   const count = 100_000;
   let reads = 0;
   const counted = <T extends object>(each: T): T =>
@@ -187,7 +187,7 @@ test("keys are held against deleted ranges without quadratic work", () => {
   assert.ok(reads < 10 * count * Math.log2(count), `${reads} fields were read`);
 });
 
-test("a put that keeps value or lease does not follow an open-ended deletion of its key, which ends a real etcd", () => {
+test("rejects a put with ignore_value or ignore_lease after an open-ended deletion of its key, which crashes etcd", () => {
   const keeping = (key: string, options: object): RequestOpInit => ({
     request: { case: "requestPut", value: { key: bytes(key), ...options } },
   });

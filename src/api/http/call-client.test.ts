@@ -55,7 +55,7 @@ const call = (message: string, token?: string): Call => ({
   message: Buffer.from(message),
 });
 
-test("calls of one turn go in one batch and are told apart by their IDs", async () => {
+test("sends the calls of one event loop iteration in one batch, with distinct IDs", async () => {
   const main = new FakeMain();
   const client = new CallClient(main.submit, { callsMax: 10 });
   const [one, two] = [client.start(call("one")), client.start(call("longer", "token"))];
@@ -86,7 +86,7 @@ test("calls of one turn go in one batch and are told apart by their IDs", async 
   assert.equal(client.waiting, 0);
 });
 
-test("a cancelled call is told to main and settled once", async () => {
+test("reports a canceled call to the main thread and settles it once", async () => {
   const main = new FakeMain();
   const client = new CallClient(main.submit, { callsMax: 10 });
   const { id, reply } = client.start(call("slow"));
@@ -101,7 +101,7 @@ test("a cancelled call is told to main and settled once", async () => {
   );
 });
 
-test("bounds: too many calls, a full queue, a stopped server", async () => {
+test("rejects calls over the limit, on a full queue, and after close", async () => {
   const main = new FakeMain();
   const client = new CallClient(main.submit, { callsMax: 2 });
   const tooMany = { message: "etcdserver: too many requests" };
@@ -118,7 +118,7 @@ test("bounds: too many calls, a full queue, a stopped server", async () => {
   assert.deepEqual(
     main.batches.flat().map(({ id, kind, flags, message }) => [id, kind, flags, message]),
     [[own!.id, CallKind.Call, CallFlag.Root, "own"]],
-    "the member's own call is only late",
+    "the member's own call is retried instead of rejected",
   );
   const last = client.start(call("d"));
   client.close();
@@ -126,7 +126,7 @@ test("bounds: too many calls, a full queue, a stopped server", async () => {
   assert.throws(() => client.start(call("e")), { message: "etcdserver: server stopped" });
 });
 
-test("a stream's messages come in order, and its end once", async () => {
+test("delivers a stream's messages in order, and its end once", async () => {
   const main = new FakeMain();
   const client = new CallClient(main.submit, { callsMax: 10 });
   const heard: string[] = [];
@@ -170,7 +170,7 @@ test("a stream's messages come in order, and its end once", async () => {
   assert.deepEqual(await told(), [[stream.id, CallKind.Cancel, 0]]);
 });
 
-test("when main's queue is full a stream fails, and main hears of its end once there is room", async () => {
+test("fails a stream if the main thread's queue is full, and sends the cancellation once there is space", async () => {
   const main = new FakeMain();
   const client = new CallClient(main.submit, { callsMax: 10 });
   const ends: string[] = [];
@@ -195,7 +195,7 @@ test("when main's queue is full a stream fails, and main hears of its end once t
   assert.equal(client.waiting, 0);
 });
 
-test("main hears of a stream's end, though it was refused together with a large message", async () => {
+test("retries a stream's cancellation that was rejected in the same batch as a large message", async () => {
   const main = new FakeMain();
   const client = new CallClient(main.submit, { callsMax: 10 });
   const stream = client.open(call(""), { message: () => {}, end: () => {} });
@@ -212,7 +212,7 @@ test("main hears of a stream's end, though it was refused together with a large 
   );
 });
 
-test("large messages go at once", async () => {
+test("sends large messages immediately", async () => {
   const main = new FakeMain();
   const client = new CallClient(main.submit, { callsMax: 10 });
   client.start(call("x".repeat(2 << 20))).reply.catch(() => {});
@@ -226,7 +226,7 @@ test("large messages go at once", async () => {
   client.close();
 });
 
-test("internal calls are not counted, and take nobody's place", async () => {
+test("exempts internal calls from the metrics and the call limit", async () => {
   const main = new FakeMain();
   let started = 0;
   const counter = { started: () => void started++, received: () => {}, sent: () => {}, ended: () => {} };

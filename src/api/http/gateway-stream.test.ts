@@ -75,13 +75,13 @@ class Rig implements BodySink {
 
 const line = '{"result":{"version":"3.7.0"}}\n';
 
-test("main is told of room only when the client has taken what it was sent", async () => {
+test("notifies the main thread that the stream is writable only after the client has drained it", async () => {
   const rig = new Rig();
   await turn();
   assert.deepEqual(rig.heard.splice(0), [CallKind.Call]);
   rig.message(true);
   await turn();
-  assert.deepEqual(rig.heard, [], "the answer has not begun");
+  assert.deepEqual(rig.heard, [], "the response has not started");
   await rig.answered();
   await turn();
   assert.deepEqual([rig.lines.splice(0), rig.heard.splice(0)], [[line], [CallKind.Writable]]);
@@ -95,10 +95,10 @@ test("main is told of room only when the client has taken what it was sent", asy
   assert.deepEqual(rig.heard.splice(0), [CallKind.Writable]);
   rig.drained();
   await turn();
-  assert.deepEqual(rig.heard, [], "nobody has asked");
+  assert.deepEqual(rig.heard, [], "no notification was requested");
 });
 
-test("an error before any message has a status of its own, one after it only its line", async () => {
+test("an error sets the HTTP status only if it precedes the first message", async () => {
   const early = new Rig();
   early.ends(14, "etcdserver: no leader");
   assert.equal((await early.answered()).status, 503);
@@ -114,7 +114,7 @@ test("an error before any message has a status of its own, one after it only its
   assert.deepEqual([empty.lines, empty.isEnded], [[], true]);
 });
 
-test("the call of a client that goes is cancelled, and nothing more is written", async () => {
+test("cancels the call and stops writing when the client disconnects", async () => {
   const rig = new Rig();
   rig.message(false);
   await rig.answered();

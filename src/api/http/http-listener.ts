@@ -18,7 +18,7 @@ export interface ListenerOptions {
   readonly accept: (exchange: Exchange) => void;
   /** Answers what is asked over a WebSocket. */
   readonly handle: (request: HttpRequest) => Promise<HttpResponse | undefined>;
-  readonly handlers: Pick<HttpHandlers, "bodyOf" | "takesWebSocket">;
+  readonly handlers: Pick<HttpHandlers, "bodyOf" | "acceptsWebSocket">;
   readonly bodyBytesMax: number;
   readonly unsent: UnsentBytes;
 }

@@ -112,7 +112,7 @@ function messagesOf(body: Buffer): Buffer[] {
   const messages: Buffer[] = [];
   for (let at = 0; at < body.length;) {
     const end = at + 4 + body.readUInt32BE(at);
-    assert.ok(end <= body.length, `the message at ${at} is cut short`);
+    assert.ok(end <= body.length, `the message at ${at} is truncated`);
     messages.push(body.subarray(at + 4, end));
     at = end;
   }
@@ -132,7 +132,7 @@ function each(name: string, options: { timeout?: number }, run: (server: Served)
 }
 
 each(
-  "a stream's reader that stops and goes on gets every message, and is asked before more is sent",
+  "delivers every message of a stream to a reader that pauses and resumes, with backpressure",
   within,
   async (server) => {
     const lines = Array.from({ length: 80 }, (_, index) => lineOf(index));
@@ -173,7 +173,7 @@ each(
 );
 
 each(
-  "the last piece of a stream reaches a reader that had stopped, though no further piece follows",
+  "delivers the last chunk of a stream to a paused reader, even though no further write follows",
   within,
   async (server) => {
     const line = Buffer.alloc(1 << 20, "x");
@@ -187,55 +187,55 @@ each(
   },
 );
 
-each("a long answer reaches a reader that stops and goes on, and the connection goes on", within, async (server) => {
-  const body = Buffer.alloc(3 << 20, "abcdefg");
-  server.answers.set("/long", () => ({ status: 200, headers: [], body }));
-  const request = "GET /long HTTP/1.1\r\nHost: x\r\n\r\n";
-  const reader = server.read(request);
-  reader.socket.on("data", () => {
-    reader.socket.pause();
-    setImmediate(() => reader.socket.resume());
-  });
-  for (let round = 1; round <= 3; round++) {
-    await reader.until(
-      () => reader.length >= round * body.length && reader.bytes.subarray(-7).equals(body.subarray(-7)),
-    );
-    if (round < 3) reader.socket.write(request);
-  }
-  reader.socket.destroy();
-  const head = reader.bytes.indexOf("\r\n\r\n") + 4;
-  assert.equal(reader.length, 3 * (head + body.length));
-  assert.ok(reader.bytes.subarray(head, head + body.length).equals(body));
-});
-
 each(
-  "of long answers that are not read only so much is kept, and short ones are given nevertheless",
+  "delivers large responses to a reader that pauses and resumes, and keeps the connection open",
   within,
   async (server) => {
-    const body = Buffer.alloc(3 << 20, "x");
-    server.answers.set("/kept", () => ({ status: 200, headers: [], body }));
-    server.answers.set("/short", () => ({ status: 200, headers: [], body: "short" }));
-    const readers: Reader[] = [];
-    let refused = 0;
-    while (refused === 0) {
-      const reader = server.read("GET /kept HTTP/1.1\r\nHost: x\r\n\r\n");
-      readers.push(reader);
-      await reader.until(() => reader.length > 0);
+    const body = Buffer.alloc(3 << 20, "abcdefg");
+    server.answers.set("/long", () => ({ status: 200, headers: [], body }));
+    const request = "GET /long HTTP/1.1\r\nHost: x\r\n\r\n";
+    const reader = server.read(request);
+    reader.socket.on("data", () => {
       reader.socket.pause();
-      if (reader.bytes.includes("too many requests")) refused++;
-      assert.ok(readers.length < 10);
+      setImmediate(() => reader.socket.resume());
+    });
+    for (let round = 1; round <= 3; round++) {
+      await reader.until(
+        () => reader.length >= round * body.length && reader.bytes.subarray(-7).equals(body.subarray(-7)),
+      );
+      if (round < 3) reader.socket.write(request);
     }
-    assert.ok(server.unsent.total > 4 << 20 && server.unsent.total <= 8 << 20, `${server.unsent.total}`);
-    const short = server.read("GET /short HTTP/1.1\r\nHost: x\r\n\r\n");
-    await short.until(() => short.bytes.includes("short"));
-    readers[0]!.socket.resume();
-    await readers[0]!.until(() => readers[0]!.length > body.length);
-    for (const { socket } of [...readers, short]) socket.destroy();
-    while (server.unsent.total > 0) await new Promise((resolve) => setImmediate(resolve));
+    reader.socket.destroy();
+    const head = reader.bytes.indexOf("\r\n\r\n") + 4;
+    assert.equal(reader.length, 3 * (head + body.length));
+    assert.ok(reader.bytes.subarray(head, head + body.length).equals(body));
   },
 );
 
-each("a body that comes in pieces waits for a handler that has to wait itself", within, async (server) => {
+each("limits the buffering of large unread responses, but still sends small ones", within, async (server) => {
+  const body = Buffer.alloc(3 << 20, "x");
+  server.answers.set("/kept", () => ({ status: 200, headers: [], body }));
+  server.answers.set("/short", () => ({ status: 200, headers: [], body: "short" }));
+  const readers: Reader[] = [];
+  let refused = 0;
+  while (refused === 0) {
+    const reader = server.read("GET /kept HTTP/1.1\r\nHost: x\r\n\r\n");
+    readers.push(reader);
+    await reader.until(() => reader.length > 0);
+    reader.socket.pause();
+    if (reader.bytes.includes("too many requests")) refused++;
+    assert.ok(readers.length < 10);
+  }
+  assert.ok(server.unsent.total > 4 << 20 && server.unsent.total <= 8 << 20, `${server.unsent.total}`);
+  const short = server.read("GET /short HTTP/1.1\r\nHost: x\r\n\r\n");
+  await short.until(() => short.bytes.includes("short"));
+  readers[0]!.socket.resume();
+  await readers[0]!.until(() => readers[0]!.length > body.length);
+  for (const { socket } of [...readers, short]) socket.destroy();
+  while (server.unsent.total > 0) await new Promise((resolve) => setImmediate(resolve));
+});
+
+each("buffers a streamed body until a delayed handler reads it", within, async (server) => {
   let goOn = (): void => {};
   const waits = new Promise<void>((resolve) => (goOn = resolve));
   server.answers.set("/pieces/early", async (request) => {
@@ -261,7 +261,7 @@ each("a body that comes in pieces waits for a handler that has to wait itself", 
   for (const { socket } of [reader, other]) socket.destroy();
 });
 
-each("a request that offers another protocol is answered as if it did not, with its body", within, async (server) => {
+each("ignores an offer to upgrade the protocol, and still reads the body", within, async (server) => {
   server.answers.set("/offer", (request) => ({
     status: 200,
     headers: [],
@@ -276,7 +276,7 @@ each("a request that offers another protocol is answered as if it did not, with 
   reader.socket.destroy();
 });
 
-each("a field's bytes are Latin-1 when they come, and UTF-8 when they go", within, async (server) => {
+each("decodes request headers as Latin-1 and encodes response headers as UTF-8", within, async (server) => {
   server.answers.set("/bytes", (request) => ({
     status: 200,
     headers: [["X-Origin", Buffer.from(request.header("origin"), "latin1").toString()]],
@@ -288,14 +288,14 @@ each("a field's bytes are Latin-1 when they come, and UTF-8 when they go", withi
   reader.socket.destroy();
 });
 
-each("who asks to close is heard", within, async (server) => {
+each("honors Connection: close", within, async (server) => {
   server.answers.set("/last", (request) => ({ status: 200, headers: [], body: `[${request.header("host")}]` }));
   const reader = server.read("GET /last HTTP/1.1\r\nHost: :\r\nConnection: close\r\n\r\n");
   await reader.until(() => reader.bytes.includes("[:]"));
   while (!reader.isClosed) await new Promise((resolve) => reader.socket.once("close", resolve));
 });
 
-test("Node's server takes heads of 1 MiB", within, async () => {
+test("Node's server accepts 1 MiB of headers", within, async () => {
   const server = servers[0]!;
   server.answers.set("/long", (request) => ({ status: 200, headers: [], body: `${request.header("cookie").length};` }));
   const reader = server.read(`GET /long HTTP/1.1\r\nHost: x\r\nCookie: ${"x".repeat(1 << 20)}\r\n\r\n`);
@@ -307,8 +307,8 @@ test("Node's server takes heads of 1 MiB", within, async () => {
 const longMs = 14_000;
 const passed = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, longMs));
 
-describe("a client may pause for long", { ...within, concurrency: true }, () => {
-  each("in its body, or while it takes the answer", within, async (server) => {
+describe("a client may pause for a long time", { ...within, concurrency: true }, () => {
+  each("while sending its body or reading the response", within, async (server) => {
     const long = Buffer.alloc(4 << 20, "y");
     server.answers.set("/echo", ({ body }) => ({ status: 200, headers: [], body }));
     server.answers.set("/slow", () => ({ status: 200, headers: [], body: long }));
@@ -324,7 +324,7 @@ describe("a client may pause for long", { ...within, concurrency: true }, () => 
     for (const { socket } of [sender, taker]) socket.destroy();
   });
 
-  each("in a stream of requests, or while it reads one of answers", within, async (server) => {
+  each("while sending a request stream or reading a response stream", within, async (server) => {
     const taken: string[] = [];
     const long = Buffer.alloc(4 << 20, "y");
     server.answers.set("/pieces/answers", () => ({ status: 200, headers: [], body: (sink) => void sink.write(long) }));

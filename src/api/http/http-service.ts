@@ -216,7 +216,7 @@ export class HttpService {
     return new Promise((resolve, reject) => {
       const timer = setTimeout(() => {
         this.#asked.delete(id);
-        reject(new Error("the server's other threads did not answer in time"));
+        reject(new Error("timed out waiting for the server's other threads"));
       }, timeoutMs);
       this.#asked.set(id, (texts) => {
         clearTimeout(timer);
@@ -238,7 +238,7 @@ export class HttpService {
 function findUws(logger: Logger): Uws | undefined {
   const uws = loadUws();
   if (typeof uws !== "string") return uws;
-  logger.info("serving HTTP/1.1 by Node's own server, since uWebSockets.js does not load", { reason: uws });
+  logger.info("failed to load uWebSockets.js; serving HTTP/1.1 with Node's built-in server", { reason: uws });
   return undefined;
 }
 

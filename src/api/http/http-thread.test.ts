@@ -83,7 +83,7 @@ test("listens on its sockets, and closes them", async () => {
   await again.close();
 });
 
-test("clients' requests wait until the member serves them, and those for metrics do not", async () => {
+test("client requests wait until the member serves, but metrics listeners respond immediately", async () => {
   const [socketPath, metricsSocketPath] = [join(folder, "early"), join(folder, "early-metrics")];
   const thread = await start({ socketPath, metricsSocketPath });
   let answered = false;
@@ -116,11 +116,11 @@ test("/health and /readyz fail while storage is stalled, without waiting for a r
   await thread.close();
 });
 
-test("a socket that cannot be made fails the start, and the thread ends in good order", async () => {
+test("fails to start, and exits the thread cleanly, if a socket cannot be created", async () => {
   const metricsSocketPath = join(folder, "nowhere", "socket");
   await assert.rejects(start({ metricsSocketPath }), { message: `cannot listen for HTTP on ${metricsSocketPath}` });
 });
 
-test("a service that cannot be made fails the start", async () => {
+test("fails to start if the service cannot be constructed", async () => {
   await assert.rejects(start({ served: [] }), /KV.Range is not served/);
 });

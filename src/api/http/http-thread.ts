@@ -57,7 +57,7 @@ export class HttpThread {
     this.#closed = new Promise((resolve) => this.#worker.once("exit", () => resolve()));
     this.#worker.on("message", (message: FromHttpWorker) => this.#receive(message));
     this.#worker.on("error", (error: Error) => this.#fail(error));
-    this.#worker.on("exit", (code) => this.#fail(new Error(`the HTTP thread ended with code ${code}`)));
+    this.#worker.on("exit", (code) => this.#fail(new Error(`the HTTP thread exited with code ${code}`)));
   }
 
   /** Tells the worker what has changed of the member. */
@@ -116,7 +116,7 @@ export class HttpThread {
 
   #answerMetrics(id: number, counts: GatewayCounts): Promise<void> {
     const texts = this.#options.metricsTexts(counts).catch((error: unknown) => {
-      this.#options.logger.error("metrics of a thread are not to be had", { error });
+      this.#options.logger.error("failed to collect metrics from a worker thread", { error });
       return [];
     });
     return this.#answer(id, texts);

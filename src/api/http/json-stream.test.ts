@@ -33,13 +33,13 @@ const cases: readonly (readonly [text: string, objects: readonly string[], state
   ['{}{"a', ["{}"], "broken"],
 ];
 
-test("objects are cut out alike however they come", () => {
+test("yields the same objects regardless of the chunk size", () => {
   for (const [text, objects, state] of cases) {
     for (const size of [1, 2, 3, 7, 1000]) assert.deepEqual(cut(text, size), { objects, state }, `${text} by ${size}`);
   }
 });
 
-test("an object that is too long ends it, whether it ends itself or not", () => {
+test("stops at an oversized object, whether or not it is complete", () => {
   const long = JSON.stringify({ a: "x".repeat(20) });
   assert.deepEqual(cut(`{}${long}{}`, 1000, long.length), { objects: ["{}", long, "{}"], state: "open" });
   for (const size of [1, 5, 1000]) {
@@ -48,7 +48,7 @@ test("an object that is too long ends it, whether it ends itself or not", () => 
   }
 });
 
-test("what a taker throws ends it", () => {
+test("stops if the callback throws", () => {
   let taken = 0;
   const stream = new JsonStream(100, () => {
     taken++;

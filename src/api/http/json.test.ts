@@ -33,7 +33,7 @@ const failure = (json: string): string => {
   }
 };
 
-test("requests: both names, numbers as text, both base64, enums by name or number, null, unknown fields", () => {
+test("requests: accepts both field names, quoted numbers, both base64 alphabets, enum names and numbers, null and unknown fields", () => {
   const json = `{"key":"_-8","range_end":"+/8=","limit":"7","revision":1e2,"sortOrder":"DESCEND","sort_target":4,
     "serializable":true,"keysOnly":null,"nope":[{"x":"\\u00e9"}]}`;
   const { key, rangeEnd, limit, revision, sortOrder, sortTarget, serializable } = decodeRangeRequest(
@@ -46,7 +46,7 @@ test("requests: both names, numbers as text, both base64, enums by name or numbe
   assert.equal(decode(RangeRequestDescriptor, '{"key":"","limit":0}').length, 0);
 });
 
-test("requests: a oneof keeps its zero, lists are packed", () => {
+test("requests: encodes a oneof's zero value, and packs lists", () => {
   const compare = decodeCompare(decode(CompareDescriptor, '{"version":"0"}'));
   assert.deepEqual(compare.targetUnion, { case: "version", value: 0 });
   const filters = decode(WatchCreateRequestDescriptor, '{"filters":["NOPUT",1,"BOGUS"]}');
@@ -54,7 +54,7 @@ test("requests: a oneof keeps its zero, lists are packed", () => {
   assert.equal(Buffer.from(filters).toString("hex"), "2a020001");
 });
 
-test("requests: errors have Go's texts and places", () => {
+test("requests: errors have Go's messages and positions", () => {
   assert.equal(failure('{"key":'), "unexpected EOF");
   assert.equal(failure("{'key'"), "invalid character '\\'' looking for beginning of object key string");
   assert.equal(failure('{"key":5}'), "proto: (line 1:8): invalid value for bytes field key: 5");
@@ -85,7 +85,7 @@ test("integers", () => {
   assert.equal(integerOfString("1,2", "int64"), 1n);
 });
 
-test("replies: declared names, no zeros, empty sub-messages, one space after commas", () => {
+test("responses: uses declared names, omits zeros, prints empty submessages and a space after commas", () => {
   const kvs = [{ key: Buffer.from("a"), modRevision: 2 }, { value: Buffer.from([255]) }];
   const range = encodeRangeResponse({ header: { clusterId: 2n ** 63n, revision: 2 }, kvs, count: 2 });
   assert.equal(
@@ -105,7 +105,7 @@ test("replies: declared names, no zeros, empty sub-messages, one space after com
   );
 });
 
-test("replies: more text than one piece", () => {
+test("responses: encodes output larger than one chunk", () => {
   const kvs = Array.from({ length: 50 }, (_, i) => ({ key: Buffer.from([i]), value: Buffer.alloc(200_000, i) }));
   const json = Buffer.from(encodeJson(RangeResponseDescriptor, encodeRangeResponse({ kvs }))).toString();
   const parsed = JSON.parse(json) as { kvs: { value: string }[] };
@@ -113,7 +113,7 @@ test("replies: more text than one piece", () => {
   assert.ok(Buffer.from(parsed.kvs[49]!.value, "base64").equals(Buffer.alloc(200_000, 49)));
 });
 
-test("Go's quoting", () => {
+test("quotes bytes as Go does", () => {
   assert.deepEqual([0x27, 0x22, 0x5c, 0, 10, 0x7f, 0x80, 0xa0, 0xe9].map(quoteByte), [
     "'\\''",
     "'\"'",

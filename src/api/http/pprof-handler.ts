@@ -26,13 +26,13 @@ interface PprofOptions {
 /** What each profile has, for the index. */
 const descriptions = {
   cmdline: "The command line of this process",
-  profile: "CPU profile of JavaScript's threads. Its duration is the seconds parameter.",
-  heap: "Memory that JavaScript's threads hold, by who has allocated it.",
+  profile: "CPU profile of the JavaScript threads. Set its duration with the seconds parameter.",
+  heap: "Live memory of the JavaScript threads, by allocation site.",
   allocs: "The same as heap, because V8 does not keep samples of freed objects.",
-  threadcreate: "The threads of this process, by their names.",
-  goroutine: "The same: there are no goroutines.",
-  block: "Always empty: no thread of JavaScript waits for another.",
-  mutex: "Always empty, likewise.",
+  threadcreate: "The threads of this process, by name.",
+  goroutine: "The same as threadcreate, because there are no goroutines.",
+  block: "Always empty, because JavaScript threads do not block on each other.",
+  mutex: "Always empty, for the same reason as block.",
 } as const;
 
 /** The handlers by their paths. */
@@ -64,7 +64,7 @@ export function pprofHandlers({ profiles, commandLine }: PprofOptions): readonly
     mutex: nothing("mutex"),
     // Asked by pprof for names of addresses, of which our profiles have none.
     symbol: () => ({ status: 200, headers: [textType], body: "num_symbols: 0\n" }),
-    trace: () => failed("Could not enable tracing: this is no Go program; see /debug/pprof/profile"),
+    trace: () => failed("Could not enable tracing: this is not a Go program; see /debug/pprof/profile"),
   };
   const bare: Handler = (request) => redirect(request, prefix);
   return [

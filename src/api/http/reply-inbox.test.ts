@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { Mailbox } from "../../platform/native/index.js";
 import { ReplyInbox } from "./reply-inbox.js";
 
-test("takes messages of any size whole and in order", () => {
+test("delivers messages of any size intact and in order", () => {
   const mailbox = new Mailbox(64 << 20);
   const seen: string[] = [];
   const inbox = new ReplyInbox(mailbox, (bytes, start, end) =>

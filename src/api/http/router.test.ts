@@ -73,7 +73,7 @@ function setUp(options: { corsOrigins?: string[]; hostWhitelist?: string[]; answ
 const header = (response: HttpResponse | undefined, name: string): string | undefined =>
   response?.headers.find(([key]) => key === name)?.[1];
 
-test("CORS: any origin, or the listed ones", async () => {
+test("CORS: allows any origin, or only the listed ones", async () => {
   const any = await setUp().router.handle(request("GET", "/version"));
   assert.equal(header(any, "Access-Control-Allow-Origin"), "*");
   const { router } = setUp({ corsOrigins: ["http://a"] });
@@ -83,7 +83,7 @@ test("CORS: any origin, or the listed ones", async () => {
   assert.deepEqual([foreign?.status, header(foreign, "Access-Control-Allow-Origin")], [200, undefined]);
 });
 
-test("foreign Host headers are refused with the reason", async () => {
+test("rejects unknown Host headers with an explanation", async () => {
   const { router } = setUp({ hostWhitelist: ["localhost", "::1"] });
   for (const host of ["localhost", "localhost:2379", "[::1]:2379"]) {
     assert.equal((await router.handle(request("GET", "/version", { host })))?.status, 200, host);
@@ -93,7 +93,7 @@ test("foreign Host headers are refused with the reason", async () => {
   assert.match(String(refused?.body), /etcd --host-whitelist "evil"\n/);
 });
 
-test("a client that goes away cancels its call and gets no answer", async () => {
+test("cancels the call and sends no response if the client disconnects", async () => {
   const { router, calls } = setUp({ answers: false });
   const asked = request("POST", "/v3/kv/range", {}, '{"key":"YQ=="}');
   const reply = router.handle(asked);
@@ -109,7 +109,7 @@ test("a client that goes away cancels its call and gets no answer", async () => 
   assert.equal(calls[0]!.id, calls[1]!.id);
 });
 
-test("a deadline ends the call", async () => {
+test("cancels the call when its deadline passes", async () => {
   const { router, calls } = setUp({ answers: false });
   const reply = await router.handle(request("POST", "/v3/kv/range", { "grpc-timeout": "1m" }, '{"key":"YQ=="}'));
   assert.equal(reply?.status, 504);
@@ -131,7 +131,7 @@ test("metadata: gateway and leader flags", async () => {
   );
 });
 
-test("metadata: the token, with or without its scheme; a gRPC one counts more", async () => {
+test("metadata: accepts a token with or without its scheme, and prefers the gRPC header", async () => {
   const { router, calls } = setUp();
   for (const headers of [
     {},
@@ -146,7 +146,7 @@ test("metadata: the token, with or without its scheme; a gRPC one counts more", 
   );
 });
 
-test("paths", () => {
+test("decodes and cleans paths", () => {
   assert.equal(decodePath("/a%2fb%20"), "/a/b ");
   assert.equal(decodePath("/a%2"), undefined);
   const cleaned = ["", "/", "//", "/a/", "/a//b", "/a/./b/..", "/../a", "/a/b/../", "/.."].map(cleanPath);

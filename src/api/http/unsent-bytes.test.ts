@@ -16,7 +16,7 @@ const answer = (takes: number) => ({
   },
 });
 
-test("above the bound nothing more is kept, but for an answer that is alone", () => {
+test("buffers nothing beyond the limit, except for a single response", () => {
   const unsent = new UnsentBytes(options);
   assert.ok(unsent.hasRoom(1000));
   unsent.change(60);
@@ -26,7 +26,7 @@ test("above the bound nothing more is kept, but for an answer that is alone", ()
   assert.ok(unsent.hasRoom(1000));
 });
 
-test("who takes too little is cut off after a while, if much is kept", () => {
+test("disconnects a slow reader after a while if more than half of the limit is buffered", () => {
   const unsent = new UnsentBytes(options);
   const [idle, slow, quick, late] = [answer(0), answer(1), answer(10), answer(0)];
   const look = (seconds: number, answers = [idle, slow, quick]): boolean[] => {

@@ -21,7 +21,7 @@ function spin(untilMs: number): number {
   return turns;
 }
 
-test("a CPU profile shows who has worked, below the thread's name", async () => {
+test("a CPU profile shows the busy function under the thread's name", async () => {
   const timer = setInterval(() => spin(performance.now() + 20), 1);
   const isSpinning = ([names]: [string[], number]): boolean => names[0] === "v8-profiles.test.spin";
   let seconds = 0.15;
@@ -51,7 +51,7 @@ test("a CPU profile shows who has worked, below the thread's name", async () => 
   );
 });
 
-test("a heap profile shows who holds memory, and buffers beside it", async () => {
+test("a heap profile shows allocation sites and buffer memory", async () => {
   await profileThread("here", { kind: "heap" });
   const held = Array.from({ length: 200_000 }, (_, i) => ({ i }));
   const thread = JSON.parse(await profileThread("here", { kind: "heap" })) as ThreadProfile;

@@ -6,7 +6,7 @@ import { WatchInbox } from "./watch-inbox.js";
 const texts = (list: readonly Uint8Array[] | undefined): string[] | undefined =>
   list?.map((bytes) => Buffer.from(bytes).toString());
 
-test("what came is taken together, then what comes later, then the end", async () => {
+test("returns queued responses together, then later ones, then the end", async () => {
   const inbox = new WatchInbox();
   const buffer = Buffer.from("a");
   inbox.message(buffer, false);
@@ -20,14 +20,14 @@ test("what came is taken together, then what comes later, then the end", async (
   assert.equal(await inbox.next(), undefined);
 });
 
-test("a sender that asks is told once", () => {
+test("reports a request for a writable notification once", () => {
   const inbox = new WatchInbox();
   inbox.message(Buffer.from("a"), true);
   inbox.message(Buffer.from("b"), false);
   assert.deepEqual([inbox.takeAsked(), inbox.takeAsked()], [true, false]);
 });
 
-test("an error comes after what came before it", async () => {
+test("throws an error only after the responses that preceded it", async () => {
   const inbox = new WatchInbox();
   inbox.message(Buffer.from("a"), false);
   inbox.end(new ErrStopped());

@@ -45,7 +45,7 @@ const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve)
 /** Opens a socket; its request, once it is asked, is answered with `answer`. */
 function open(
   headers: Readonly<Record<string, string>>,
-  { bodyUse = "pieces", answer }: { bodyUse?: SocketData["bodyUse"]; answer?: HttpResponse } = {},
+  { bodyUse = "pieces", response }: { bodyUse?: SocketData["bodyUse"]; response?: HttpResponse } = {},
 ) {
   const socket = new Socket(headers, bodyUse);
   const requests: HttpRequest[] = [];
@@ -53,7 +53,7 @@ function open(
     bodyBytesMax: 100,
     handle: (request) => {
       requests.push(request);
-      return Promise.resolve(answer);
+      return Promise.resolve(response);
     },
   });
   behavior.open(socket);
@@ -62,7 +62,7 @@ function open(
   return { socket, requests, behavior, feed };
 }
 
-test("the token comes in the sub-protocols or in a cookie, which counts more; other headers stay behind", () => {
+test("reads the token from the subprotocols or, preferably, a cookie, and drops other headers", () => {
   const authorization = (headers: Readonly<Record<string, string>>): string =>
     open(headers).requests[0]!.header("authorization");
   assert.equal(authorization({}), "");
@@ -83,10 +83,10 @@ test("the token comes in the sub-protocols or in a cookie, which counts more; ot
   assert.deepEqual([request!.method, request!.path, request!.query], ["POST", "/v3/watch", "a=b"]);
 });
 
-test("messages are pieces of the body, lines of the answer are messages without their end", async () => {
+test("messages become body chunks, and response lines become messages without the newline", async () => {
   let sink: BodySink | undefined;
-  const answer = { status: 200, headers: [], body: (given: BodySink) => void (sink = given) };
-  const { socket, requests, behavior, feed } = open({}, { answer });
+  const response = { status: 200, headers: [], body: (given: BodySink) => void (sink = given) };
+  const { socket, requests, behavior, feed } = open({}, { response });
   const pieces: string[] = [];
   requests[0]!.onBody((piece, isLast) => pieces.push(`${Buffer.from(piece).toString()} ${isLast}`));
   feed('{"a":');
@@ -100,16 +100,16 @@ test("messages are pieces of the body, lines of the answer are messages without 
   assert.equal(sink!.write(Buffer.from("two")), false);
   assert.deepEqual(socket.sent, ["one", "two"]);
   behavior.drain(socket);
-  assert.equal(drains, 0, "there is still something to take");
+  assert.equal(drains, 0, "data is still buffered");
   sink!.end();
   await turn();
-  assert.equal(socket.isClosed, false, "what was sent would be lost");
+  assert.equal(socket.isClosed, false, "closing now would lose buffered data");
   socket.buffered = 0;
   behavior.drain(socket);
   assert.equal(socket.isClosed, true);
 });
 
-test("messages that come before the handler asks for them are kept, up to a bound", () => {
+test("buffers messages up to a limit until the handler reads them", () => {
   const { socket, requests, feed } = open({});
   feed('{"a":');
   feed("1}");
@@ -125,8 +125,8 @@ test("messages that come before the handler asks for them are kept, up to a boun
   assert.equal(flooded.socket.isClosed, true);
 });
 
-test("a client that closes is gone, for those who ask later, too", async () => {
-  const { socket, requests, behavior } = open({}, { answer: { status: 200, headers: [], body: "late" } });
+test("reports a closed socket to disconnect callbacks, including those registered later", async () => {
+  const { socket, requests, behavior } = open({}, { response: { status: 200, headers: [], body: "late" } });
   let gone = 0;
   requests[0]!.onGone(() => gone++);
   behavior.close(socket, 1000, new ArrayBuffer(0));
@@ -136,13 +136,13 @@ test("a client that closes is gone, for those who ask later, too", async () => {
   assert.deepEqual(socket.sent, []);
 });
 
-test("a call with one request gets the first object, or what is none", async () => {
+test("a single-request call receives the first object, or the invalid input", async () => {
   for (const [messages, body] of [
     [['{"key":', '"a"}{"key":"b"}'], '{"key":"a"}'],
     [["nonsense"], "nonsense"],
   ] as const) {
-    const answer = { status: 200, headers: [], body: "line\nother\n" };
-    const { socket, requests, feed } = open({}, { bodyUse: "whole", answer });
+    const response = { status: 200, headers: [], body: "line\nother\n" };
+    const { socket, requests, feed } = open({}, { bodyUse: "whole", response });
     assert.equal(requests.length, 0);
     for (const message of messages) feed(message);
     assert.deepEqual(

@@ -52,7 +52,7 @@ function settingsOf(
 const plain = (attributes: readonly OtlpAttribute[]): Record<string, unknown> =>
   Object.fromEntries(attributes.map(({ key, value }) => [key, value?.value?.value]));
 
-test("a batch has the service's name, and spans with their times", async () => {
+test("a batch contains the service name and spans with their timestamps", async () => {
   const taken: Buffer[] = [];
   const port = await collect((message) => taken.push(message));
   const settings = settingsOf({ address: `127.0.0.1:${port}`, serviceName: "shop", instanceId: "n1" });
@@ -70,7 +70,9 @@ test("a batch has the service's name, and spans with their times", async () => {
     hasFailed: true,
   });
   await exporter.close();
-  const [{ resource, scopeSpans } = assert.fail("nothing came")] = decodeOtlpTraceRequest(taken[0]!).resourceSpans;
+  const [{ resource, scopeSpans } = assert.fail("no request was received")] = decodeOtlpTraceRequest(
+    taken[0]!,
+  ).resourceSpans;
   assert.deepEqual(plain(resource!.attributes), { "service.name": "shop", "service.instance.id": "n1" });
   const bytes = Buffer.from(scopeSpans[0]!.spans[0]!);
   const span = decodeOtlpSpan(bytes);
@@ -83,7 +85,7 @@ test("a batch has the service's name, and spans with their times", async () => {
   assert.equal(bytes.readBigUInt64LE(bytes.length - 8), 1_797_744_226_124_000_000n);
 });
 
-test("a collector that is not there costs spans and one line", async () => {
+test("drops spans and logs once when the collector is unreachable", async () => {
   const lines: string[] = [];
   const logger = { ...silentLogger, warn: (message: string) => void lines.push(message) };
   const port = await collect(() => {});
@@ -105,7 +107,7 @@ test("a collector that is not there costs spans and one line", async () => {
   assert.deepEqual(lines, ["failed to export spans"]);
 });
 
-test("a write has spans from its request to its answer, below the one that its client names", () => {
+test("a write has spans from request to response, under the client's parent span", () => {
   const spans: Span[] = [];
   const tracer = new CallTracer({ add: (span) => void spans.push(span) });
   const record = (callId: number, parent: string): CallBatchReader => {

@@ -22,7 +22,7 @@ async function rigWithLease(): Promise<
   };
 }
 
-test("a keepalive tells the lease's TTL, and none for a lease that is not there", async () => {
+test("a keepalive returns the lease's TTL, or 0 for an unknown lease", async () => {
   const ask = await rigWithLease();
   const told = [7, 8].map((id) => decodeLeaseKeepAliveResponse(ask(JudgedOp.KeepAlive, 0, id, 0)));
   assert.deepEqual(
@@ -34,7 +34,7 @@ test("a keepalive tells the lease's TTL, and none for a lease that is not there"
   );
 });
 
-test("time to live: whole seconds that are left, the granted ones, and the keys when they are wanted", async () => {
+test("TimeToLive returns the remaining whole seconds, the granted TTL, and the keys if requested", async () => {
   const ask = await rigWithLease();
   const of = (operand: number, id: number, milliseconds: number): unknown[] => {
     const message = ask(JudgedOp.TimeToLive, operand, id, milliseconds);

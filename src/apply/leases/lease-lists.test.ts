@@ -36,7 +36,7 @@ function accept(rig: Rig, calls: JudgedCallWriter): void {
   calls.clear();
 }
 
-test("all IDs by their end; the calls of one wake-up share a state; it goes in slices", async () => {
+test("lists all IDs by expiry, in slices, sharing one clock copy among the calls of a wake-up", async () => {
   const rig = await Rig.open();
   const calls = new JudgedCallWriter();
   const count = 100_000;
@@ -59,7 +59,7 @@ test("all IDs by their end; the calls of one wake-up share a state; it goes in s
   assert.ok(rig.pauses >= (16 * count) / 10_000 + count / 10_000, `${rig.pauses} pauses`);
 });
 
-test("no leases: an answer without any", async () => {
+test("returns an empty list if there are no leases", async () => {
   const rig = await Rig.open();
   const calls = new JudgedCallWriter();
   calls.appendCall(1, JudgedOp.Leases, 1, 0, 0, 1, stateOf(0));
@@ -68,7 +68,7 @@ test("no leases: an answer without any", async () => {
   assert.deepEqual(decodeLeaseLeasesResponse(reply!.message).leases, []);
 });
 
-test("a later state takes the place of one that waits; a state that is not there is refused", async () => {
+test("a newer clock copy replaces the waiting one, and a call for an unknown copy is rejected", async () => {
   const rig = await Rig.open();
   const calls = new JudgedCallWriter();
   for (let n = 1; n <= 3; n++) calls.appendCall(n, JudgedOp.Leases, 1, 0, 0, n, stateOf(n));
@@ -107,7 +107,7 @@ function follow(rig: Rig, request: InternalRaftRequestInit, replies: Reply[]): v
   replies.push(...rig.applyEntries([encodeInternalRaftRequest({ ...request, header: { ID: 77n } })], [0]));
 }
 
-test("very many keys of a lease are listed in slices, also while some come and go", async () => {
+test("lists the keys of a large lease in slices while keys are attached and detached", async () => {
   const rig = await Rig.open({ leaseIds: [5n] });
   const count = 20_000;
   const key = (i: number): Buffer => Buffer.from(`key ${i}`);
@@ -137,7 +137,7 @@ test("very many keys of a lease are listed in slices, also while some come and g
   assert.deepEqual(listed[1]!.toSorted(), [...stay, String(key(count))].toSorted());
 });
 
-test("main hears of a lease's keys in parts, of none where there is no such lease", async () => {
+test("posts a lease's keys to the main thread in parts, and no keys for an unknown lease", async () => {
   const rig = await Rig.open({ leaseIds: [5n] });
   const count = 5000;
   for (let i = 0; i < count; i++) rig.follow({ put: { key: Buffer.from(`key ${i}`), lease: 5n } });
@@ -161,7 +161,7 @@ test("main hears of a lease's keys in parts, of none where there is no such leas
   assert.equal(new Set(told.flatMap(({ keys }) => keys.map(String))).size, count);
 });
 
-test("keys are listed of what there was when the state is another's meanwhile", async () => {
+test("a listing continues on the previous keys when the lease table is replaced", async () => {
   const rig = await Rig.open({ leaseIds: [5n] });
   const other = await Rig.open({ leaseIds: [5n, 6n] });
   const count = 10_000;
@@ -178,7 +178,7 @@ test("keys are listed of what there was when the state is another's meanwhile", 
   assert.deepEqual(keys.map(String).toSorted(), Array.from({ length: count }, (_, i) => `key ${i}`).toSorted());
 });
 
-test("a lease that is revoked while its keys are listed has no more of them", async () => {
+test("a listing ends early when its lease is revoked", async () => {
   const rig = await Rig.open({ leaseIds: [5n] });
   for (let i = 0; i < 10_000; i++) rig.follow({ put: { key: Buffer.from(`key ${i}`), lease: 5n } });
   const calls = new JudgedCallWriter();

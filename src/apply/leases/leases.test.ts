@@ -39,7 +39,7 @@ function told(rig: Rig): string[] {
   return events;
 }
 
-test("grant and revoke are answered with what they did, and main hears of it", async () => {
+test("grant and revoke return their results and emit lease events", async () => {
   const rig = await Rig.open();
   const granted = decodeLeaseGrantResponse(rig.request(grant(5n, 1)).message);
   assert.deepEqual([granted.ID, granted.TTL, granted.error, granted.header?.revision], [5n, 2, "", 1]);
@@ -52,7 +52,7 @@ test("grant and revoke are answered with what they did, and main hears of it", a
   assert.deepEqual(told(rig), ["granted 5 2", "checkpointed 5 1", "revoked 5"]);
 });
 
-test("a lease's keys go in the order of their names, in one revision; a key that has moved stays", async () => {
+test("revoke deletes the keys in key order in one revision, except those that have left the lease", async () => {
   const rig = await Rig.open();
   rig.request(grant(5n));
   rig.request(grant(6n));
@@ -79,7 +79,7 @@ test("a lease's keys go in the order of their names, in one revision; a key that
   assert.deepEqual(order, ["moved", "z"]);
 });
 
-test("a lease with very many keys is revoked in slices, and answered at the end", async () => {
+test("a large lease is revoked in slices, with the response sent at the end", async () => {
   const rig = await Rig.open({ leaseIds: [5n] });
   for (let i = 0; i < 2000; i++) rig.follow(put(`k${i}`, 5n));
   const before = rig.store.currentRevision;
@@ -88,7 +88,7 @@ test("a lease with very many keys is revoked in slices, and answered at the end"
   assert.deepEqual(keysOf(rig), []);
 });
 
-test("keys are with their leases again after a restart", async () => {
+test("keys are reattached to their leases after a restart", async () => {
   const backend = new MemoryBackend();
   const rig = await Rig.open({ backend });
   rig.request(grant(5n));
@@ -105,7 +105,7 @@ test("keys are with their leases again after a restart", async () => {
   assert.deepEqual(keysOf(again), ["a"]);
 });
 
-test("NOSPACE refuses grants alone, CORRUPT revokes too; beyond the quota a grant happens and fails", async () => {
+test("NOSPACE rejects only grants, CORRUPT also revokes; a grant over the quota is applied but fails", async () => {
   const rig = await Rig.open({ leaseIds: [5n] });
   const alarm = (action: number, type: number): void => {
     rig.request({ alarm: { action, memberID: memberId, alarm: type } });
@@ -120,6 +120,6 @@ test("NOSPACE refuses grants alone, CORRUPT revokes too; beyond the quota a gran
   const full = await Rig.open({ quotaBackendBytes: 1 });
   const entry = encodeInternalRaftRequest({ ...grant(6n), header: { ID: 7n } });
   assert.deepEqual(full.applyEntries([entry], [9]), []);
-  assert.deepEqual(full.events, [{ type: "noSpace", callId: 9 }], "main refuses it");
+  assert.deepEqual(full.events, [{ type: "noSpace", callId: 9 }], "the main thread rejects the call");
   assert.ok(full.leases.has(6, 0));
 });

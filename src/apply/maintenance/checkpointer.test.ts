@@ -149,7 +149,7 @@ function temporaryFolder(t: { after: (fn: () => void) => void }): string {
   return folder;
 }
 
-test("a checkpoint of any moment beside the database of any other leads to what the records say", async (t) => {
+test("any checkpoint paired with a database from any other time yields the state in the records", async (t) => {
   const folder = temporaryFolder(t);
   const prng = new SeededPrng(seed);
   let member = await Member.start(join(folder, "member"), prng);
@@ -183,10 +183,10 @@ test("a checkpoint of any moment beside the database of any other leads to what 
       rmSync(dbPath, { recursive: true });
     }
   }
-  assert.ok(used >= 2, `only ${used} checkpoints were of use`);
+  assert.ok(used >= 2, `only ${used} checkpoints were usable`);
 });
 
-test("a lease's keys that an entry under way has deleted are not missing beside a database without it", async (t) => {
+test("keys deleted by an in-progress revoke stay attached when the database predates the revoke", async (t) => {
   const folder = temporaryFolder(t);
   const member = await Member.start(join(folder, "member"), new SeededPrng(seed));
   const { store, leases } = member.opened;
@@ -205,7 +205,7 @@ test("a lease's keys that an entry under way has deleted are not missing beside 
   await Promise.all([backend.close(), member.backend.close()]);
 });
 
-test("a checkpoint that is damaged or cut is not used", async (t) => {
+test("a corrupt or truncated checkpoint is not used", async (t) => {
   const dbPath = join(temporaryFolder(t), "db");
   const prng = new SeededPrng(seed);
   const member = await Member.start(dbPath, prng);
@@ -227,7 +227,7 @@ test("a checkpoint that is damaged or cut is not used", async (t) => {
   await backend.close();
 });
 
-test("a checkpoint is written when there is something new, and none that a snapshot has overtaken", async (t) => {
+test("writes a checkpoint only after changes, and abandons it if a snapshot replaces the store", async (t) => {
   const dbPath = join(temporaryFolder(t), "db");
   const member = await Member.start(dbPath, new SeededPrng(seed));
   const path = `${dbPath}.key-index`;
@@ -241,7 +241,7 @@ test("a checkpoint is written when there is something new, and none that a snaps
   const other = await Member.start(`${dbPath}-other`, new SeededPrng(seed + 1));
   member.meanwhile = () => member.opened.store.adopt(other.opened.store);
   await member.checkpointer.end();
-  assert.equal(statSync(path).ino, ino, "the store has become another");
+  assert.equal(statSync(path).ino, ino, "the store was replaced");
   assert.equal(existsSync(`${path}.new`), false);
   await Promise.all([member.backend.close(), other.backend.close()]);
 });

@@ -39,7 +39,7 @@ const compact = (rig: Rig, callId: number, revision: number, physical = false): 
 
 async function settle(rig: Rig): Promise<Reply[]> {
   for (let turns = 0; rig.store.pendingCompactions.length > 0 || turns < 5; turns++) {
-    assert.ok(turns < 10_000, "the compaction does not end");
+    assert.ok(turns < 10_000, "the compaction did not finish");
     await tick();
   }
   assert.deepEqual(rig.failures, []);
@@ -49,7 +49,7 @@ async function settle(rig: Rig): Promise<Reply[]> {
 const revisionOf = (reply: Reply | undefined): number =>
   decodeCompactionResponse(reply!.message).header?.revision ?? -1;
 
-test("a compaction is answered at once, a physical one when it is done, with the revision of then", async () => {
+test("responds to a compaction immediately, and to a physical one on completion with the revision at that time", async () => {
   const rig = await filled(50, { compactionBatchLimit: 7 });
   rig.follow({ deleteRange: all });
   const [first] = compact(rig, 1, 20);
@@ -66,7 +66,7 @@ test("a compaction is answered at once, a physical one when it is done, with the
   assert.deepEqual(left, [53]);
 });
 
-test("refusals: passed revisions at once or, if physical, after the compactions before; futures at once", async () => {
+test("rejects compacted and future revisions immediately, but a physical compacted one after pending compactions", async () => {
   const rig = await filled(30, { compactionBatchLimit: 3 });
   compact(rig, 1, 10);
   assert.deepEqual(
@@ -86,20 +86,20 @@ test("refusals: passed revisions at once or, if physical, after the compactions 
   assert.deepEqual(
     compact(rig, 5, -7, true).map(({ text }) => text),
     [compacted],
-    "nothing is under way",
+    "no compaction is in progress",
   );
 });
 
-test("nobody who waits for a physical compaction is answered before its end is on the disk", async () => {
+test("does not respond to a physical compaction before its completion is durable", async () => {
   const backend = new MemoryBackend({ flushAtOnce: false });
   const rig = await filled(10, { backend });
   assert.deepEqual(compact(rig, 1, 11, true), []);
   for (let turns = 0; rig.store.pendingCompactions.length > 0; turns++) {
-    assert.ok(turns < 10_000, "the compaction does not end");
+    assert.ok(turns < 10_000, "the compaction did not finish");
     backend.flushNow();
     await tick();
   }
-  assert.deepEqual(compact(rig, 2, 11, true), [], "the end is not flushed");
+  assert.deepEqual(compact(rig, 2, 11, true), [], "the completion is not flushed yet");
   await tick();
   assert.deepEqual(rig.takeReplies(), []);
   backend.flushNow();
@@ -113,7 +113,7 @@ test("nobody who waits for a physical compaction is answered before its end is o
   );
 });
 
-test("a corrupt cluster compacts nothing; one without space does", async () => {
+test("a CORRUPT alarm blocks compaction, but a NOSPACE alarm does not", async () => {
   const rig = await filled(5);
   rig.request({ alarm: { action: 1, memberID: 1n, alarm: 1 } });
   assert.equal(compact(rig, 1, 2)[0]?.text, "");
@@ -123,7 +123,7 @@ test("a corrupt cluster compacts nothing; one without space does", async () => {
   await settle(rig);
 });
 
-test("etcd's lines tell of a compaction; one that a restart has cut short is resumed, and its hash is not kept", async () => {
+test("logs a compaction as etcd does, and resumes an interrupted one after a restart without storing its hash", async () => {
   const lines: (readonly [message: string, fields: Record<string, unknown>])[] = [];
   const info = (message: string, fields: Record<string, unknown> = {}): void => void lines.push([message, fields]);
   const logger = { ...silentLogger, info };
@@ -165,7 +165,7 @@ test("etcd's lines tell of a compaction; one that a restart has cut short is res
   assert.deepEqual(again.store.compactionHashes.all(), []);
 });
 
-test("a compaction waits while a long delete is under way", async () => {
+test("a compaction waits while a long delete is in progress", async () => {
   const rig = await filled(1500);
   compact(rig, 1, 100);
   rig.follow({ deleteRange: all });
@@ -173,7 +173,7 @@ test("a compaction waits while a long delete is under way", async () => {
   assert.equal(rig.store.compactRevision, 100);
 });
 
-test("long reads under way: at the latest revision they begin anew, at a passed one they are refused", async () => {
+test("a compaction restarts long reads at the latest revision, and fails those at a compacted one", async () => {
   const rig = await filled(3000);
   const record = (callId: number, method: string, message: Uint8Array): Uint8Array =>
     callRecord(callId, methods.indexOf(method), message);
@@ -192,7 +192,7 @@ test("long reads under way: at the latest revision they begin anew, at a passed 
   assert.equal(old?.text, compacted);
 });
 
-test("a long transaction of ranges begins anew after a compaction", async () => {
+test("a long read-only transaction restarts after a compaction", async () => {
   const rig = await filled(3000);
   const range = { request: { case: "requestRange", value: all } } as const;
   const success = [range, range];
@@ -218,7 +218,7 @@ function recordsOf(rig: Rig): number {
   return records;
 }
 
-test("a compaction removes nothing before it is on the disk itself, and pauses 10 ms and a flush each 1,000 records", async () => {
+test("a compaction removes nothing until it is durable, and sleeps 10 ms and flushes every 1,000 records", async () => {
   const backend = new MemoryBackend({ flushAtOnce: false });
   const slept: number[] = [];
   const compactionSleep = (milliseconds: number): Promise<void> => Promise.resolve(void slept.push(milliseconds));
@@ -231,32 +231,32 @@ test("a compaction removes nothing before it is on the disk itself, and pauses 1
       await tick();
     }
     for (let turns = 0; turns < 50; turns++) await tick();
-    assert.equal(recordsOf(rig), left, "it goes on without the disk");
+    assert.equal(recordsOf(rig), left, "the compaction continued without waiting for the flush");
     backend.flushNow();
   }
   for (let turns = 0; rig.store.pendingCompactions.length > 0; turns++) {
-    assert.ok(turns < 10_000, "the compaction does not end");
+    assert.ok(turns < 10_000, "the compaction did not finish");
     await tick();
     backend.flushNow();
   }
   await settle(rig);
-  assert.deepEqual(slept, [10, 10, 10, 10, 10], "5,000 records, of which the tombstones stay");
+  assert.deepEqual(slept, [10, 10, 10, 10, 10], "5,000 records are scanned, and the tombstones remain");
 });
 
-test("a hash of the whole store holds a compaction where it is, which then goes on", async () => {
+test("hashing the whole store pauses a compaction, which then resumes", async () => {
   const rig = await filled(100, { compactionBatchLimit: 2 });
   rig.follow({ deleteRange: all });
   assert.equal(recordsOf(rig), 200);
   compact(rig, 1, 102, true);
   for (let n = 0; recordsOf(rig) === 200; n++) {
-    assert.ok(n < 10_000, "nothing is removed");
+    assert.ok(n < 10_000, "nothing was removed");
     await tick();
   }
   await rig.compactor.withoutCompaction(async () => {
     const [records, hash] = [recordsOf(rig), await rig.store.hash()];
     for (let n = 0; n < 20; n++) await tick();
     assert.deepEqual([recordsOf(rig), await rig.store.hash()], [records, hash]);
-    assert.deepEqual(rig.takeReplies(), [], "the compaction is under way");
+    assert.deepEqual(rig.takeReplies(), [], "the compaction is still in progress");
   });
   for (const callId of [2, 3]) {
     rig.accept(callRecord(callId, methods.indexOf("/etcdserverpb.Maintenance/Hash"), encodeRangeRequest({})));
@@ -296,7 +296,7 @@ class StreamCall {
 
 const chunkOf = (reply: Reply): RangeResponse => decodeRangeStreamResponse(reply.message).rangeResponse!;
 
-test("a stream sends a message each time the last one was taken: 10 keys, 20, 40, at one revision", async () => {
+test("a stream sends each message after the previous one was read: 10, 20, then 40 keys, at one revision", async () => {
   const rig = await filled(100);
   const stream = new StreamCall(rig, 7, all);
   const sizes: number[] = [];
@@ -309,7 +309,7 @@ test("a stream sends a message each time the last one was taken: 10 keys, 20, 40
       break;
     }
     assert.deepEqual([replies.length, chunkOf(replies[0]!).header], [1, undefined]);
-    assert.deepEqual(stream.read(), [], "nothing more before the client has taken it");
+    assert.deepEqual(stream.read(), [], "nothing more is sent until the client has read the message");
     rig.follow({ put: { key: Buffer.from("k000099"), value: Buffer.from("later") } });
     rig.follow({ put: { key: Buffer.from("zzz") } });
     stream.taken();
@@ -318,7 +318,7 @@ test("a stream sends a message each time the last one was taken: 10 keys, 20, 40
   assert.equal(rig.calls.pendingCalls, 0);
 });
 
-test("a stream with a negative limit is one message, cut only where it gets far too long", async () => {
+test("a stream with a negative limit sends one message, split only if it is far too large", async () => {
   const rig = await filled(100);
   const [message, end] = new StreamCall(rig, 7, { ...all, limit: -1 }).read();
   const { header, kvs, count, more } = chunkOf(message!);
@@ -332,14 +332,14 @@ test("a stream with a negative limit is one message, cut only where it gets far 
     replies = stream.read();
     sizes.push(chunkOf(replies[0]!).kvs.length);
   }
-  assert.ok(sizes.length > 1, "never cut");
+  assert.ok(sizes.length > 1, "the message was not split");
   assert.equal(
     sizes.reduce((sum, size) => sum + size, 0),
     1000,
   );
 });
 
-test("a stream with a sort target sorts each message by itself, as etcd does: a key may be left out", async () => {
+test("a stream with a sort target sorts each message separately, as in etcd, and may skip a key", async () => {
   const rig = await filled(0);
   const name = (i: number): string => `s${String(i).padStart(2, "0")}`;
   for (let i = 0; i < 13; i++) rig.follow({ put: { key: Buffer.from(name(i)), value: Buffer.from(name(99 - i)) } });
@@ -361,7 +361,7 @@ test("a stream with a sort target sorts each message by itself, as etcd does: a 
   assert.deepEqual(messagesOf(8, true), expected);
 });
 
-test("a stream whose revision is compacted between messages ends as compacted; a cancelled one is forgotten", async () => {
+test("a stream fails if its revision is compacted between messages, and a canceled stream is dropped", async () => {
   const rig = await filled(100);
   const stream = new StreamCall(rig, 7, all);
   const other = new StreamCall(rig, 8, all);
@@ -379,7 +379,7 @@ test("a stream whose revision is compacted between messages ends as compacted; a
   assert.equal(new StreamCall(rig, 10, { ...all, revision: 999 }).read()[0]?.text, future);
 });
 
-test("a stream's limit: what lies beyond is counted; large values make messages of fewer keys", async () => {
+test("a stream counts the keys beyond its limit, and sends fewer keys per message for large values", async () => {
   const rig = await filled(100, { streamMessageBytes: 10_000 });
   const limited = new StreamCall(rig, 7, { ...all, limit: 5 });
   const [reply] = limited.read();

@@ -28,7 +28,7 @@ function recordsOf(rig: Rig): number {
 /** Until the compaction is done; how many were answered. */
 async function answered(rig: Rig): Promise<number> {
   for (let turns = 0, rest = 0; rest < 10; turns++) {
-    assert.ok(turns < 10_000, "the compaction does not end");
+    assert.ok(turns < 10_000, "the compaction did not finish");
     await turn();
     rest = rig.store.pendingCompactions.length === 0 ? rest + 1 : 0;
   }
@@ -36,7 +36,7 @@ async function answered(rig: Rig): Promise<number> {
   return rig.takeReplies().length;
 }
 
-test("it goes by --compaction-batch-limit and --compaction-sleep-interval", async () => {
+test("honors --compaction-batch-limit and --compaction-sleep-interval", async () => {
   const slept: number[] = [];
   const left: number[] = [];
   const rig: Rig = await open(250, {
@@ -59,7 +59,7 @@ test("it goes by --compaction-batch-limit and --compaction-sleep-interval", asyn
   );
 });
 
-test("nothing is removed while an entry is under way", async () => {
+test("removes nothing while an entry is partly applied", async () => {
   const rig = await open(100);
   rig.isEntryOpen = true;
   compact(rig, 101);
@@ -70,13 +70,13 @@ test("nothing is removed while an entry is under way", async () => {
   assert.equal(recordsOf(rig), 1);
 });
 
-test("when the store has become another, what was under way is dropped, and begun anew there", async () => {
+test("abandons and restarts a compaction when the store is replaced", async () => {
   const lines: string[] = [];
   const logger = { ...silentLogger, info: (line: string) => void lines.push(line), named: () => logger };
   const rig = await open(100, { compactionBatchLimit: 10, logger });
   compact(rig, 101);
   for (let turns = 0; recordsOf(rig) === 100; turns++) {
-    assert.ok(turns < 1000, "nothing is removed");
+    assert.ok(turns < 1000, "nothing was removed");
     await turn();
   }
   rig.compactor.restored();
@@ -86,7 +86,7 @@ test("when the store has become another, what was under way is dropped, and begu
   assert.equal(lines.filter((line) => line === "compact tree index").length, 2);
 });
 
-test("what is counted: its time, that of each pause and of the index, what is gone, and when it ended", async () => {
+test("reports total, pause and index durations, removed keys, and the completion time", async () => {
   const rig = await open(100, { compactionBatchLimit: 40 });
   compact(rig, 101);
   await answered(rig);
@@ -101,7 +101,7 @@ test("what is counted: its time, that of each pause and of the index, what is go
   assert.equal(valueOf("etcd_debugging_mvcc_db_compaction_last"), 1.7e9);
 });
 
-test("a compaction that is held back takes no turns", async () => {
+test("a paused compaction does not busy-wait", async () => {
   const rig = await open(10);
   let turns = 0;
   await rig.compactor.withoutCompaction(async () => {

@@ -71,7 +71,7 @@ const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve)
 const seconds = "etcd_disk_backend_defrag_duration_seconds";
 const inflight = "etcd_disk_defrag_inflight";
 
-test("one after another while compaction is held; one that fails is answered so, and the next begins", async () => {
+test("runs one at a time with compaction paused, reports a failure, and continues with the next call", async () => {
   const rig = new Rig();
   for (const callId of [1, 2]) assert.ok(rig.subject.ask(callId));
   await turn();
@@ -88,18 +88,18 @@ test("one after another while compaction is held; one that fails is answered so,
     ...["starting defragment", "defragmenting", "failed to defragment"],
     ...["starting defragment", "defragmenting", "finished defragmenting directory", "finished defragment"],
   ]);
-  assert.ok(rig.subject.ask(3), "and later ones");
+  assert.ok(rig.subject.ask(3), "later calls are accepted too");
   await turn();
   assert.equal(rig.backend.begun, 3);
 });
 
-test("16 wait beside the one under way; a further call is refused", async () => {
+test("queues 16 calls in addition to the running one, and rejects further calls", async () => {
   const rig = new Rig();
   const taken = Array.from({ length: 18 }, (_, i) => rig.subject.ask(i + 1));
   assert.deepEqual(taken, [...Array<boolean>(17).fill(true), false]);
 });
 
-test("none begins while a snapshot is installed", async () => {
+test("does not start while a snapshot is being installed", async () => {
   const rig = new Rig();
   let installed = (): void => {};
   void rig.rebuilds.run(() => new Promise<void>((resolve) => (installed = resolve)));
@@ -111,7 +111,7 @@ test("none begins while a snapshot is installed", async () => {
   assert.equal(rig.backend.begun, 1);
 });
 
-test("at a start it is done when it frees as much as was said, else the sizes are logged", async () => {
+test("defragments at startup only if that frees the threshold, and otherwise logs the sizes", async () => {
   const rig = new Rig();
   await defragmentAtStart(0, rig.options());
   assert.deepEqual(rig.lines, []);

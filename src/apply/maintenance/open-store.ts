@@ -53,7 +53,7 @@ async function openLoaded(options: OpenStoreOptions, checkpoint: IndexCheckpoint
   try {
     const opened = await open(options, checkpoint);
     const currentRevision = opened.store.currentRevision;
-    options.logger.info("read the key index from its checkpoint", { revision, "current-revision": currentRevision });
+    options.logger.info("loaded the key index from its checkpoint", { revision, "current-revision": currentRevision });
     return opened;
   } catch (error) {
     giveUp(path, error as Error, options.logger);
@@ -65,7 +65,7 @@ async function openLoaded(options: OpenStoreOptions, checkpoint: IndexCheckpoint
 
 /** Whatever it is: the records say the same, and if they cannot be read either, that is said next. */
 function giveUp(path: string, { message: reason }: Error, logger: Logger): void {
-  logger.info("the checkpoint of the key index is of no use; reading all records", { reason });
+  logger.info("key index checkpoint is unusable; reading all records", { reason });
   removeCheckpoint(path);
 }
 
@@ -79,13 +79,15 @@ async function open(options: OpenStoreOptions, checkpoint?: IndexCheckpoint): Pr
 function verify(loaded: OpenedStore, built: OpenedStore): void {
   const revision = loaded.store.currentRevision;
   const builtRevision = built.store.currentRevision;
-  if (revision !== builtRevision) fail("the checkpoint leads to another revision", { revision, builtRevision });
-  assert(loaded.store.hasSameKeys(built.store), "the checkpoint of the key index has led to another index");
+  if (revision !== builtRevision)
+    fail("the revision loaded from the checkpoint differs from the records", { revision, builtRevision });
+  assert(loaded.store.hasSameKeys(built.store), "the key index loaded from the checkpoint differs from the records");
   const attached = attachedTexts(loaded.leases);
   const builtAttached = attachedTexts(built.leases);
   for (let i = 0; i < Math.max(attached.length, builtAttached.length); i++) {
     const [text, builtText] = [attached[i], builtAttached[i]];
-    if (text !== builtText) fail("the checkpoint has led to other keys of leases", { text, builtText });
+    if (text !== builtText)
+      fail("the lease keys loaded from the checkpoint differ from the records", { text, builtText });
   }
 }
 

@@ -69,7 +69,7 @@ async function pair(followed: number) {
 const mark = { index: history.length, term: raftTerm };
 const range = { key: bytes("\0"), rangeEnd: bytes("\0") };
 
-test("everything that a member has in memory is the snapshot's, and entries go on behind it", async () => {
+test("a snapshot replaces all in-memory state, and later entries apply on top of it", async () => {
   const { leader, follower, installer, files, shown, restored } = await pair(100);
   assert.equal(follower.leases.has(5, 0), true);
   follower.leaseEvents.take();
@@ -100,7 +100,7 @@ test("everything that a member has in memory is the snapshot's, and entries go o
     tenants: { settings: [], changedIndex: 0 },
   });
   const refused = { key: bytes("new"), value: bytes("y") };
-  assert.notEqual(follower.request({ put: refused }).code, 0, "the alarm counts at once");
+  assert.notEqual(follower.request({ put: refused }).code, 0, "the alarm takes effect immediately");
   leader.follow({ put: refused });
   for (const rig of [leader, follower]) {
     rig.follow({ alarm: { action: AlarmAction.DEACTIVATE, memberID: memberId, alarm: AlarmType.NOSPACE } });
@@ -109,7 +109,7 @@ test("everything that a member has in memory is the snapshot's, and entries go o
   assert.deepEqual(follower.range(range).message, leader.range(range).message);
 });
 
-test("quotas come with a snapshot, and count on", async () => {
+test("prefix quotas are restored from a snapshot and keep tracking usage", async () => {
   const { leader, follower, installer } = await pair(3);
   assert.equal(leader.changeTenants({ setting: { quota: { prefix: bytes("k"), keys: 40 } } }), "");
   await installer.install({ ...mark, index: mark.index + 1 });
@@ -123,7 +123,7 @@ test("quotas come with a snapshot, and count on", async () => {
   assert.deepEqual(follower.range(range).message, leader.range(range).message);
 });
 
-test("the clock of leases hears of those that are gone and of those that have come", async () => {
+test("the lease clock is notified of leases that a snapshot removes or adds", async () => {
   const { follower, installer } = await pair(3);
   follower.leaseEvents.take();
   await installer.install(mark);
@@ -137,7 +137,7 @@ test("the clock of leases hears of those that are gone and of those that have co
   assert.deepEqual(heard, ["revoked 5", "granted 7 70"]);
 });
 
-test("the compaction that the snapshot has pending is carried out, one of before is dropped", async () => {
+test("runs the snapshot's pending compaction and drops the previous one", async () => {
   const { leader, follower, installer } = await pair(150);
   await installer.install(mark);
   while (follower.store.pendingCompactions.length > 0) await yieldTurn();
@@ -147,7 +147,7 @@ test("the compaction that the snapshot has pending is carried out, one of before
   assert.equal(await follower.store.hash(), await leader.store.hash());
 });
 
-test("a range under way goes on, unless what it reads is compacted", async () => {
+test("an in-progress range continues unless its revision is compacted", async () => {
   const { leader, follower, installer } = await pair(250);
   const scan = follower.store.newRangeScan();
   const query = { ...noQuery, bytes: bytes("k"), keyStart: 0, keyEnd: 1, endStart: 0, endEnd: 0 };
@@ -175,7 +175,7 @@ test("a range under way goes on, unless what it reads is compacted", async () =>
 
 const noQuery = { revision: 0, limit: 0, count: false, countOnly: false, keysOnly: false };
 
-test("a hash under way begins anew", async () => {
+test("an in-progress hash restarts", async () => {
   const { leader, follower } = await pair(250);
   while (leader.store.pendingCompactions.length > 0) await yieldTurn();
   const turns: (() => void)[] = [];
@@ -190,13 +190,13 @@ test("a hash under way begins anew", async () => {
   const other = await MvccStore.open({ backend: leader.backend, yield: yieldTurn, crc32c });
   const hashes = [store.hashKv(0).then(({ hash }) => hash), store.hash()];
   await yieldTurn();
-  assert.equal(turns.length, hashes.length, "both wait for their turn");
+  assert.equal(turns.length, hashes.length, "both hashes have yielded");
   await follower.backend.finishInstall(await follower.backend.beginInstall(""), () => store.adopt(other));
   while (turns.length > 0) await step();
   assert.deepEqual(await Promise.all(hashes), [(await other.hashKv(0)).hash, await other.hash()]);
 });
 
-test("a snapshot that is no newer changes nothing; one of another entry is refused before anything is changed", async () => {
+test("ignores a snapshot that is not newer, and rejects one that does not match its mark without changing state", async () => {
   const { follower, installer, files } = await pair(history.length);
   await installer.install(mark);
   assert.deepEqual(files, []);
@@ -209,7 +209,7 @@ test("a snapshot that is no newer changes nothing; one of another entry is refus
   assert.equal(follower.failures.length, 0);
 });
 
-test("a start repeats an installation that was cut short, and no other", async () => {
+test("startup repeats an installation only if it was interrupted", async () => {
   const { leader, follower } = await pair(10);
   const { backend } = follower;
   await installAtStart({ index: 10, term: raftTerm }, { backend, snapshotDir: "", logger: silentLogger });

@@ -125,7 +125,7 @@ export async function installAtStart(
   { backend, snapshotDir, logger }: Pick<SnapshotInstallerOptions, "backend" | "snapshotDir" | "logger">,
 ): Promise<void> {
   if (mark === undefined || mark.index <= backend.consistentIndex) return;
-  logger.info("repeating the installation of a snapshot that was cut short", { "snapshot-index": mark.index });
+  logger.info("repeating an interrupted snapshot installation", { "snapshot-index": mark.index });
   const fresh = await openSnapshot(backend, mark, snapshotDir);
   await backend.finishInstall(fresh, () => {});
 }

@@ -39,7 +39,7 @@ async function statusOf(...stored: Parameters<typeof sourcesOf>): Promise<Status
 
 const nothing = (): void => {};
 
-test("alarms are told as Go prints them: a member of 0 is left out", async () => {
+test("formats alarms as Go does, omitting a member ID of 0", async () => {
   const { errors } = await statusOf((backend) => {
     const alarms = new AlarmStore(backend);
     alarms.activate(0n, AlarmType.CORRUPT);
@@ -55,7 +55,7 @@ test("alarms are told as Go prints them: a member of 0 is left out", async () =>
   ]);
 });
 
-test("sizes, the quota that holds, and what this member is", async () => {
+test("reports the sizes, the effective quota and the member's role", async () => {
   const learner = '{"id":10276657743932975437,"peerURLs":["http://a:1"],"isLearner":true}';
   const status = await statusOf((backend) => {
     backend.put(Bucket.Meta, metaKey.storageVersion, Buffer.from("3.6.0"));
@@ -66,5 +66,5 @@ test("sizes, the quota that holds, and what this member is", async () => {
   assert.deepEqual([status.leader, status.raftIndex, status.raftAppliedIndex], [memberId, 12, 11]);
   const fresh = await statusOf(nothing);
   assert.deepEqual([fresh.storageVersion, fresh.isLearner, fresh.errors], ["", false, []]);
-  assert.equal((await statusOf(nothing, -1)).dbSizeQuota, -1, "none");
+  assert.equal((await statusOf(nothing, -1)).dbSizeQuota, -1, "the quota is disabled");
 });

@@ -305,7 +305,7 @@ export function writeProgress(into: DataView, progress: ApplyProgress): number {
 /** Reads the PROGRESS message that begins at `start`. */
 export function readProgress(from: DataView, start: number, into: ApplyProgress): void {
   const kind = from.getUint32(start, true);
-  if (kind !== ApplyMessageKind.Progress) fail("apply message: not a progress", { kind });
+  if (kind !== ApplyMessageKind.Progress) fail("apply message: expected a PROGRESS message", { kind });
   into.appliedIndex = from.getFloat64(start + 8, true);
   into.flushedIndex = from.getFloat64(start + 16, true);
   into.revision = from.getFloat64(start + 24, true);

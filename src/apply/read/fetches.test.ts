@@ -54,9 +54,9 @@ async function laterReplies(rig: Rig): Promise<Reply[]> {
   return replies;
 }
 
-test("after the first that has waited for the disk, other threads do that", async (t) => {
+test("after the first major page fault, other threads do the disk reads", async (t) => {
   const [rig, path] = await openRig(t, 12_000, pageWaits);
-  if (statfsSync(path).type !== ext4) return t.skip("other file systems have no disk, or a cache of their own");
+  if (statfsSync(path).type !== ext4) return t.skip("other file systems have no disk or use their own cache");
   const file = await open(path);
   await writeThrough(file.fd, (await file.stat()).size);
   await file.close();
@@ -70,10 +70,10 @@ test("after the first that has waited for the disk, other threads do that", asyn
   const waits = pageWaits() - before;
   assert.equal(replies.length, asked.length);
   for (const reply of replies) assert.deepEqual(valueIn(reply), valueOf(asked[reply.callId - 1]!));
-  assert.ok(waits < asked.length / 2, `${waits} pages were waited for`);
+  assert.ok(waits < asked.length / 2, `${waits} major page faults`);
 });
 
-test("a get that was put aside sees the store as it is then, and others do not wait for it", async (t) => {
+test("a deferred get sees the store as of when it is served, and does not block other gets", async (t) => {
   let waits = 0;
   const [rig] = await openRig(t, 10, () => waits);
   waits++;
@@ -91,7 +91,7 @@ test("a get that was put aside sees the store as it is then, and others do not w
   assert.deepEqual(
     atOnce.map(({ callId }) => callId),
     [3, 4, 5, 6],
-    "those that need no disk",
+    "only the gets that need no disk read are served immediately",
   );
   rig.follow({ put: { key: keyOf(1), value: valueOf(7) } });
   rig.follow({ compaction: { revision: former + 1 } });
@@ -100,7 +100,7 @@ test("a get that was put aside sees the store as it is then, and others do not w
   assert.equal(compacted!.text, ErrCompacted.message);
 });
 
-test("gets are answered at once again when the cache has had some in a row", async (t) => {
+test("stops deferring gets after a run of page cache hits", async (t) => {
   let waits = 0;
   const [rig] = await openRig(t, 2, () => waits);
   waits++;
@@ -108,13 +108,13 @@ test("gets are answered at once again when the cache has had some in a row", asy
   ask(rig, get);
   let aside = 0;
   for (; ask(rig, get).length === 0; aside++) {
-    assert.ok(aside < 1000, "it does not end");
+    assert.ok(aside < 1000, "prefetching did not stop");
     assert.equal((await laterReplies(rig)).length, 1);
   }
-  assert.ok(aside >= 8, `${aside} were put aside`);
+  assert.ok(aside >= 8, `${aside} gets were deferred`);
 });
 
-test("gets beyond those that may be under way, and large ones, are answered at once", async (t) => {
+test("serves gets directly if they are large or exceed the prefetch limit", async (t) => {
   let waits = 0;
   const [rig] = await openRig(t, 2, () => waits);
   const longKey = Buffer.alloc(5000, "k");
@@ -130,7 +130,7 @@ test("gets beyond those that may be under way, and large ones, are answered at o
   assert.equal((await laterReplies(rig)).length, 4096);
 });
 
-test("a fetch ends whatever it finds in the file, which LMDB may be writing", async (t) => {
+test("a prefetch completes whatever the file contains, since LMDB may be writing to it", async (t) => {
   const keys = 40;
   const [rig, path] = await openRig(t, keys, () => 0);
   const sound = readFileSync(path);
@@ -162,7 +162,7 @@ test("a fetch ends whatever it finds in the file, which LMDB may be writing", as
   assert.deepEqual(valueIn(ask(rig, [{ key: keyOf(0) }])[0]!), valueOf(0));
 });
 
-test("a turn whose reads wait for the disk ends soon, so that its answers leave", async (t) => {
+test("a turn ends early when its reads wait for the disk, so that its responses are sent", async (t) => {
   let [waits, step] = [0, 0];
   const [rig] = await openRig(t, 2, () => (waits += step));
   const txn = encodeTxnRequest({ success: [{ request: { case: "requestRange", value: { key: keyOf(1) } } }] });

@@ -171,7 +171,7 @@ function randomRange(prng: SeededPrng, keys: number, current: number): RangeRequ
 }
 
 for (const compresses of [false, true]) {
-  test(`native threads answer as apply itself does, records ${compresses ? "compressed" : "plain"}`, async (t) => {
+  test(`native threads return the same responses as the apply thread, records ${compresses ? "compressed" : "plain"}`, async (t) => {
     t.diagnostic(`seed ${seed}`);
     const pair = await openPair(t, compresses);
     const { lmdb, memory, caller, memoryCaller } = pair;
@@ -195,7 +195,7 @@ for (const compresses of [false, true]) {
   });
 }
 
-test("a list stays what it was while puts, deletes and commits go on, until a compaction passes it", async (t) => {
+test("a large range is isolated from concurrent puts, deletes and commits, until its revision is compacted", async (t) => {
   const pair = await openPair(t);
   const { lmdb, memory, caller } = pair;
   const prng = new SeededPrng(seed + 1);
@@ -221,7 +221,7 @@ test("a list stays what it was while puts, deletes and commits go on, until a co
     for (const rig of pair.both) rig.follow({ compaction: { revision: memory.store.currentRevision } });
   });
   const { header, kvs, count } = decodeRangeResponse(after as Uint8Array);
-  assert.ok(Number(header!.revision) >= memory.store.compactRevision, "it has begun anew");
+  assert.ok(Number(header!.revision) >= memory.store.compactRevision, "the read has restarted");
   assert.equal(kvs.length, Number(count));
 
   const old = caller.ask({ ...all, revision: memory.store.currentRevision });
@@ -232,7 +232,7 @@ test("a list stays what it was while puts, deletes and commits go on, until a co
   assert.equal(gone, "etcdserver: mvcc: required revision has been compacted");
 });
 
-test("a stream's message is cut where values become large, and the stream stays what it was", async (t) => {
+test("a stream splits a message where values become large, and is isolated from concurrent writes", async (t) => {
   const messageBytes = 20_000;
   const pair = await openPair(t, false, { streamMessageBytes: messageBytes });
   const { lmdb, memory, both, caller } = pair;
@@ -255,7 +255,7 @@ test("a stream's message is cut where values become large, and the stream stays 
   }
 });
 
-test("a stream whose caller goes while a thread reads for it leaves nothing to the next one", async (t) => {
+test("a stream canceled while a thread reads for it does not affect the next stream", async (t) => {
   const { lmdb, both, caller, memoryCaller } = await openPair(t);
   for (let i = 0; i < 3_000; i++) for (const rig of both) rig.follow({ put: { key: keyOf(i), value: keyOf(i) } });
   const gone = caller.ask({ ...all, limit: -1 }, streamMethod);
@@ -266,7 +266,7 @@ test("a stream whose caller goes while a thread reads for it leaves nothing to t
   assert.deepEqual(await caller.stream(next), await memoryCaller.stream(next));
 });
 
-test("while clients leave too much lying pages are still read, and whole lists wait", async (t) => {
+test("while too many replies are unread, paginated ranges are served and unpaginated ones wait", async (t) => {
   const { lmdb, memory, both, caller } = await openPair(t, false, { pendingReplyBytes: () => 300 << 20 });
   for (let i = 0; i < 1_000; i++) for (const rig of both) rig.follow({ put: { key: keyOf(i), value: keyOf(i) } });
   caller.ask(all);
@@ -278,7 +278,7 @@ test("while clients leave too much lying pages are still read, and whole lists w
   assert.equal(lmdb.calls.pendingCalls, 1);
 });
 
-test("native threads hash as apply does, each some of the records", async (t) => {
+test("native threads, each hashing some of the records, compute the same hash as the apply thread", async (t) => {
   const { lmdb, memory, both } = await openPair(t);
   const keys = 12_000;
   for (let i = 0; i < keys; i++) for (const rig of both) rig.follow({ put: { key: keyOf(i), value: keyOf(i) } });
@@ -289,7 +289,7 @@ test("native threads hash as apply does, each some of the records", async (t) =>
   }
 });
 
-test("a list whose caller has gone is read no further", async (t) => {
+test("stops reading a large range when the client cancels", async (t) => {
   const { lmdb, caller } = await openPair(t);
   for (let i = 0; i < 10_000; i++) lmdb.follow({ put: { key: keyOf(i) } });
   const gone = caller.ask(all);
@@ -300,7 +300,7 @@ test("a list whose caller has gone is read no further", async (t) => {
   assert.equal(decodeRangeResponse(next as Uint8Array).kvs.length, 10_000);
 });
 
-test("a record that has rotted ends the member as ever", async (t) => {
+test("a corrupt record causes the usual fatal error", async (t) => {
   const { dbPath, lmdb, caller } = await openPair(t);
   for (let i = 0; i < 500; i++) lmdb.follow({ put: { key: keyOf(i), value: Buffer.from(`value ${i} of a record`) } });
   await lmdb.backend.flush();

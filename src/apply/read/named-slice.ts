@@ -86,7 +86,7 @@ export class NamedSlice implements RangeSink {
   #damage(main: number, sub: number): unknown {
     try {
       this.#options.store.readNamed(main, sub, this.#view);
-      return new StoreDamagedError(`backend: revision ${main}.${sub} was damaged when it was read from the file`);
+      return new StoreDamagedError(`backend: revision ${main}.${sub} was corrupt when it was read from the file`);
     } catch (error) {
       return error;
     }

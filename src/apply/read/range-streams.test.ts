@@ -41,7 +41,7 @@ function readAll(rig: Rig, request: RangeRequestInit): ReturnType<typeof decodeR
   }
 }
 
-test("each option gives what Range gives", async () => {
+test("returns the same result as Range for each option", async () => {
   const rig = await filled(100);
   rig.follow({ put: { key: Buffer.from("k000050"), value: Buffer.from("later") } });
   const one = { key: Buffer.from("k000007") };
@@ -64,7 +64,7 @@ test("each option gives what Range gives", async () => {
   }
 });
 
-test("a long message is read in slices, with puts between them", async () => {
+test("a long message is read in slices, with puts in between", async () => {
   const keys = 3000;
   const rig = await filled(keys);
   ask(rig, 1, { ...all, limit: -1 });
@@ -79,7 +79,7 @@ test("a long message is read in slices, with puts between them", async () => {
   assert.ok(decodeRangeStreamResponse(message!.message).rangeResponse!.kvs.length >= keys);
 });
 
-test("a revision that a long delete is about to make is still to come", async () => {
+test("the revision of an in-progress long delete is still a future revision", async () => {
   const rig = await filled(3000);
   const { currentRevision } = rig.store;
   let replies: Reply[] = [];
@@ -93,7 +93,7 @@ test("a revision that a long delete is about to make is still to come", async ()
   assert.equal(rig.store.currentRevision, currentRevision + 1);
 });
 
-test("a compaction in the midst of a message ends the stream", async () => {
+test("a compaction in the middle of a message fails the stream", async () => {
   const rig = await filled(3000);
   ask(rig, 1, { ...all, revision: 2000, limit: -1 });
   rig.calls.beginTurn();
@@ -104,7 +104,7 @@ test("a compaction in the midst of a message ends the stream", async () => {
   assert.deepEqual([replies.length, textOf(replies, 1)], [1, "etcdserver: mvcc: required revision has been compacted"]);
 });
 
-test("rights that change between two messages end the stream", async () => {
+test("a permission change between two messages fails the stream", async () => {
   const rig = await filled(100);
   const { auth, judge } = rig;
   auth.addUser({ name: "root", password: "", hashedPassword: "", options: undefined });
@@ -123,7 +123,7 @@ test("rights that change between two messages end the stream", async () => {
   assert.equal(rig.calls.pendingCalls, 0);
 });
 
-test("who goes in the midst of a message gets nothing, and the next stream all of its own", async () => {
+test("a stream canceled mid-message sends nothing and does not affect the next stream", async () => {
   const rig = await filled(3000);
   ask(rig, 1, { ...all, limit: -1 });
   rig.calls.beginTurn();
@@ -135,7 +135,7 @@ test("who goes in the midst of a message gets nothing, and the next stream all o
   assert.equal(decodeRangeStreamResponse(replies[0]!.message).rangeResponse!.kvs.length, 5);
 });
 
-test("10,000 streams at a time, and 64 MiB of their requests; beyond that they are refused until one goes", async () => {
+test("rejects streams beyond 10,000 or 64 MiB of requests, until one is canceled", async () => {
   const rig = await filled(20);
   const streamsMax = 10_000;
   for (let callId = 1; callId <= streamsMax; callId++) {
@@ -160,7 +160,7 @@ test("10,000 streams at a time, and 64 MiB of their requests; beyond that they a
   assert.equal(textOf(large.finishReads(), 12), "");
 });
 
-test("a stream that has ended leaves room", async () => {
+test("a finished stream releases its share of the request byte limit", async () => {
   const rig = await filled(3);
   for (let round = 0; round < 12; round++) {
     const key = Buffer.alloc(7 << 20, 0);

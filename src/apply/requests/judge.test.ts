@@ -43,7 +43,7 @@ const put = (key: string, more = {}): RequestOpInit => ({
 });
 const nested = (txn: TxnRequestInit): RequestOpInit => ({ request: { case: "requestTxn", value: txn } });
 
-test("puts and deletes want the right to write, and what they give back the right to read", async () => {
+test("puts and deletes require write permission, and prev_kv requires read permission", async () => {
   const { as } = await rigWithUsers();
   assert.equal(as("alice", { put: { key: bytes("w1") } }), "");
   assert.equal(as("alice", { put: { key: bytes("r1") } }), denied);
@@ -58,7 +58,7 @@ test("puts and deletes want the right to write, and what they give back the righ
 });
 
 // CVE-2026-33343: transactions in others were not judged. CVE-2026-44283: nor were prev_kv and leases of their puts.
-test("every branch of a transaction is judged, those in others too, with prev_kv and leases", async () => {
+test("authorizes every branch of a transaction, including nested ones, prev_kv and leases", async () => {
   const { rig, as } = await rigWithUsers();
   const revision = rig.store.currentRevision;
   const txns: TxnRequestInit[] = [
@@ -72,10 +72,10 @@ test("every branch of a transaction is judged, those in others too, with prev_kv
   for (const [i, txn] of txns.entries()) assert.equal(as("alice", { txn }), denied, `transaction ${i}`);
   assert.equal(rig.store.currentRevision, revision);
   assert.equal(as("alice", { txn: { success: [nested({ success: [put("w1", { lease: 8n })] })] } }), "");
-  assert.equal(as("", { txn: {} }), "", "nothing is named");
+  assert.equal(as("", { txn: {} }), "", "the transaction names no key");
 });
 
-test("a lease is as good as its keys", async () => {
+test("using a lease requires write permission on its keys", async () => {
   const { as } = await rigWithUsers();
   assert.equal(as("alice", { put: { key: bytes("w1"), lease: 7n } }), denied);
   assert.equal(as("alice", { leaseRevoke: { ID: 7n } }), denied);
@@ -83,7 +83,7 @@ test("a lease is as good as its keys", async () => {
   assert.equal(as("root", { leaseRevoke: { ID: 7n } }), "");
 });
 
-test("who was judged by old permissions is judged again", async () => {
+test("rejects an entry with an old auth revision", async () => {
   const { rig } = await rigWithUsers();
   const header = { ID: 98n, username: "alice", authRevision: rig.auth.revision };
   rig.auth.addRole("other");
@@ -91,7 +91,7 @@ test("who was judged by old permissions is judged again", async () => {
   assert.equal(old.text, "etcdserver: revision of auth store is old");
 });
 
-test("reads are judged by the caller's number, and an unknown one is worth nothing", async () => {
+test("authorizes reads by caller number, and treats an unknown number as an invalid token", async () => {
   const { rig } = await rigWithUsers();
   const { judge } = rig;
   const read = (caller: number, key: string, end = ""): string | undefined => {
@@ -103,16 +103,16 @@ test("reads are judged by the caller's number, and an unknown one is worth nothi
   judge.addCaller(2, "alice", 0);
   judge.addCaller(3, "root", 1);
   assert.equal(read(2, "r"), undefined);
-  assert.equal(read(2, "r", "\0"), denied, "a watch of one key does not see those behind it");
+  assert.equal(read(2, "r", "\0"), denied, "an open-ended range needs permission for all later keys");
   assert.equal(read(0, "r"), "etcdserver: user name is empty");
   assert.equal(read(1, "r"), "etcdserver: invalid auth token");
   assert.equal(read(3, "r"), "etcdserver: revision of auth store is old");
-  assert.equal(judge.administration(), null, "root may do the rest with an old token");
+  assert.equal(judge.administration(), null, "root may still administer with an old token");
   judge.caller(2);
   assert.equal(judge.administration()?.message, denied);
 });
 
-test("who has asked leaves no memory behind, however many take turns", async () => {
+test("memory stays bounded however many users alternate", async () => {
   setFlagsFromString("--expose-gc");
   const collect = runInNewContext("gc") as () => void;
   const { judge } = (await rigWithUsers()).rig;
@@ -126,7 +126,7 @@ test("who has asked leaves no memory behind, however many take turns", async () 
   assert.ok(heapAfter(25) < before + (4 << 20));
 });
 
-test("as in etcd a range that is denied counts as a request that has failed, and as no range", async () => {
+test("as in etcd, a denied range counts as a failed request but not as a range", async () => {
   const { rig } = await rigWithUsers();
   const { ranges } = rig.applier.counts;
   rig.accept(callRecord(1, methods.indexOf("/etcdserverpb.KV/Range"), encodeRangeRequest({ key: bytes("r") })));

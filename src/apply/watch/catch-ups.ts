@@ -30,7 +30,7 @@ export class CatchUps {
   /** Of turns, modulo 2^32; it starts shortly before it begins anew, so that this is nothing rare. */
   #sequence = 2 ** 32 - 13;
 
-  constructor(behind: Omit<CatchUpSurroundings, "held" | "sent" | "turnOf">) {
+  constructor(behind: Omit<CatchUpSurroundings, "held" | "sent" | "waitOrderOf">) {
     this.#watchers = behind.watchers;
     const held = (watcher: Watcher): void => this.#keep(watcher);
     const sent = (watcher: Watcher): void => this.#goesLast(watcher);

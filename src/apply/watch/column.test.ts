@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Column } from "./column.js";
 
-test("a column is a list, also where one chunk ends and the next begins", () => {
+test("a column behaves like a list, including across chunk boundaries", () => {
   const column = new Column();
   for (const length of [10_000, 3, 4097]) {
     const list: number[] = [];

@@ -29,7 +29,7 @@ function settle(rig: WatchRig, look = (): void => {}): void {
   do {
     turn(rig);
     look();
-    assert.ok(++turns <= turnsMax, "watches do not come to rest");
+    assert.ok(++turns <= turnsMax, "watches did not become idle");
   } while (rig.watches.hasWork || isAsked());
 }
 
@@ -38,7 +38,7 @@ const open = async (): Promise<{ rig: WatchRig; client: Client }> => {
   return { rig, client: rig.open(1) };
 };
 
-test("etcd#15220: a progress answer never overtakes events", async () => {
+test("etcd#15220: a progress response never overtakes events", async () => {
   const { rig, client } = await open();
   rig.create(1, { key: "a" });
   for (let i = 0; i < 50; i++) {
@@ -59,7 +59,7 @@ test("etcd#15220: a progress answer never overtakes events", async () => {
   assert.ok(client.take().every((response) => response.events.length > 0));
 });
 
-test("etcd#15220: no progress answer while a watch of the stream is still read up", async () => {
+test("etcd#15220: no progress response while a watcher of the stream is catching up", async () => {
   const { rig, client } = await open();
   for (let i = 0; i < 3000; i++) rig.put("a");
   rig.create(1, { key: "b" });
@@ -78,7 +78,7 @@ test("etcd#15220: no progress answer while a watch of the stream is still read u
   );
 });
 
-test("etcd#15220: a watch of a quiet key from a past revision gets its progress answer", async () => {
+test("etcd#15220: a watch on an idle key from a past revision gets a progress response", async () => {
   const { rig, client } = await open();
   for (let i = 0; i < 10; i++) rig.put("b");
   rig.create(1, { key: "a", startRevision: 2 });
@@ -117,7 +117,7 @@ for (const bug of ["15271", "20221"]) {
   });
 }
 
-test("etcd#17247: what a watcher was told before a snapshot is installed is not told again", async () => {
+test("etcd#17247: events sent before a snapshot is installed are not sent again", async () => {
   const { rig, client } = await open();
   rig.create(1, { key: "a" });
   rig.put("a");
@@ -146,7 +146,7 @@ test("etcd#17247: what a watcher was told before a snapshot is installed is not 
   assert.deepEqual(eventsOf(client.take()), ["a@6"]);
 });
 
-test("etcd#17247: what is read up while the backend commits comes once", async (t) => {
+test("etcd#17247: events replayed while the backend commits are delivered once", async (t) => {
   const folder = mkdtempSync(join(tmpdir(), "etcd-ts-watch-"));
   const onFatal = (error: Error): void => assert.fail(error);
   const backend = LmdbBackend.open({ dbPath: join(folder, "member", "lmdb"), ...lmdbBackendDefaults, onFatal });
@@ -178,7 +178,7 @@ test("etcd#17247: what is read up while the backend commits comes once", async (
   }
 });
 
-test("etcd#20221: no progress for a watch whose start has not come", async () => {
+test("etcd#20221: no progress response for a watch with a future start revision", async () => {
   const rig = await WatchRig.open({ progressIntervalMs: 100 });
   const client = rig.open(1);
   rig.create(1, { key: "a", startRevision: 4, progressNotify: true });
@@ -191,7 +191,7 @@ test("etcd#20221: no progress for a watch whose start has not come", async () =>
   assert.deepEqual(client.take().map(revisionOf), [4]);
 });
 
-test("etcd#17529: watches of one stream that its reader starves all get their turn, or are told of a compaction", async () => {
+test("etcd#17529: all watchers of a slow stream eventually get their events or a compaction error", async () => {
   const { rig, client } = await open();
   client.slow = true;
   const watches = 100;
@@ -206,14 +206,14 @@ test("etcd#17529: watches of one stream that its reader starves all get their tu
     if (i % 3 === 0) rig.read(1);
   }
   const behind = rig.watches.slowWatchers;
-  assert.ok(behind > 0, "the test does not starve anybody");
+  assert.ok(behind > 0, "no watcher fell behind, so the test proves nothing");
   client.slow = false;
   settle(rig, look);
   assert.equal(seen.size, watches);
   for (const last of seen.values()) assert.equal(last, 301);
 });
 
-test("etcd#17529: of watches of one stream whose reader is slow none gets far ahead while others wait", async () => {
+test("etcd#17529: no watcher of a slow stream gets far ahead while others wait", async () => {
   const { rig, client } = await open();
   client.slow = true;
   const watches = 10;
@@ -231,10 +231,10 @@ test("etcd#17529: of watches of one stream whose reader is slow none gets far ah
   const told = [...seen.values()];
   assert.equal(told.length, watches);
   const [least, most] = [Math.min(...told), Math.max(...told)];
-  assert.ok(least > most / 3, `one was told up to revision ${most}, another up to ${least}`);
+  assert.ok(least > most / 3, `one watcher reached revision ${most}, another only ${least}`);
 });
 
-test("etcd#17529: who had no turn for longest goes first", async () => {
+test("etcd#17529: the watcher that has waited longest goes first", async () => {
   const { rig, client } = await open();
   client.slow = true;
   const watches = 5;
@@ -252,7 +252,7 @@ test("etcd#17529: who had no turn for longest goes first", async () => {
   assert.equal(new Set(order.slice(0, watches)).size, watches);
 });
 
-test("etcd#17529: of those who missed the same few events, who had no turn for longest goes first", async () => {
+test("etcd#17529: among watchers that missed the same few events, the longest-waiting goes first", async () => {
   const { rig, client } = await open();
   client.slow = true;
   for (let i = 0; i < 5; i++) rig.create(1, { key: "a" });
@@ -265,10 +265,10 @@ test("etcd#17529: of those who missed the same few events, who had no turn for l
   };
   const before = told().map(({ id }) => id);
   assert.equal(new Set(before).size, 5);
-  assert.ok(before.length > 5, "nobody has had a second turn");
+  assert.ok(before.length > 5, "no watcher got a second response");
   const longest = [0n, 1n, 2n, 3n, 4n].toSorted((a, b) => before.lastIndexOf(a) - before.lastIndexOf(b));
   const next = told();
-  assert.ok(next.length > 0 && next.every(({ events }) => events > 1), "they are not read up");
+  assert.ok(next.length > 0 && next.every(({ events }) => events > 1), "the watchers did not catch up from history");
   assert.deepEqual(
     next.map(({ id }) => id),
     longest.slice(0, next.length),
@@ -286,7 +286,7 @@ function takeInOrder(client: Client, seen: Map<bigint, number>): void {
   }
 }
 
-test("etcd#17529: who is held up by its reader and then compacted is told so, once", async () => {
+test("etcd#17529: a watcher blocked by a slow client and then compacted is notified exactly once", async () => {
   const { rig, client } = await open();
   client.slow = true;
   rig.create(1, { key: "a" });
@@ -320,7 +320,7 @@ for (const bug of ["18089", "19179"]) {
   });
 }
 
-test("etcd#18089: also beside a watch that is told of the compaction", async () => {
+test("etcd#18089: the delete is delivered even if another watcher is canceled by the compaction", async () => {
   const { rig, client } = await open();
   for (let i = 0; i < 3; i++) rig.put("k1");
   const removed = rig.remove("k1");
@@ -335,7 +335,7 @@ test("etcd#18089: also beside a watch that is told of the compaction", async () 
   assert.deepEqual(eventsOf(told), ["-k1@5", "k1@6"]);
 });
 
-test("etcd#19179: nor is it lost when a crash has the compaction done twice", async () => {
+test("etcd#19179: the delete is delivered when a crash causes the compaction to run twice", async () => {
   const before = await WatchRig.open();
   for (const key of ["k1", "k2", "k3"]) before.put(key);
   const removed = before.remove("k1");

@@ -92,7 +92,7 @@ export class LongResponse {
   /** Begins on what the touch has gathered, and ends it. */
   begin(touch: number, batch: EventBatch, revision: number): void {
     if (this.#batch !== null)
-      fail("watch: a long response while another is not done", { revision, underWay: this.#revision });
+      fail("watch: started a long response while another is in progress", { revision, underWay: this.#revision });
     const { touches } = batch;
     this.#watcher = touches.watcher(touch);
     this.#prevKv = this.#watchers.prevKv(this.#watcher);

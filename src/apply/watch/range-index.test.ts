@@ -32,21 +32,21 @@ class Rig {
   watcher({ start, end }: Item): Watcher {
     const flags = { noPut: false, noDelete: false, prevKv: false, fragment: false, progressNotify: false };
     const range = { start: latin1(start), end: typeof end === "string" ? latin1(end) : end };
-    return this.table.add(this.#stream, { id: 1, ...range, ...flags, minRevision: 1, isLater: false });
+    return this.table.add(this.#stream, { id: 1, ...range, ...flags, minRevision: 1, startsInFuture: false });
   }
 
   found(index: RangeIndex, key: string): Set<Watcher> {
     const watchers: Watcher[] = [];
     const bytes = latin1(`-${key}-`);
     index.match(bytes, 1, bytes.length - 1, { matched: (watcher) => void watchers.push(watcher) });
-    assert.equal(new Set(watchers).size, watchers.length, "a watcher was told of twice");
+    assert.equal(new Set(watchers).size, watchers.length, "a watcher was matched twice");
     return new Set(watchers);
   }
 }
 
 const seed = Number(process.env["SEED"] ?? 7_311);
 
-test(`random adds and deletes match as a list does (SEED=${seed})`, () => {
+test(`matches like a linear scan under random adds and deletes (SEED=${seed})`, () => {
   const prng = new SeededPrng(seed);
   const key = (): string => String.fromCharCode(...Array.from({ length: 1 + prng.below(3) }, () => prng.below(4) * 85));
   const rig = new Rig(prng);
@@ -75,7 +75,7 @@ test(`random adds and deletes match as a list does (SEED=${seed})`, () => {
   assert.deepEqual(new Set(index.all()), new Set(list.keys()));
 });
 
-test("many keys: each is found in its bucket while the buckets become more, and when half of the keys have gone", () => {
+test("finds each of many keys after the table has grown and half of the keys were deleted", () => {
   const rig = new Rig(new SeededPrng(1));
   const index = rig.indices.open();
   const watchers = Array.from({ length: 20_000 }, (_, i) => {
@@ -92,7 +92,7 @@ test("many keys: each is found in its bucket while the buckets become more, and 
   assert.equal(rig.found(index, "key").size, 0);
 });
 
-test("bytes compare as bytes, to the last one", () => {
+test("compares keys as unsigned bytes over their full length", () => {
   const rig = new Rig(new SeededPrng(1));
   const index = rig.indices.open();
   index.add(rig.watcher({ start: "\x7f", end: "\xff\xff" }));
@@ -102,7 +102,7 @@ test("bytes compare as bytes, to the last one", () => {
   assert.equal(rig.found(index, "\x7e\xff").size, 0);
 });
 
-test("a table's numbers are given out again, IDs are int64, and what belongs to a number is its own", () => {
+test("the watcher table reuses handles, supports int64 IDs, and keeps each watcher's fields separate", () => {
   const { table } = new Rig(new SeededPrng(1));
   const stream = new WatchStream(2, table);
   table.addStream(stream);

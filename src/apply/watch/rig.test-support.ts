@@ -54,7 +54,7 @@ export class Client {
   /** The next response; there must be one. */
   next(): WatchResponse {
     const response = this.responses.shift();
-    if (response === undefined) throw new Error("no response came");
+    if (response === undefined) throw new Error("no response was received");
     return response;
   }
 }
@@ -224,7 +224,7 @@ export class WatchRig {
   settle(): void {
     this.turn();
     for (let turns = 0; this.watches.hasWork || this.#isAsked; turns++) {
-      if (turns > 100_000) throw new Error("watches do not come to rest");
+      if (turns > 100_000) throw new Error("watches did not become idle");
       this.turn();
     }
   }
@@ -278,7 +278,7 @@ export class WatchRig {
         client.end = { code, text: textOf(bytes.subarray(end, end + view.getUint16(at + 10, true))) };
         continue;
       }
-      if (client.asked && code === 1) throw new Error("asked twice");
+      if (client.asked && code === 1) throw new Error("a Writable record was requested twice");
       client.asked ||= code === 1;
       let message: Uint8Array = copyOf(bytes, at + 16, end);
       if (kind === ReplyKind.LastPart) message = Buffer.concat([...client.parts.splice(0), message]);

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Slab } from "./slab.js";
 
-test("records keep their fields as a slab grows, and are new again after it was trimmed", () => {
+test("records keep their fields as a slab grows, and are zeroed after a trim", () => {
   const slab = new Slab();
   const fill = (count: number): void => {
     for (let record = 0; record < count; record++) {

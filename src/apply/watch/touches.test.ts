@@ -11,14 +11,14 @@ import { none, type Watcher } from "./watcher.js";
 function open(): { touches: Touches; touchOf: (watcher: Watcher) => number } {
   const numbers = new Map<Watcher, number>();
   const touchOf = (watcher: Watcher): number => numbers.get(watcher) ?? none;
-  const table: Pick<WatcherTable, "touch" | "setTouch"> = {
-    touch: touchOf,
-    setTouch: (watcher, touch) => void numbers.set(watcher, touch),
+  const table: Pick<WatcherTable, "deliverySlot" | "setDeliverySlot"> = {
+    deliverySlot: touchOf,
+    setDeliverySlot: (watcher, touch) => void numbers.set(watcher, touch),
   };
   return { touches: new Touches(table as WatcherTable), touchOf };
 }
 
-test("what is known of a touch is what was told, however many there are", () => {
+test("slots return what was stored in them, however many there are", () => {
   const { touches, touchOf } = open();
   for (const count of [5, 70_000, 3000]) {
     for (let watcher = 0; watcher < count; watcher++) {
@@ -50,7 +50,7 @@ test("what is known of a touch is what was told, however many there are", () => 
   }
 });
 
-test("memory of a million touches is given back once they are forgotten", { timeout: 600_000 }, async () => {
+test("frees the memory of a million slots when they are cleared", { timeout: 600_000 }, async () => {
   setFlagsFromString("--expose-gc");
   const collect = runInNewContext("gc") as () => void;
   const { touches } = open();

@@ -317,7 +317,7 @@ function highOf(id: WatchId): number {
 
 function flagsOf(options: WatcherOptions): number {
   let bits: number = Flag.progressDue;
-  for (const name of ["noPut", "noDelete", "prevKv", "fragment", "progressNotify", "isLater"] as const) {
+  for (const name of ["noPut", "noDelete", "prevKv", "fragment", "progressNotify", "startsInFuture"] as const) {
     if (options[name]) bits |= Flag[name];
   }
   return bits;

@@ -157,7 +157,7 @@ class Run {
       fragment: prng.below(2) === 0,
     };
     this.asked.get(callId)!.push((response) => {
-      assert.ok(response.created, "the answer to a creation");
+      assert.ok(response.created, "expected the response to a create request");
       if (response.canceled) {
         assert.equal(response.cancelReason, "mvcc: watcher range is empty");
         return assert.ok(request.end !== "" && request.end !== "\0" && request.key >= request.end);
@@ -311,7 +311,7 @@ function describe(event: Event, prevKv: boolean): string {
 }
 
 for (const seed of seeds) {
-  test(`each event of its range once and in order, whatever happens (SEED=${seed})`, async () => {
+  test(`each watcher gets every event of its range once and in order under random operations (SEED=${seed})`, async () => {
     const longLimits = seed % 2 === 0 ? tinyLimits : usualLongLimits;
     const run = new Run(await WatchRig.open({ fragmentBytesMax: 30_000, longLimits }), seed);
     const { prng, rig } = run;
@@ -331,7 +331,8 @@ for (const seed of seeds) {
       else rig.turn();
       rig.watches.flush();
       run.take();
-      for (const client of rig.clients.values()) assert.ok(client.owed < 1_000_000, "a reader that stops is bounded");
+      for (const client of rig.clients.values())
+        assert.ok(client.owed < 1_000_000, "a stalled client has a bounded number of unread bytes");
     }
     run.finish();
     assert.ok(run.progressSeen > 0 && run.compactedSeen > 0 && run.watches.length > 50);

@@ -11,7 +11,7 @@ const open = async (): Promise<{ rig: WatchRig; client: Client }> => {
   return { rig, client: rig.open(1) };
 };
 
-test("a watch is answered with its ID and the store's revision, then told of changes", async () => {
+test("a create response has the watch ID and the store's revision, and events follow it", async () => {
   const { rig, client } = await open();
   rig.put("a");
   rig.create(1, { key: "a" });
@@ -26,7 +26,7 @@ test("a watch is answered with its ID and the store's revision, then told of cha
   assert.deepEqual(eventsOf(client.take()), ["a@3", "-a@5"]);
 });
 
-test("history is sent with the present revision in the header, a thousand revisions a response", async () => {
+test("history is sent with the current revision in the header, 1,000 revisions per response", async () => {
   const { rig, client } = await open();
   for (let i = 0; i < 2500; i++) rig.put("a", String(i));
   rig.create(1, { key: "a", startRevision: 2 });
@@ -46,7 +46,7 @@ test("history is sent with the present revision in the header, a thousand revisi
   );
 });
 
-test("IDs: automatic ones pass over those taken, any int64 may be chosen, none twice", async () => {
+test("automatic IDs skip those in use, any int64 may be chosen, and duplicates are rejected", async () => {
   const { rig, client } = await open();
   const ids = [1n, 0n, 0n, -1n, -(2n ** 63n), 2n ** 63n - 1n, 1n];
   for (const watchId of ids) rig.create(1, { key: "a", watchId });
@@ -66,7 +66,7 @@ test("IDs: automatic ones pass over those taken, any int64 may be chosen, none t
   );
 });
 
-test("refusals: a negative start, an empty range; unknown requests and IDs are passed over", async () => {
+test("rejects a negative start revision and an empty range, and ignores unknown requests and IDs", async () => {
   const { rig, client } = await open();
   rig.create(1, { key: "b", end: "a", startRevision: -1 });
   rig.create(1, { key: "b", end: "b" });
@@ -86,7 +86,7 @@ test("refusals: a negative start, an empty range; unknown requests and IDs are p
   assert.equal(client.end, null);
 });
 
-test("a message that does not parse ends the stream", async () => {
+test("a malformed message closes the stream", async () => {
   const { rig, client } = await open();
   rig.create(1, { key: "a" });
   rig.sendBytes(1, Uint8Array.of(0x0a, 5, 1));
@@ -98,7 +98,7 @@ test("a message that does not parse ends the stream", async () => {
   assert.equal(rig.watches.streams + rig.watches.watchers, 0);
 });
 
-test("filters, previous values, and revisions that all of one transaction share", async () => {
+test("applies filters, includes previous values, and uses one revision per transaction", async () => {
   const { rig, client } = await open();
   rig.put("a", "1");
   rig.create(1, { key: "a", end: "\0", prevKv: true });
@@ -123,7 +123,7 @@ test("filters, previous values, and revisions that all of one transaction share"
   );
 });
 
-test("filters hold for changes as they are made and for history", async () => {
+test("filters apply to both live changes and history", async () => {
   const { rig, client } = await open();
   const filters = [[0], [1], [0, 1], []];
   for (const each of filters) rig.create(1, { key: "a", filters: each });
@@ -142,7 +142,7 @@ test("filters hold for changes as they are made and for history", async () => {
   }
 });
 
-test("a watch that is canceled while its stream takes nothing gets nothing when it does", async () => {
+test("a watch canceled while its stream is blocked gets nothing once it is unblocked", async () => {
   const { rig, client } = await open();
   client.slow = true;
   for (let i = 0; i < 2; i++) rig.create(1, { key: "a" });
@@ -157,12 +157,12 @@ test("a watch that is canceled while its stream takes nothing gets nothing when 
   assert.ok(told.length > 0 && told.every(({ watchId }) => watchId === 0n));
 });
 
-test("each previous value that a watcher wants counts as a range, as each read of etcd's does", async () => {
+test("as in etcd, each previous value that a watcher requests counts as a range", async () => {
   const { rig, client } = await open();
   for (let i = 0; i < 2; i++) rig.create(1, { key: "a", prevKv: true });
   rig.create(1, { key: "a" });
   rig.put("a");
-  assert.equal(rig.counts.ranges, 0, "a key that was made has none");
+  assert.equal(rig.counts.ranges, 0, "a newly created key has no previous value");
   rig.put("a");
   rig.remove("a");
   rig.settle();
@@ -175,7 +175,7 @@ test("each previous value that a watcher wants counts as a range, as each read o
   assert.equal(client.responses.at(-1)!.events[0]!.prevKv, undefined);
 });
 
-test("records of a transaction under way are told of when it has ended, not before, also by who is read up", async () => {
+test("events of an open transaction are sent only after it ends, even to a watcher that is catching up", async () => {
   const { rig, client } = await open();
   rig.put("a");
   rig.create(1, { key: "a", end: "b", startRevision: 2 });
@@ -189,7 +189,7 @@ test("records of a transaction under way are told of when it has ended, not befo
   assert.deepEqual(eventsOf(client.take()), ["a@3", "a1@3"]);
 });
 
-test("fragments: cut between events below the bound, all but the last marked", async () => {
+test("fragments split between events below the limit, and all but the last are marked", async () => {
   const rig = await WatchRig.open({ fragmentBytesMax: 1000 });
   const client = rig.open(1);
   rig.create(1, { key: "a", end: "b", fragment: true });
@@ -211,7 +211,7 @@ test("fragments: cut between events below the bound, all but the last marked", a
   assert.equal(eventsOf(client.take().filter((each) => each.watchId === 1n)).length, 8);
 });
 
-test("history of large values comes in messages as full as etcd's", async () => {
+test("history with large values is batched into messages as full as etcd's", async () => {
   const rig = await WatchRig.open();
   const client = rig.open(1);
   for (let i = 0; i < 6; i++) rig.put("a", "x".repeat(700_000));
@@ -223,7 +223,7 @@ test("history of large values comes in messages as full as etcd's", async () => 
   assert.deepEqual([counts(0n), counts(1n)], [[6], [2, 2, 2]]);
 });
 
-test("compacted: canceled with the revision, header without one, the ID taken until it is canceled", async () => {
+test("a compacted watch is canceled with the compact revision and no header revision, and keeps its ID", async () => {
   const { rig, client } = await open();
   for (let i = 0; i < 5; i++) rig.put("a");
   rig.compact(4);
@@ -238,13 +238,13 @@ test("compacted: canceled with the revision, header without one, the ID taken un
   assert.ok(created!.created);
   assert.ok(compacted!.canceled && !compacted!.created && compacted!.watchId === 9n && compacted!.cancelReason === "");
   assert.deepEqual([revisionOf(compacted!), Number(compacted!.compactRevision)], [0, 4]);
-  assert.ok(duplicate!.canceled && duplicate!.watchId === -1n, "the progress request was not answered before");
+  assert.ok(duplicate!.canceled && duplicate!.watchId === -1n, "no progress response precedes this one");
   assert.ok(canceled!.canceled && canceled!.watchId === 9n && Number(canceled!.compactRevision) === 0);
   assert.ok(again!.created && !again!.canceled);
   assert.deepEqual(rest, []);
 });
 
-test("progress on its own: due watchers without an event since the last tick, the period up to a tenth longer", async () => {
+test("periodic progress goes to watchers without an event since the last tick, with up to 10% jitter", async () => {
   const rig = await WatchRig.open({ progressIntervalMs: 1000 });
   const client = rig.open(1);
   rig.create(1, { key: "a", progressNotify: true });
@@ -268,7 +268,7 @@ test("progress on its own: due watchers without an event since the last tick, th
   );
 });
 
-test("a reader that stops costs a bounded number of bytes, and misses nothing when it goes on", async () => {
+test("a stalled client costs a bounded number of bytes, and misses nothing when it resumes", async () => {
   const { rig, client } = await open();
   const other = rig.open(2);
   client.slow = true;
@@ -280,14 +280,14 @@ test("a reader that stops costs a bounded number of bytes, and misses nothing wh
   }
   assert.ok(client.owed < 200_000, String(client.owed));
   assert.equal(rig.watches.slowWatchers, 1);
-  assert.equal(eventsOf(other.take()).length, 1000, "others are not held up");
+  assert.equal(eventsOf(other.take()).length, 1000, "other clients are not delayed");
   client.slow = false;
   rig.settle();
   assert.equal(eventsOf(client.take()).length, 1000);
   assert.equal(rig.watches.slowWatchers, 0);
 });
 
-test("who is read up response by response costs one reading of each record, and no new memory for each response", async (t) => {
+test("catching up response by response reads each record once and reuses its buffers", async (t) => {
   const { rig, client } = await open();
   // Of two keys, so that responses and slices of the scan end at different places.
   for (let i = 0; i < 2000; i++) rig.put(i % 10 === 0 ? "other" : "a", "x".repeat(10_000));
@@ -300,10 +300,10 @@ test("who is read up response by response costs one reading of each record, and 
   assert.ok(client.responses.length > 50);
   // A scan ends with the first record that is left to the next one.
   assert.ok(visits.mock.callCount() <= 2000 + scans.mock.callCount(), `${visits.mock.callCount()} records were read`);
-  assert.ok(blocks.mock.callCount() < 10, `${blocks.mock.callCount()} blocks were made`);
+  assert.ok(blocks.mock.callCount() < 10, `${blocks.mock.callCount()} blocks were allocated`);
 });
 
-test("requests without end whose answers nobody reads end the stream", async () => {
+test("closes a stream that keeps sending requests without reading the responses", async () => {
   const { rig, client } = await open();
   client.slow = true;
   for (let i = 0; i < 200_000 && client.end === null; i++) {
@@ -314,7 +314,7 @@ test("requests without end whose answers nobody reads end the stream", async () 
   assert.equal(client.end?.text, "etcdserver: too many requests");
 });
 
-test("a transaction of many changes is read up in slices and told whole", async () => {
+test("a large transaction is replayed in slices and sent in one response", async () => {
   const { rig, client } = await open();
   rig.create(1, { key: "k", end: "l" });
   rig.create(1, { key: "other" });
@@ -359,17 +359,17 @@ const tellOfMany = async (
   return { digests: clients.map(({ digest }) => digest.digest("hex")), longest: rig.longestRecord, turns, counts };
 };
 
-test("a revision of very many events is made and handed over in slices, and is the same messages", async () => {
+test("a very large revision is built and sent in slices, and yields the same messages", async () => {
   const never = { ...usualLongLimits, shortEvents: Infinity, shortBytes: Infinity, shortPrevious: Infinity };
   const [whole, sliced] = [await tellOfMany(never), await tellOfMany(usualLongLimits)];
   assert.deepEqual(sliced.digests, whole.digests);
   assert.deepEqual(sliced.counts, whole.counts);
   assert.deepEqual(sliced.counts.slice(0, 2), [[30_000], [30_000]]);
   assert.equal(sliced.counts[2]!.length, 3, "fragments");
-  assert.ok(whole.longest > 4 << 20, "in one go it is long");
+  assert.ok(whole.longest > 4 << 20, "the unsliced response is one large record");
   assert.ok(sliced.longest < 600 << 10, `${sliced.longest} bytes at a time`);
   // To encode 30,000 events with what was there before takes more than a hundred slices.
-  assert.ok(sliced.turns > whole.turns + 100, `${sliced.turns} turns, in one go ${whole.turns}`);
+  assert.ok(sliced.turns > whole.turns + 100, `${sliced.turns} turns, but ${whole.turns} unsliced`);
 });
 
 function putMany(rig: WatchRig): void {
@@ -388,12 +388,12 @@ async function openWithMany(): Promise<{ rig: WatchRig; client: Client; other: C
   return { rig, client, other };
 }
 
-test("who gets nothing of a revision of very many events does not wait for those who do", async () => {
+test("a watcher unaffected by a very large revision does not wait for its response to be built", async () => {
   const { rig, client, other } = await openWithMany();
   while (client.parts.length < 2) rig.turn();
   rig.put("other");
   rig.turn();
-  assert.equal(client.responses.length, 1, "its response is in the making");
+  assert.equal(client.responses.length, 1, "the long response is still being built");
   assert.deepEqual(eventsOf(other.take()), ["other@3"]);
   rig.put("k");
   rig.settle();
@@ -403,20 +403,20 @@ test("who gets nothing of a revision of very many events does not wait for those
   );
 });
 
-test("who gets nothing of a revision of very many events is told of others while it is read up", async () => {
+test("a watcher unaffected by a very large revision gets new events while that revision is replayed", async () => {
   const { rig, client, other } = await openWithMany();
   for (let turns = 0; turns < 10; turns++) {
     rig.turn();
     const revision = rig.put("other");
     rig.turn();
     assert.deepEqual(eventsOf(other.take()), [`other@${revision}`]);
-    assert.equal(client.parts.length, 0, "it is being read up");
+    assert.equal(client.parts.length, 0, "the revision is still being replayed");
   }
   rig.settle();
   assert.equal(eventsOf(client.take()).length, 50_000);
 });
 
-test("who becomes synced while a long transaction is made, and who are too many for one look, get all of it", async () => {
+test("a long transaction reaches watchers that become synced during it, and those too many to move individually", async () => {
   const { rig } = await open();
   const many = Array.from({ length: 10_000 }, (_, i) => rig.open(10 + i));
   for (let i = 0; i < many.length; i++) rig.create(10 + i, { key: i < 5000 ? "k7" : `k${i}` });
@@ -444,7 +444,7 @@ test("who becomes synced while a long transaction is made, and who are too many 
   assert.equal(rig.watches.slowWatchers, 0);
 });
 
-test("a watch that is canceled while its long response is made gets nothing of it, others of the stream theirs", async () => {
+test("a watch canceled while its long response is built gets none of it, and other watches are unaffected", async () => {
   const { rig, client } = await open();
   rig.create(1, { key: "k", end: "l" });
   rig.create(1, { key: "k1" });
@@ -462,7 +462,7 @@ test("a watch that is canceled while its long response is made gets nothing of i
   assert.deepEqual(eventsOf(client.take()), ["k2@2", "k2@3"]);
 });
 
-test("what a turn makes for too many watchers is read up: nobody misses an event, and responses get fewer", async () => {
+test("when a turn has too many deliveries, watchers catch up in fewer responses and miss no event", async () => {
   const { rig } = await open();
   const clients = Array.from({ length: 500 }, (_, i) => rig.open(10 + i));
   for (let i = 0; i < clients.length; i++) rig.create(10 + i, { key: "a" });
@@ -470,7 +470,7 @@ test("what a turn makes for too many watchers is read up: nobody misses an event
   for (const client of clients) client.take();
   const first = rig.put("a");
   for (let i = 1; i < 100; i++) rig.put("a");
-  assert.equal(rig.watches.slowWatchers, clients.length, "the turn has told of some, and goes on with none");
+  assert.equal(rig.watches.slowWatchers, clients.length, "the turn sent some events, then made all watchers unsynced");
   rig.settle();
   assert.equal(rig.watches.slowWatchers, 0);
   const wanted = Array.from({ length: 100 }, (_, i) => `a@${first + i}`);
@@ -480,10 +480,10 @@ test("what a turn makes for too many watchers is read up: nobody misses an event
     assert.ok(responses.length < 20, `${responses.length} responses`);
   }
   rig.put("a");
-  assert.equal(rig.watches.slowWatchers, 0, "a new turn tells at once again");
+  assert.equal(rig.watches.slowWatchers, 0, "a new turn sends events directly again");
 });
 
-test("metrics tell of streams, watchers, those behind and events sent", async () => {
+test("metrics report streams, watchers, slow watchers and events sent", async () => {
   const { rig } = await open();
   rig.create(1, { key: "a" });
   rig.create(1, { key: "b", startRevision: 1 });
@@ -505,7 +505,7 @@ test("metrics tell of streams, watchers, those behind and events sent", async ()
   assert.equal(line("watcher_total"), "0");
 });
 
-test("who is given up by one pass and read up by another gets each event once", async () => {
+test("a watcher that leaves one catch-up pass and joins another gets each event once", async () => {
   for (let lead = 0; lead < 6; lead++) {
     const { rig, client } = await open();
     const other = rig.open(2);
@@ -541,7 +541,7 @@ const busyTurn = async (): Promise<{ rig: WatchRig; client: Client }> => {
   return { rig, client };
 };
 
-test("a watch that had all there was is not ended by a compaction that comes before its turn", async () => {
+test("a synced watch is not canceled by a compaction that arrives before it catches up", async () => {
   const { rig, client } = await busyTurn();
   rig.compact(5);
   rig.settle();
@@ -551,7 +551,7 @@ test("a watch that had all there was is not ended by a compaction that comes bef
   assert.deepEqual(rig.store.pendingCompactions, []);
 });
 
-test("another store may lack records that such a watch was about to read: it is told so", async () => {
+test("such a watch is canceled as compacted if a snapshot replaces the store", async () => {
   const { rig, client } = await busyTurn();
   // As when a snapshot is installed meanwhile.
   rig.watches.restored();

@@ -213,7 +213,7 @@ function checkUsage(rig: Rig, model: Model, what: string): void {
   assert.deepEqual(counted, expectedUsage, what);
 }
 
-test(`random requests are answered as the model answers them (seed ${seed})`, async () => {
+test(`responses to random requests match the model (seed ${seed})`, async () => {
   for (let run = 0; run < 12; run++) {
     const model = new Model();
     model.leases.add(lease);
@@ -229,11 +229,11 @@ test(`random requests are answered as the model answers them (seed ${seed})`, as
         assert.equal(rig.changeTenants({ setting: { quota: { prefix: prefixes[Math.floor(i / 20)]! } } }), "");
       if (i >= 20 * prefixes.length) checkUsage(rig, model, what);
     }
-    assert.ok(model.revision > 100, "the run must have written");
+    assert.ok(model.revision > 100, "the run must include writes");
   }
 });
 
-test("requests in the smallest slices are answered the same, and reads between them see the state before", async () => {
+test("the smallest slices yield the same responses, and reads between slices see the previous state", async () => {
   const model = new Model();
   model.leases.add(lease);
   const rig = await Rig.open({ leaseIds: [lease], writeSlice: { keys: 1, bytes: 1 } });
@@ -248,7 +248,7 @@ test("requests in the smallest slices are answered the same, and reads between t
   assert.ok(rig.turns > 400, `${rig.turns} turns`);
 });
 
-test("a member on which nobody waits ends up with the same records", async () => {
+test("a member with no waiting calls ends up with the same records", async () => {
   const model = new Model();
   model.leases.add(lease);
   const leaseIds = [lease];

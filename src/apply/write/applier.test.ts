@@ -40,13 +40,13 @@ function confChange(
   return event;
 }
 
-test("a put's header names cluster, member, the new revision and main's term", async () => {
+test("a put's header has the cluster ID, the member ID, the new revision and the current term", async () => {
   const rig = await Rig.open();
   const { header } = decodePutResponse(rig.request({ put: { key: a } }).message);
   assert.deepEqual(header, { clusterId, memberId, revision: 2, raftTerm });
 });
 
-test("the password in an entry of etcd before 3.5 is stored as a hash", async () => {
+test("hashes the plaintext password in an entry from etcd before 3.5", async () => {
   const rig = await Rig.open();
   rig.follow({ authUserAdd: { name: "old", password: "first" } });
   const fits = (password: string): boolean => fitsPassword(Buffer.from(password), rig.auth.userOf("old")!.password);
@@ -55,7 +55,7 @@ test("the password in an entry of etcd before 3.5 is stored as a hash", async ()
   assert.deepEqual([fits("first"), fits("second")], [false, true]);
 });
 
-test("nested responses carry the revision alone, a nested transaction's header is empty", async () => {
+test("nested responses carry only the revision, and a nested transaction's header is empty", async () => {
   const rig = await Rig.open();
   const range: RequestOpInit = { request: { case: "requestRange", value: { key: a } } };
   const nested: RequestOpInit = { request: { case: "requestTxn", value: { success: [range] } } };
@@ -70,7 +70,7 @@ test("nested responses carry the revision alone, a nested transaction's header i
   assert.equal(response.header?.revision, 2);
 });
 
-test("the header's room is right when the revision's varint grows", async () => {
+test("the space reserved for the header is correct when the revision's varint grows", async () => {
   const rig = await Rig.open();
   for (let i = 0; i < 130; i++) {
     const txn = { success: i % 2 === 0 ? [putA] : [], compare: [{ key: a, target: 3 }] };
@@ -81,7 +81,7 @@ test("the header's room is right when the revision's varint grows", async () => 
   }
 });
 
-test("a variant given twice in one op is merged, as Go's parser does", async () => {
+test("merges a oneof variant that is repeated in one operation, as Go's parser does", async () => {
   const rig = await Rig.open();
   // RequestOp { request_put { key: "a" }, request_put { value: "v" } } in a success list.
   const op = Buffer.from([0x12, 3, 0x0a, 1, 0x61, 0x12, 3, 0x12, 1, 0x76]);
@@ -93,7 +93,7 @@ test("a variant given twice in one op is merged, as Go's parser does", async () 
   assert.equal(Buffer.from(kvs[0]!.value).toString(), "v");
 });
 
-test("a lease that does not exist and a key that is not there are refused before anything is written", async () => {
+test("rejects an unknown lease or a missing key before anything is written", async () => {
   const rig = await Rig.open();
   const reply = rig.request({ put: { key: a, lease: 9n } });
   assert.deepEqual([reply.code, reply.text], [5, "etcdserver: requested lease not found"]);
@@ -105,7 +105,7 @@ test("a lease that does not exist and a key that is not there are refused before
   assert.equal(rig.store.currentRevision, 1);
 });
 
-test("alarms refuse what they should, and survive a restart", async () => {
+test("alarms reject the affected requests and survive a restart", async () => {
   const backend = new MemoryBackend();
   const rig = await Rig.open({ backend });
   rig.request({ put: { key: a } });
@@ -118,7 +118,7 @@ test("alarms refuse what they should, and survive a restart", async () => {
   assert.equal(rig.request({ txn: { failure: [putA] } }).text, full, "the branch that is not taken counts too");
   assert.equal(rig.request({ txn: {} }).text, "");
   assert.equal(rig.request({ deleteRange: { key: a } }).text, "");
-  assert.deepEqual(rig.events, [], "no further alarm is asked for while one is active");
+  assert.deepEqual(rig.events, [], "no further alarm is requested while one is active");
 
   const again = await Rig.open({ backend: backend.crashed() });
   assert.deepEqual(again.alarmBoard.read(), [1]);
@@ -139,7 +139,7 @@ test("alarms refuse what they should, and survive a restart", async () => {
   assert.deepEqual(got.alarms, [{ memberID: 1n, alarm: 2 }]);
 });
 
-test("a write over the quota is applied; main hears whom to refuse once the alarm is on", async () => {
+test("a write over the quota is applied, and the main thread is asked to raise the alarm and reject the call", async () => {
   const rig = await Rig.open({ quotaBackendBytes: 1000 });
   const value = Buffer.alloc(2000);
   const requests: InternalRaftRequestInit[] = [
@@ -152,10 +152,10 @@ test("a write over the quota is applied; main hears whom to refuse once the alar
     rig.events,
     [7, 0].map((callId) => ({ type: "noSpace", callId })),
   );
-  assert.equal(rig.store.currentRevision, 2, "the put is there; the transaction had nothing to do");
+  assert.equal(rig.store.currentRevision, 2, "the put was applied, and the transaction had nothing to do");
 });
 
-test("etcd#18667: a transaction that reads a compacted revision is refused whole, by who answers and by who does not", async () => {
+test("etcd#18667: a transaction that reads a compacted revision is rejected entirely, on the proposer and on followers", async () => {
   const [answering, following] = [await Rig.open(), await Rig.open()];
   const readAt = (revision: number): RequestOpInit => ({
     request: { case: "requestRange", value: { key: a, revision } },
@@ -189,7 +189,7 @@ test("etcd#18667: a transaction that reads a compacted revision is refused whole
   }
 });
 
-test("entries at or below the consistent index change nothing again", async () => {
+test("entries at or below the consistent index have no effect", async () => {
   const backend = new MemoryBackend();
   const first = await Rig.open({ backend });
   for (let i = 0; i < 3; i++) first.request({ put: { key: a } });
@@ -208,7 +208,7 @@ test("entries at or below the consistent index change nothing again", async () =
   assert.equal(again.store.currentRevision, 5);
 });
 
-test("an empty entry only moves the index; other entries that cannot be applied end the member", async () => {
+test("an empty entry only advances the index, and entries that cannot be applied are fatal", async () => {
   const open = async (): Promise<Rig> => {
     const rig = await Rig.open();
     assert.deepEqual(rig.applyEntries([new Uint8Array(0)], [0]), []);
@@ -235,7 +235,7 @@ function legacyRequest(method: string, path: string, value: string): Uint8Array 
   return Buffer.concat([Uint8Array.of(0x08, 7), ...texts, Uint8Array.from(numbers)]);
 }
 
-test("what etcd 3.5 wrote for its v2 store about members is dropped; anything else of that kind is damage", async () => {
+test("drops etcd 3.5's v2 membership requests, and treats other v2 requests as corruption", async () => {
   const rig = await Rig.open();
   const attributes = legacyRequest("PUT", "/0/members/8e9e05c52164694d/attributes", '{"name":"a"}');
   const version = legacyRequest("PUT", "/0/version", "3.5.0");
@@ -252,7 +252,7 @@ test("what etcd 3.5 wrote for its v2 store about members is dropped; anything el
   }
 });
 
-test("members are added, promoted, updated and removed by the rules", async () => {
+test("validates adding, promoting, updating and removing members", async () => {
   const backend = new MemoryBackend();
   const rig = await Rig.open({ backend });
   const own = member(memberId, { name: "n1" });
@@ -289,12 +289,12 @@ test("members are added, promoted, updated and removed by the rules", async () =
   assert.deepEqual([...again.membership.removed], [2n]);
   assert.deepEqual(again.membership.confState?.voters, [memberId]);
   const last = confChange(again, { type: 1, nodeId: memberId });
-  assert.deepEqual([last.accepted, last.removedSelf], [false, false], "nobody could decide anything any more");
+  assert.deepEqual([last.accepted, last.removedSelf], [false, false], "removing the last voter would leave no quorum");
   confChange(again, { type: 0, nodeId: 5n, context: formatMember(member(5n)) });
   assert.equal(confChange(again, { type: 1, nodeId: memberId }).removedSelf, true);
 });
 
-test("a refused change moves the consistent index and leaves the ConfState", async () => {
+test("a rejected change advances the consistent index and leaves the ConfState unchanged", async () => {
   const backend = new MemoryBackend();
   const rig = await Rig.open({ backend });
   confChange(rig, { type: 0, nodeId: memberId, context: formatMember(member(memberId)) });
@@ -305,7 +305,7 @@ test("a refused change moves the consistent index and leaves the ConfState", asy
   assert.deepEqual(backend.get(Bucket.Meta, Buffer.from("confState")), before);
 });
 
-test("attributes and versions are stored; a version beyond ours ends the member", async () => {
+test("stores attributes and versions, and fails on a cluster version above ours", async () => {
   const backend = new MemoryBackend();
   const rig = await Rig.open({ backend });
   confChange(rig, { type: 0, nodeId: memberId, context: formatMember(member(memberId)) });
@@ -328,7 +328,7 @@ test("attributes and versions are stored; a version beyond ours ends the member"
   assert.throws(() => other.follow({ clusterVersionSet: { ver: "3.8.0" } }), /lower than determined cluster version/);
 });
 
-test("metrics tell of applies and the store", async () => {
+test("metrics report applied requests and the store's state", async () => {
   const rig = await Rig.open();
   rig.request({ put: { key: a, value: a } });
   rig.request({ txn: { success: [putA, putA] } });
@@ -343,7 +343,7 @@ test("metrics tell of applies and the store", async () => {
   assert.match(text, /etcd_debugging_mvcc_current_revision 3\n/);
 });
 
-test("requests that took too long are logged as etcd writes them: keys are shown, values never", async () => {
+test("logs slow requests in etcd's format, with keys but never values", async () => {
   const requests: unknown[] = [];
   const warn = (message: string, fields: LogFields = {}): void => {
     if (message === "apply request took too long") requests.push(fields["request"]);

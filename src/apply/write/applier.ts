@@ -173,7 +173,10 @@ export class Applier {
    */
   apply(message: ApplyMessageReader): boolean {
     if (this.#message !== null)
-      fail("apply: a message while another is not done", { message: message.firstIndex, applied: this.#appliedIndex });
+      fail("apply: received a message while another is in progress", {
+        message: message.firstIndex,
+        applied: this.#appliedIndex,
+      });
     this.#message = message;
     this.#next = 0;
     return this.#run();
@@ -186,7 +189,8 @@ export class Applier {
 
   /** The backend holds another, later state: entries up to its consistent index are applied. */
   restored(): void {
-    if (this.#message !== null) fail("apply: a snapshot while an entry is not done", { applied: this.#appliedIndex });
+    if (this.#message !== null)
+      fail("apply: installed a snapshot while an entry is in progress", { applied: this.#appliedIndex });
     this.#appliedIndex = this.#backend.consistentIndex;
     this.#appliedTerm = this.#backend.term;
     this.#readAlarms();
@@ -199,7 +203,7 @@ export class Applier {
 
   #run(): boolean {
     const message = this.#message;
-    assert(message !== null, "apply: nothing to go on with");
+    assert(message !== null, "apply: no message to resume");
     const { count, firstIndex, term } = message;
     this.#header.raftTerm = message.raftTerm;
     this.#dbSize = this.#backend.sizes().total;
@@ -342,7 +346,7 @@ export class Applier {
     at = this.#header.write(revision, this.#replies.bytes, at);
     at = this.#kv.put(fields, at);
     const ended = this.#store.end();
-    if (ended !== revision) fail("a put's revision is not the one that its answer says", { ended, revision });
+    if (ended !== revision) fail("a put's revision differs from the revision in its response", { ended, revision });
     this.#replies.finish(at);
     return null;
   }

@@ -39,7 +39,7 @@ function times<T>(count: number, make: () => T): T[] {
   return Array.from({ length: count }, make);
 }
 
-test("ranges of a write transaction are read in slices; reads between them see the state before it", async () => {
+test("ranges of a write transaction are read in slices, and reads in between see the previous state", async () => {
   const rig = await filledRig();
   const revision = rig.store.currentRevision;
   rig.betweenSlices = () => {
@@ -60,7 +60,7 @@ test("ranges of a write transaction are read in slices; reads between them see t
   assert.equal((response.responses[10]!.response!.value as RangeResponse).kvs.length, keyCount + 1);
 });
 
-test("ops that are small each share a slice, and many of them need more than one", async () => {
+test("small operations share a slice, and many of them span several slices", async () => {
   const rig = await filledRig();
   const few = { key: Buffer.from("k00"), rangeEnd: Buffer.from("k005") };
   rig.request({ txn: { success: [putOp("x"), rangeOp(few)] } });
@@ -69,7 +69,7 @@ test("ops that are small each share a slice, and many of them need more than one
   assert.ok(rig.turns >= (20 * 50) / (2 * sliceKeys) && rig.turns <= (20 * 60) / sliceKeys, `${rig.turns} turns`);
 });
 
-test("sorted ranges take their share of a slice, too; counts hardly any", async () => {
+test("sorting counts against the slice budget, but counting keys hardly does", async () => {
   const rig = await filledRig();
   rig.request({ txn: { success: [putOp("x"), rangeOp({ ...all, sortOrder: 2, sortTarget: 4 })] } });
   assert.ok(rig.turns >= (2 * keyCount) / sliceKeys - 1, `${rig.turns} turns`);
@@ -78,7 +78,7 @@ test("sorted ranges take their share of a slice, too; counts hardly any", async 
   assert.ok(rig.turns <= 4, `${rig.turns} turns`);
 });
 
-test("compares and deletes of a transaction go in slices", async () => {
+test("compares and deletes of a transaction run in slices", async () => {
   const rig = await filledRig();
   const compare: CompareInit = { ...all, target: 0, result: 0, targetUnion: { case: "version", value: 1 } };
   const remove: RequestOpInit = { request: { case: "requestDeleteRange", value: { ...all, prevKv: true } } };
@@ -93,7 +93,7 @@ test("compares and deletes of a transaction go in slices", async () => {
   assert.ok(rig.turns >= (2 * keyCount) / sliceKeys - 1, `${rig.turns} turns`);
 });
 
-test("a response over the limit is not read on, but everything is written", async () => {
+test("stops reading once a response is over the limit, but applies all writes", async () => {
   const rig = await filledRig({ responseBytesMax: 10_000 });
   const { counts } = rig.applier;
   const before = counts.ranges;
@@ -101,18 +101,18 @@ test("a response over the limit is not read on, but everything is written", asyn
   const reply = rig.request({ txn: { success: [nested, ...times(50, rangeOp), putOp("y"), rangeOp()] } });
   assert.equal(reply.code, 8);
   assert.match(reply.text, /^grpc: trying to send message larger than max/);
-  assert.equal(counts.ranges - before, 1, "the first is over the limit");
-  assert.ok(rig.turns < keyCount / sliceKeys, `${rig.turns} turns: not even the first is read to its end`);
+  assert.equal(counts.ranges - before, 1, "the first range exceeds the limit");
+  assert.ok(rig.turns < keyCount / sliceKeys, `${rig.turns} turns: even the first range should stop early`);
   assert.equal(rig.store.liveKeys, keyCount + 2);
   const answered = rig.request({ txn: { success: [putOp("z"), rangeOp({ key: Buffer.from("x") })] } });
-  assert.equal(answered.text, "", "the next one is answered");
+  assert.equal(answered.text, "", "the next request succeeds");
   const removed = rig.request({ deleteRange: { ...all, prevKv: true } });
   assert.equal(removed.code, 8);
   assert.equal(rig.store.liveKeys, 0);
   assert.equal(decodeDeleteRangeResponse(rig.request({ deleteRange: all }).message).deleted, 0);
 });
 
-test("where nobody waits ranges are checked and not read", async () => {
+test("ranges are checked but not read when no call waits", async () => {
   const [asked, follower] = [await filledRig(), await filledRig()];
   const txn: TxnRequestInit = { success: [...times(20, rangeOp), putOp("x")] };
   asked.request({ txn });
@@ -126,7 +126,7 @@ test("where nobody waits ranges are checked and not read", async () => {
   assert.equal((await follower.store.hashKv(0)).hash, (await asked.store.hashKv(0)).hash);
 });
 
-test("when the client goes, the rest is written and not read", async () => {
+test("when the client cancels, the remaining writes are applied and the reads are skipped", async () => {
   for (const goesAt of [0, 3, 12]) {
     const rig = await filledRig();
     const compare: CompareInit = { ...all, target: 0, result: 0, targetUnion: { case: "version", value: 1 } };

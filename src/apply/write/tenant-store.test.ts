@@ -28,7 +28,7 @@ function addMember(rig: Rig, id: bigint): void {
   rig.applyEntries([encodeRaftConfChange(change)], [0], EntryType.ConfChange);
 }
 
-test("a write that takes a prefix beyond its quota is refused, and changes nothing", async () => {
+test("rejects a write that would exceed a prefix quota, and changes nothing", async () => {
   const rig = await Rig.open();
   setQuota(rig, "a/", { keys: 2, bytes: 12 });
   setQuota(rig, "a/b/", { keys: 1 });
@@ -38,21 +38,25 @@ test("a write that takes a prefix beyond its quota is refused, and changes nothi
   const revision = rig.store.currentRevision;
   const refused = rig.request({ put: { key: bytes("a/2") } });
   assert.deepEqual([refused.code, refused.text], [GrpcCode.ResourceExhausted, exceeded("a/", "2 keys")]);
-  assert.equal(put(rig, "a/b/2"), exceeded("a/b/", "1 keys"), "the nearest quota is told first");
+  assert.equal(put(rig, "a/b/2"), exceeded("a/b/", "1 keys"), "the innermost quota is reported first");
   assert.equal(put(rig, "a/1", "12345"), exceeded("a/", "12 bytes"));
   assert.equal(rig.store.currentRevision, revision);
   assert.ok(
     rig.events.every(({ type }) => type !== "noSpace"),
-    "the store itself has room",
+    "a prefix quota does not raise the NOSPACE alarm",
   );
 
-  assert.deepEqual([put(rig, "a/1", "1234"), put(rig, "b", "else")], ["", ""], "up to the quota, and beside it");
+  assert.deepEqual(
+    [put(rig, "a/1", "1234"), put(rig, "b", "else")],
+    ["", ""],
+    "writes within the quota and outside the prefix succeed",
+  );
   setQuota(rig, "a/", { keys: 1, bytes: 5 });
-  assert.deepEqual([put(rig, "a/1", "4321"), put(rig, "a/1", "")], ["", ""], "what adds nothing may be written");
+  assert.deepEqual([put(rig, "a/1", "4321"), put(rig, "a/1", "")], ["", ""], "writes that add no usage succeed");
   assert.deepEqual(usage(rig), { "a/": [2, 8], "a/b/": [1, 5] });
 });
 
-test("a transaction is judged by all that it puts, on the branch that it takes", async () => {
+test("checks all puts of a transaction's executed branch together", async () => {
   const rig = await Rig.open();
   setQuota(rig, "a", { keys: 2 });
   const op = (key: string): RequestOpInit => ({ request: { case: "requestPut", value: { key: bytes(key) } } });
@@ -66,7 +70,7 @@ test("a transaction is judged by all that it puts, on the branch that it takes",
   assert.deepEqual(usage(rig), { a: [1, 2] });
 });
 
-test("what lives is counted alike after leases' ends, compactions and a restart", async () => {
+test("usage stays consistent across lease revocations, compactions and a restart", async () => {
   const backend = new MemoryBackend();
   const rig = await Rig.open({ backend, leaseIds: [7n] });
   for (let i = 0; i < 20_000; i++) rig.follow({ put: { key: bytes(`a/${i}`), lease: i % 2 === 0 ? 7n : 0n } });
@@ -85,7 +89,7 @@ test("what lives is counted alike after leases' ends, compactions and a restart"
   assert.deepEqual(again.tenants.state.settings, []);
 });
 
-test("the first setting needs the word of all members, and a member of etcd makes settings void", async () => {
+test("the first setting requires confirmation from all members, and a member added by etcd invalidates the settings", async () => {
   const backend = new MemoryBackend();
   const rig = await Rig.open({ backend });
   const setting = { quota: { prefix: bytes("a") } };
@@ -103,7 +107,7 @@ test("the first setting needs the word of all members, and a member of etcd make
 
 const member4 = { id: 4n, name: "", peerURLs: ["http://4:2380"], clientURLs: [], isLearner: false };
 
-test("a role has what those have that it includes, and callers without credentials have one as well", async () => {
+test("a role inherits the permissions of included roles, and callers without credentials can have a role", async () => {
   const rig = await Rig.open();
   const { auth } = rig;
   const options = { noPassword: true };
@@ -124,17 +128,17 @@ test("a role has what those have that it includes, and callers without credentia
   const { revision } = auth;
   // A circle does no harm.
   assert.equal(include("chief", "editor") + include("editor", "reader") + include("reader", "chief"), "");
-  assert.equal(auth.revision, revision + 3, "old tokens are known as such");
+  assert.equal(auth.revision, revision + 3, "each change advances the auth revision, so old tokens are detected");
   assert.deepEqual(mayRead("alice"), ["reader", "editor", "chief"]);
   assert.match(include("chief", "nobody"), /role name not found/);
   assert.equal(rig.changeTenants({ setting: { anonymous: { role: "editor" } } }), "");
   assert.deepEqual(mayRead(""), ["reader", "editor", "chief"]);
   rig.follow({ authRoleDelete: { role: "editor" } });
   assert.deepEqual([mayRead("alice"), mayRead("")], [["chief"], []]);
-  assert.equal(rig.tenants.state.settings.length, 1, "what was set for a role goes with it");
+  assert.equal(rig.tenants.state.settings.length, 1, "deleting a role removes its settings");
 });
 
-test("settings that make no sense are refused", async () => {
+test("rejects invalid settings", async () => {
   const rig = await Rig.open();
   const refusal = (quota?: PrefixQuotaInit): string => rig.changeTenants({ setting: { quota } });
   for (const quota of [undefined, { keys: -1 }, { bytes: -1 }, { prefix: new Uint8Array(1025) }])

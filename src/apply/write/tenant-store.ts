@@ -74,7 +74,7 @@ export class TenantStore {
     const { settings, members, changedIndex } = decodeTenantSettings(copyOf(stored));
     const present = backend.entries(Bucket.Members).map(({ key }) => BigInt(`0x${Buffer.from(key).toString()}`));
     if (present.length !== members.length || !present.every((id) => members.includes(id))) {
-      logger.warn("ignored settings for tenants that members of etcd have not followed", { settings: settings.length });
+      logger.warn("ignored tenant settings because etcd members did not enforce them", { settings: settings.length });
       return tenants;
     }
     tenants.#changedIndex = changedIndex;

@@ -19,13 +19,13 @@ export function addonPackage(platform: string): string {
 
 /** What to do on `platform` when neither `file` nor its package is there. */
 export function addonMissingText(platform: string, file: string): string {
-  const build = `\`npm run build\` in ${packageRoot()} makes it and needs Rust (https://rustup.rs)`;
+  const build = `Run \`npm run build\` in ${packageRoot()} to build it, which requires Rust (https://rustup.rs)`;
   if (!addonPlatforms.includes(platform)) {
-    return `etcd-ts has no package with its native part for ${platform}, only for ${addonPlatforms.join(", ")}: ${build}.`;
+    return `etcd-ts has no prebuilt native addon for ${platform}, only for ${addonPlatforms.join(", ")}. ${build}.`;
   }
   return (
-    `the native part of etcd-ts for ${platform} is missing: neither ${file} nor the package ${addonPackage(platform)} is there. ` +
-    `Either it was left out at install (--omit=optional), or the package was made on another platform: ${build}.`
+    `the etcd-ts native addon for ${platform} is missing: neither ${file} nor the package ${addonPackage(platform)} was found. ` +
+    `Either it was omitted during installation (--omit=optional), or the package was built on another platform. ${build}.`
   );
 }
 
@@ -52,7 +52,8 @@ export function packageRoot(): string {
     if (existsSync(file) && (JSON.parse(readFileSync(file, "utf8")) as { name?: string }).name === "etcd-ts") {
       return folder;
     }
-    if (folder === dirname(folder)) throw new Error("no package.json of etcd-ts above the compiled files");
+    if (folder === dirname(folder))
+      throw new Error("cannot find the package.json of etcd-ts in any parent directory of the compiled files");
   }
 }
 

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { AlarmBoard } from "./alarm-board.js";
 
-test("what one writes, another reads at once, each alarm once and in order", () => {
+test("a reader immediately sees the written alarms, sorted and without duplicates", () => {
   const writer = new AlarmBoard();
   const reader = new AlarmBoard(writer.memory);
   assert.deepEqual(reader.read(), []);

@@ -4,7 +4,7 @@ import { copyOf } from "./copy-of.js";
 import { ByteSlab } from "./byte-slab.js";
 import { SeededPrng } from "./prng.js";
 
-test("copies of any length keep their bytes, whatever is copied after them or happens to the source", () => {
+test("copies of any length are unaffected by later copies and by changes to the source", () => {
   const slab = new ByteSlab();
   const prng = new SeededPrng(5);
   // What a socket or LMDB hands over is a Buffer, and used again.
@@ -19,7 +19,7 @@ test("copies of any length keep their bytes, whatever is copied after them or ha
   for (const { copy, wanted } of kept) assert.deepEqual(copy, wanted);
 });
 
-test("short copies share blocks, long ones hold no more than themselves", () => {
+test("short copies share a block, and long ones get an allocation of their exact size", () => {
   const slab = new ByteSlab();
   const [a, b] = [slab.copy(new Uint8Array(100), 100), slab.copy(new Uint8Array(100), 50)];
   assert.equal(a.buffer, b.buffer);

@@ -6,9 +6,9 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { keepOwner } from "./keep-owner.js";
 
-const notRoot = { skip: process.getuid?.() !== 0 && "only root gives files to others" };
+const notRoot = { skip: process.getuid?.() !== 0 && "only root can change a file's owner" };
 
-test("what takes a file's place is its owner's", notRoot, (t) => {
+test("gives the replacement file the owner of the original", notRoot, (t) => {
   const folder = mkdtempSync(join(tmpdir(), "etcd-ts-owner-"));
   t.after(() => rmSync(folder, { recursive: true }));
   const [file, successor] = [join(folder, "file"), join(folder, "successor")];
@@ -19,7 +19,7 @@ test("what takes a file's place is its owner's", notRoot, (t) => {
   assert.deepEqual([uid, gid], [1234, 5678]);
 });
 
-test("who may not give files away keeps them", notRoot, (t) => {
+test("leaves the owner unchanged if the process may not change it", notRoot, (t) => {
   const folder = mkdtempSync(join(tmpdir(), "etcd-ts-owner-"));
   t.after(() => rmSync(folder, { recursive: true }));
   const [file, successor] = [join(folder, "file"), join(folder, "successor")];

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { KeyBytes } from "./key-bytes.js";
 
-test("names short and long are kept, and the addresses of those removed are given out again", () => {
+test("stores short and long keys, and reuses the addresses of removed ones", () => {
   const names = new KeyBytes();
   const lengths = [0, 1, 8, 9, 1024, 1025, 5000];
   const nameOf = (length: number, fill: string): Buffer => Buffer.alloc(length, fill);

@@ -3,14 +3,14 @@ import { test } from "node:test";
 import { prefixEnd, PrefixMap, type PrefixEntry } from "./key-prefix.js";
 import { SeededPrng } from "./prng.js";
 
-test("a prefix ends before the first key that does not begin with it", () => {
+test("prefixEnd returns the first key that does not have the prefix", () => {
   const ends = ["a/", "a\xff", "\xff\xff", ""].map((prefix) =>
     prefixEnd(Buffer.from(prefix, "latin1")).toString("latin1"),
   );
   assert.deepEqual(ends, ["a0", "b", "\0", "\0"]);
 });
 
-test("all prefixes of a key are found, the longest first, as a look at each one finds them", () => {
+test("finds the same prefixes as a linear scan, longest first", () => {
   const prng = new SeededPrng(1);
   const text = (lengthMax: number): string =>
     Array.from({ length: prng.below(lengthMax + 1) }, () => "ab\xff"[prng.below(3)]).join("");

@@ -16,7 +16,7 @@ function make(): { output: LogOutput; file: { room: number; text: string }; lost
   return { output: new LogOutput(take, (lines) => lost.push(lines)), file, lost };
 }
 
-test("a line that is cut short is completed before the next one", () => {
+test("completes a partially written line before the next one", () => {
   const { output, file, lost } = make();
   file.room = 3;
   output.add(Buffer.from("first\n"));
@@ -31,7 +31,7 @@ test("a line that is cut short is completed before the next one", () => {
   assert.deepEqual(lost, []);
 });
 
-test("beyond a bound lines are lost and counted, and it goes on when there is room", () => {
+test("drops and counts lines while the queue is full, and resumes when the output is writable", () => {
   const { output, file, lost } = make();
   file.room = 0;
   const line = `${"x".repeat(1023)}\n`;
@@ -44,10 +44,10 @@ test("beyond a bound lines are lost and counted, and it goes on when there is ro
   assert.deepEqual(lost, [1000 - kept]);
   assert.ok(file.text.endsWith(`${line}last\n`));
   output.flush();
-  assert.equal(lost.length, 1, "said once");
+  assert.equal(lost.length, 1, "reports dropped lines only once");
 });
 
-test("what waits is written when there is room, without another line", async (t) => {
+test("retries queued lines on a timer, without waiting for another line", async (t) => {
   t.mock.timers.enable({ apis: ["setTimeout"] });
   const { output, file } = make();
   file.room = 0;

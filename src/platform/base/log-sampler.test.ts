@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LogSampler } from "./log-sampler.js";
 
-test("of equal lines the first hundred of a second are written, and then each hundredth", () => {
+test("writes the first 100 identical lines per second, then every 100th", () => {
   let now = 5;
   const sampler = new LogSampler(() => now);
   const taken = (level: string, message: string, count: number): number =>
@@ -10,14 +10,18 @@ test("of equal lines the first hundred of a second are written, and then each hu
   assert.equal(taken("warn", "a", 100), 100);
   assert.equal(taken("warn", "a", 99), 0);
   assert.equal(taken("warn", "a", 801), 9);
-  assert.deepEqual([taken("warn", "b", 1), taken("info", "a", 1)], [1, 1], "others are counted by themselves");
+  assert.deepEqual(
+    [taken("warn", "b", 1), taken("info", "a", 1)],
+    [1, 1],
+    "other messages and levels are counted separately",
+  );
   now += 999;
   assert.equal(taken("warn", "a", 50), 0);
   now += 1;
   assert.equal(taken("warn", "a", 101), 100);
 });
 
-test("messages that are all different take bounded memory, and are written", () => {
+test("writes distinct messages, using bounded memory", () => {
   const sampler = new LogSampler(() => 0);
   for (let i = 0; i < 10_000; i++) assert.ok(sampler.takes("info", `message ${i}`));
 });

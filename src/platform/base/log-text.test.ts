@@ -9,7 +9,7 @@ after(() => {
   else process.env["TZ"] = zone;
 });
 
-test("a time is local, with microseconds and its offset", () => {
+test("formats local time with microseconds and the UTC offset", () => {
   const winter = Date.UTC(2026, 11, 18, 23, 46, 7, 123) + 0.456;
   const summer = Date.UTC(2026, 5, 30, 12);
   for (const [name, milliseconds, text] of [

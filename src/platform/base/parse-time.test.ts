@@ -4,7 +4,7 @@ import { parseTime } from "./parse-time.js";
 
 const expected = Date.UTC(2026, 11, 20, 8, 17, 35);
 
-test("reads times as date, Go and people write them", () => {
+test("parses times as written by date, by Go and by hand", () => {
   const texts = [
     "2026-12-20T08:17:35Z",
     "2026-12-20t08:17:35z\n",

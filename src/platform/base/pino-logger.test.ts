@@ -19,7 +19,7 @@ function logged(options: Partial<LoggerOptions>, log: (logger: RootLogger) => vo
 }
 
 describe("json", () => {
-  test("one object a line: level, ts, caller, msg, then fields", () => {
+  test("writes one object per line: level, ts, caller, msg, then fields", () => {
     const [line] = logged({}, (logger) => logger.info("started", { "member-id": "ab", n: 1 }));
     assert.match(
       line!,
@@ -27,7 +27,7 @@ describe("json", () => {
     );
   });
 
-  test("the time is now, and does not go back", () => {
+  test("timestamps are current and never decrease", () => {
     const lines = logged({}, (logger) => {
       for (let i = 0; i < 100; i++) logger.info("tick");
     });
@@ -55,7 +55,7 @@ describe("json", () => {
     );
   });
 
-  test("IDs and errors are readable, and what JSON must escape is escaped", () => {
+  test("prints bigints and errors readably, and escapes special characters", () => {
     const [line] = logged({}, (logger) => {
       logger.info("x", { id: 0xffff_ffff_ffff_ffffn, error: new Error('no "space"\n'), n: null });
     });
@@ -70,7 +70,7 @@ describe("levels", () => {
       for (const each of ["debug", "info", "warn", "error", "fatal"] as const) logger[each]("x");
     }).length;
 
-  test("show what is at least as grave", () => {
+  test("write only lines of at least the configured severity", () => {
     assert.deepEqual((["debug", "info", "warn", "error", "panic", "fatal"] as const).map(shown), [5, 4, 3, 2, 1, 1]);
   });
 
@@ -87,13 +87,13 @@ describe("levels", () => {
     assert.match(lines[0]!, /"msg":"b"/);
   });
 
-  test("are known by etcd's names", () => {
+  test("accept only etcd's names", () => {
     assert.ok(isLogLevel("panic"));
     for (const word of ["trace", "INFO", "", "toString"]) assert.ok(!isLogLevel(word), word);
   });
 });
 
-test("console lines are fields between tabs, for people", () => {
+test("console format separates fields with tabs", () => {
   const lines = logged({ format: "console" }, (logger) => {
     logger.info("a");
     logger.named("raft").info("b", { n: 1, list: ["a,b", "c:d"], text: "two\nlines" });
@@ -106,7 +106,7 @@ test("console lines are fields between tabs, for people", () => {
 });
 
 describe("outputs", () => {
-  test("all get every line; a file is added to", () => {
+  test("every output receives every line, and files are appended to", () => {
     const outputs = ["one", "two"].map((name) => join(folder, name));
     for (let i = 0; i < 2; i++) createLogger({ level: "info", format: "json", outputs, write }).info("x");
     const [one, two] = outputs.map((file) => readFileSync(file, "utf8"));
@@ -114,14 +114,14 @@ describe("outputs", () => {
     assert.equal(one!.split("\n").length, 3);
   });
 
-  test("one that cannot be opened is an error that names it", () => {
+  test("an output that cannot be opened fails with its path", () => {
     assert.throws(
       () => createLogger({ level: "info", format: "json", outputs: ["/nope/x"], write }),
       new LogOutputError('open sink "/nope/x": open /nope/x: no such file or directory'),
     );
   });
 
-  test("/dev/null among them stands for all", () => {
+  test("/dev/null disables all other outputs", () => {
     assert.deepEqual(
       logged({ outputs: [join(folder, "log"), "/dev/null"] }, (logger) => {
         logger.info("x");
@@ -131,7 +131,7 @@ describe("outputs", () => {
     );
   });
 
-  test("systemd's journal gets a datagram a line, and what it has no room for waits", () => {
+  test("sends one datagram per line to the journal, and queues lines while it is full", () => {
     const sent: string[] = [];
     let hasRoom = true;
     const send: LoggerOptions["send"] = (_, datagram) => {
@@ -139,7 +139,7 @@ describe("outputs", () => {
       return hasRoom;
     };
     const logger = createLogger({ level: "info", format: "console", outputs: ["systemd/journal"], write, send });
-    assert.deepEqual(sent, [""], "the first only shows whether somebody listens");
+    assert.deepEqual(sent, [""], "the first datagram only checks for a listener");
     hasRoom = false;
     logger.info("first");
     hasRoom = true;
@@ -149,7 +149,7 @@ describe("outputs", () => {
     assert.equal(sent.length, 3);
   });
 
-  test("without a journal there is no log by it", () => {
+  test("fails if the journal is not running", () => {
     const send = (): never => {
       throw new Error("No such file or directory");
     };

@@ -187,7 +187,7 @@ export function createLogger(options: LoggerOptions): RootLogger {
   const { level, format } = options;
   const names = options.outputs.includes(nowhere) ? [nowhere] : options.outputs;
   const outputs = names.map((name) => {
-    const onLost = (lines: number): void => logger.warn("the log could not be written, lines are missing", { lines });
+    const onLost = (lines: number): void => logger.warn("dropped log lines: log output is not writable", { lines });
     return new LogOutput(openOutput(name, options), onLost);
   });
   const isJournal = names.includes(journal);

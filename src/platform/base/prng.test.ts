@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SeededPrng } from "./prng.js";
 
-test("one seed gives one stream, another seed another", () => {
+test("the same seed gives the same sequence, and different seeds differ", () => {
   const draw = (seed: number): number[] => {
     const prng = new SeededPrng(seed);
     return Array.from({ length: 8 }, () => prng.uint32());
@@ -19,7 +19,7 @@ test("below is in range and close to uniform", () => {
   for (const count of counts) assert.ok(count > 9_500 && count < 10_500, String(counts));
 });
 
-test("a bound out of range is a programmer's error", () => {
+test("below throws if the bound is out of range", () => {
   const prng = new SeededPrng(1);
   assert.throws(() => prng.below(0));
   assert.throws(() => prng.below(2 ** 32 + 1));

@@ -32,7 +32,7 @@ const write = (file: number, bytes: Uint8Array): number => writeSync(file, bytes
 const line = (text: string): Buffer => Buffer.from(`${text}\n`);
 const nameForm = /^etcd-\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}\.log$/;
 
-test("a line that would make the file too long begins a new one; one that is longer than a file has its own", () => {
+test("rotates before a line that would exceed the limit; an oversized line gets its own file", () => {
   const folder = join(newFolder(), "made", "too");
   const file = new RotatingFile(join(folder, "etcd.log"), usual, write);
   for (const text of ["aaaa", "bbbb", "cccc", "longer than a file", "d"]) file.write(line(text), 0);
@@ -43,7 +43,7 @@ test("a line that would make the file too long begins a new one; one that is lon
   assert.deepEqual(texts, ["aaaa\nbbbb\n", "cccc\n", "longer than a file\n", "d\n"]);
 });
 
-test("a file that is there goes on, with its mode; one that was moved away is made anew", () => {
+test("appends to an existing file and keeps its mode; recreates a file that was removed", () => {
   const folder = newFolder();
   const path = join(folder, "etcd.log");
   writeFileSync(path, "old\n", { mode: 0o640 });
@@ -57,7 +57,7 @@ test("a file that is there goes on, with its mode; one that was moved away is ma
   assert.equal(statSync(path).mode & 0o777, 0o640);
 });
 
-test("a line that is written in two pieces stays in one file", () => {
+test("a line that needs two writes stays in one file", () => {
   const folder = newFolder();
   let room = 3;
   const file = new RotatingFile(join(folder, "etcd.log"), usual, (fd, bytes) => write(fd, bytes.subarray(0, room)));
@@ -67,7 +67,7 @@ test("a line that is written in two pieces stays in one file", () => {
   assert.equal(readFileSync(join(folder, "etcd.log"), "utf8"), "12345678\n");
 });
 
-test("of former files so many are kept, not for too long, and compressed; others are left alone", async () => {
+test("limits the number and age of rotated files, compresses them, and ignores unrelated files", async () => {
   const folder = newFolder();
   const foreign = ["etcd-2001-01-01.log", "other-2001-01-01T00-00-00.000.log"];
   for (const name of [...foreign, "etcd-2001-01-01T00-00-00.000.log"]) {

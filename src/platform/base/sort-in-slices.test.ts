@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ascending, SeededPrng, sortInSlices } from "./index.js";
 
-test("sorts as a stable sort does, whatever the length", () => {
+test("matches a stable sort for every length", () => {
   const prng = new SeededPrng(7);
   for (let length = 0; length < 70; length++) {
     const keys = Array.from({ length }, () => prng.below(20));
@@ -15,7 +15,7 @@ test("sorts as a stable sort does, whatever the length", () => {
   }
 });
 
-test("pauses after so many moves", () => {
+test("yields after at most sliceMax moves", () => {
   const length = 1024;
   let compared = 0;
   let worst = 0;

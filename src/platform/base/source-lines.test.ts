@@ -13,7 +13,7 @@ after(() => rmSync(folder, { recursive: true }));
 const at = (file: string, line: number): LinePlace => ({ file, line });
 const places = [null, at("a.ts", 7), at("a.ts", 8), null, at("a.ts", 10), at("b.ts", 11), at("a.ts", 12)];
 
-test("every line that has a place is found there, and one without counts to what stands before it", () => {
+test("finds every mapped line, and attributes an unmapped line to the preceding run", () => {
   const table = lineTable(places);
   for (const [i, place] of places.entries()) if (place !== null) assert.deepEqual(findLine(table, i + 1), place);
   assert.equal(findLine(table, 1), null);
@@ -21,7 +21,7 @@ test("every line that has a place is found there, and one without counts to what
   assert.equal(table.runs.length, 3 * 3);
 });
 
-test("a stack names the sources of a bundle, and other files as they are", () => {
+test("rewrites stack frames in a bundle, and keeps the locations of other files", () => {
   const bundle = join(folder, "x.js");
   writeFileSync(`${bundle}.lines`, JSON.stringify(lineTable(places)));
   const stack = [

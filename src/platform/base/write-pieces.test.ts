@@ -6,12 +6,12 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { writePieces } from "./index.js";
 
-const folder = mkdtempSync(join(tmpdir(), "write-pieces-"));
+const folder = mkdtempSync(join(tmpdir(), "write-chunks-"));
 after(() => rmSync(folder, { recursive: true }));
 
 const pieces = Array.from({ length: 300 }, (_, i) => Buffer.alloc(i * 41, i));
 
-test("pieces of any length stand in the file in their order", async () => {
+test("writes chunks of any length in order", async () => {
   const path = join(folder, "whole");
   const file = await open(path, "wx");
   const told: number[] = [];
@@ -22,7 +22,7 @@ test("pieces of any length stand in the file in their order", async () => {
   assert.deepEqual([length, told.at(-1)], [all.length, all.length]);
 });
 
-test("what the system takes in parts is written whole, and a failure is the caller's", async () => {
+test("completes short writes, and passes errors to the caller", async () => {
   const path = join(folder, "parts");
   const file = await open(path, "wx");
   /** Takes half of the first bytes that there are. */

@@ -13,14 +13,14 @@ function advertised(given: Map<string, unknown>, host?: string): string | undefi
   return (given.get("advertise-client-urls") as readonly EtcdUrl[] | undefined)?.[0]?.text;
 }
 
-test("the machine's address stands for a listener on every address, with its port", () => {
+test("advertises the machine's address and the listener's port for a wildcard listener", () => {
   const listeners = new Map([["listen-client-urls", everywhere]]);
   assert.equal(advertised(new Map(listeners), "192.0.2.1"), "http://192.0.2.1:1234");
   assert.equal(advertised(new Map(listeners), "2001:db8::1"), "http://[2001:db8::1]:1234");
   assert.equal(advertised(new Map(listeners)), undefined, "no default route");
 });
 
-test("what is given, and other listeners, stay as they are", () => {
+test("does not change explicit advertise URLs, or those of other listeners", () => {
   const own = parseUrls("http://a:1");
   const given = new Map([
     ["listen-client-urls", everywhere],

@@ -12,11 +12,11 @@ test("a bare number is hours or revisions", () => {
   assert.deepEqual(rule("revision", "1000"), { mode: "revision", retention: 1000 });
 });
 
-test("anything else is a duration, in mode revision taken as nanoseconds", () => {
+test("any other value is a duration, whose nanoseconds are the count in revision mode", () => {
   assert.deepEqual(rule("periodic", "5m30s"), { mode: "periodic", retention: 330_000 });
   assert.deepEqual(rule("revision", "5us"), { mode: "revision", retention: 5000 });
 });
 
-test("nothing, zero: off", () => {
+test("an empty or zero retention disables auto-compaction", () => {
   for (const text of ["", "0", "0s"]) assert.equal(rule("periodic", text), null);
 });

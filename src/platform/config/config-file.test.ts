@@ -24,7 +24,7 @@ describe("configuration file", () => {
     return message;
   };
 
-  test("YAML or JSON; keys are the flags' names in any case", () => {
+  test("accepts YAML or JSON, with case-insensitive flag names as keys", () => {
     assert.equal(fromFile("name: a\n").name, "a");
     assert.equal(fromFile('{"name": "a", "snapshot-count": 7}').snapshotCount, 7);
     assert.equal(fromFile("NAME: a\n").name, "a");
@@ -33,7 +33,7 @@ describe("configuration file", () => {
     assert.equal(fromFile("nope: 1\nversion: true\n").name, "default");
   });
 
-  test("other flags and variables are then left aside, but must be readable", () => {
+  test("ignores other flags and environment variables, but still rejects invalid flags", () => {
     const path = file("snapshot-count: 7\n");
     const { config: loaded, warnings } = load(["--config-file", path, "--name=b"], {
       ETCD_MAX_WALS: "1",
@@ -77,7 +77,7 @@ describe("configuration file", () => {
     }
   });
 
-  test("features", () => {
+  test("feature gates", () => {
     const gates = "LeaseCheckpoint=true,LeaseCheckpointPersist=true";
     assert.equal(fromFile(`feature-gates: "${gates}"\n`).featureGates, gates);
     const stops = "StopGRPCServiceOnDefrag=true";
@@ -85,21 +85,21 @@ describe("configuration file", () => {
     assert.match(refusal("feature-gates: LeaseCheckpointPersist=true\n"), /requires enabling feature gate/);
   });
 
-  test("it is YAML 1.1", () => {
+  test("follows YAML 1.1", () => {
     assert.equal(fromFile("pre-vote: no\n").preVote, false);
     assert.equal(fromFile("max-request-bytes: 0x10000\n").maxRequestBytes, 65536);
     assert.equal(fromFile("max-request-bytes: 010\n").maxRequestBytes, 8);
     assert.equal(fromFile("snapshot-count: 1e3\n").snapshotCount, 1000);
     assert.match(refusal("{"), /^error converting YAML to JSON: yaml: line 1: /);
-    assert.equal(fromFile("name: a\nname: b\n").name, "b", "of equal keys the last one counts");
+    assert.equal(fromFile("name: a\nname: b\n").name, "b", "the last duplicate key wins");
     assert.equal(
       fromFile("name: a\nName: b\nNAME: c\n").name,
       "a",
-      "and of those that differ in case, the last in order",
+      "of keys that differ only in case, the last in byte order wins",
     );
   });
 
-  test("groups", () => {
+  test("nested keys", () => {
     assert.equal(fromFile("client-transport-security:\n  cert-file: a\n").certFile, "a");
     assert.equal(fromFile("peer-transport-security: {auto-tls: true}\n").peerAutoTls, true);
     assert.equal(fromFile("discovery-config: {secure: {cert: a}}\n").discoveryCert, "a");
@@ -108,33 +108,33 @@ describe("configuration file", () => {
     assert.deepEqual(fromFile("log-outputs: [stderr, /dev/null]\n").logOutputs, ["stderr", "/dev/null"]);
   });
 
-  test("characters beyond ASCII are read in every encoding", () => {
+  test("reads non-ASCII characters in every encoding", () => {
     const text = "\ufeffname: é😀\n";
     const bigEndian = Buffer.from(text, "utf16le").swap16();
     for (const content of [text, Buffer.from(text, "utf16le"), bigEndian]) assert.equal(fromFile(content).name, "é😀");
   });
 
   for (const [what, [content, text]] of Object.entries(refusedFiles))
-    test(`refused as by etcd: ${what}`, () => assert.equal(refusal(content), text));
+    test(`fails with etcd's message: ${what}`, () => assert.equal(refusal(content), text));
 
-  test("a file or group that holds something else than keys is refused", () => {
+  test("rejects a file or group that is not a mapping", () => {
     for (const text of ["hello", "- name: a", "42", "client-transport-security: a", "socket-options: [reuse-port]"])
-      assert.match(refusal(text), /stands where keys with values belong$/, text);
+      assert.match(refusal(text), /expected a mapping of keys to values, got /, text);
   });
 
-  test("of several documents the first counts; one without content leaves the defaults", () => {
+  test("reads only the first document, and uses the defaults if it is empty", () => {
     assert.equal(fromFile("name: a\n---\nname: b\n").name, "a");
     for (const text of ["", "# nothing\n", "---\n", "{}", "null"]) assert.equal(fromFile(text).name, "default", text);
   });
 
-  test("plain words and numbers are what Go takes them for", () => {
+  test("resolves plain scalars as go-yaml does", () => {
     assert.equal(fromFile("name: 2024-01-01\n").name, "2024-01-01");
     assert.equal(fromFile("name: 12:30\n").name, "12:30");
     assert.equal(fromFile("quota-backend-bytes: 9223372036854775807\n").quotaBackendBytes, Number.MAX_SAFE_INTEGER);
     assert.match(refusal("quota-backend-bytes: 9223372036854775808\n"), /out of range/);
   });
 
-  test("lists are broken over lines as etcd's sample has them", () => {
+  test("accepts multi-line lists as in etcd's sample file", () => {
     const suites = "cipher-suites: [\n  TLS_AES_128_GCM_SHA256,\n  TLS_AES_256_GCM_SHA384\n]\n";
     assert.deepEqual(fromFile(suites).cipherSuites, ["TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384"]);
     const urls = "listen-client-urls: HTTP://127.0.0.1:2,\n  http://127.0.0.1:1, http://127.0.0.1:2\n";
@@ -142,7 +142,7 @@ describe("configuration file", () => {
     assert.deepEqual(texts, ["http://127.0.0.1:1", "http://127.0.0.1:2"]);
   });
 
-  test("client URLs may be left out beside listeners", () => {
+  test("advertise-client-urls is optional even if listen-client-urls is set", () => {
     const { listenClientUrls, advertiseClientUrls } = fromFile("listen-client-urls: http://127.0.0.1:1\n");
     assert.deepEqual(
       [...listenClientUrls, ...advertiseClientUrls].map(({ text }) => text),
@@ -150,13 +150,13 @@ describe("configuration file", () => {
     );
   });
 
-  test("keys that only flags have, and keys of older versions, are left aside", () => {
+  test("ignores keys of flag-only options and of older versions", () => {
     const text = "discovery-fallback: proxy\nproxy: on\nraft-read-timeout: x\nv2-deprecation: not-yet\ncert-file: a\n";
     const { discoveryFallback, certFile } = fromFile(text);
     assert.deepEqual([discoveryFallback, certFile], ["exit", ""]);
   });
 
-  test("an empty text stands for the default of lists and choices", () => {
+  test("an empty string selects the default for lists and choices", () => {
     const text = ["cors", "host-whitelist", "initial-cluster-state", "listen-peer-urls", "feature-gates"]
       .map((key) => `${key}: ""\n`)
       .join("");

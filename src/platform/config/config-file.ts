@@ -52,7 +52,7 @@ function readDocument(path: string): YamlDocument {
 function property(holder: unknown, key: string): unknown {
   if (holder === null) return null;
   if (typeof holder !== "object" || Array.isArray(holder))
-    throw new OptionValueError(`${inspect(holder)} stands where keys with values belong`);
+    throw new OptionValueError(`expected a mapping of keys to values, got ${inspect(holder)}`);
   const found = Object.entries(holder).filter(([name]) => name.toLowerCase() === key);
   return found.toSorted(([a], [b]) => (a < b ? -1 : 1)).at(-1)?.[1] ?? null;
 }

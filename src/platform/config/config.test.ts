@@ -11,7 +11,7 @@ const given = (values: Partial<Record<OptionName, unknown>>): OptionValues =>
   new Map(Object.entries(values) as [OptionName, unknown][]);
 
 describe("defaults", () => {
-  test("that depend on other options", () => {
+  test("are derived from other options", () => {
     const config = makeConfig(given({ name: "n1", "snapshot-count": 0, "backend-batch-limit": 0 }));
     assert.equal(config.dataDir, "n1.etcd");
     assert.equal(config.initialCluster, "n1=http://localhost:2380");
@@ -21,7 +21,7 @@ describe("defaults", () => {
     );
   });
 
-  test("in place of values that etcd does not take as they are", () => {
+  test("replace values that etcd also corrects", () => {
     const config = makeConfig(
       given({
         "snapshot-catchup-entries": 0,
@@ -37,7 +37,7 @@ describe("defaults", () => {
     assert.equal(makeConfig(given({ "watch-progress-notify-interval": -1 })).watchProgressNotifyInterval, 0);
   });
 
-  test("a named member makes a cluster of its own peer URLs", () => {
+  test("initial-cluster defaults to a named member's advertised peer URLs", () => {
     const peers = { "initial-advertise-peer-urls": parseUrls("http://a:1,http://a:2") };
     assert.equal(makeConfig(given({ name: "n1", ...peers })).initialCluster, "n1=http://a:1,n1=http://a:2");
     assert.equal(makeConfig(given(peers)).initialCluster, "default=http://localhost:2380");
@@ -48,7 +48,7 @@ describe("defaults", () => {
   });
 });
 
-describe("the line logged at start", () => {
+describe("the startup log line", () => {
   const printed = printConfig(
     makeConfig(
       given({
@@ -58,7 +58,7 @@ describe("the line logged at start", () => {
     ),
   );
 
-  test("has the flags' names and values as numbers, truth values and lists", () => {
+  test("uses flag names, and keeps numbers, booleans and lists as such", () => {
     assert.equal(printed["snapshot-catchup-entries"], 1000);
     assert.equal(printed["v2-deprecation"], "write-only");
     assert.equal(printed["heartbeat-interval"], "100ms");
@@ -69,14 +69,14 @@ describe("the line logged at start", () => {
     assert.deepEqual(printed["listen-peer-urls"], ["http://127.0.0.1:1", "http://127.0.0.1:2"]);
   });
 
-  test("has every option but secret ones", () => {
+  test("includes every option except secrets", () => {
     const missing = Object.keys(options).filter((name) => !(name in printed));
     assert.deepEqual(missing, ["discovery-password"]);
   });
 });
 
 describe("durations", () => {
-  test("print as Go prints them and are read back", () => {
+  test("are formatted as in Go and parse back", () => {
     const forms: Readonly<Record<string, number>> = {
       "0s": 0,
       "1ns": 1e-6,
@@ -95,7 +95,7 @@ describe("durations", () => {
     }
   });
 
-  test("other forms are refused", () => {
+  test("are rejected in any other format", () => {
     for (const text of ["", "5", "s", "1 s", "1h-1m", ".s", "1d", "0x1s"])
       assert.throws(() => parseDurationMs(text), { name: "OptionValueError" }, text);
   });
@@ -108,17 +108,17 @@ describe("URLs", () => {
     assert.equal(second?.text, "http://b:2");
   });
 
-  test("of IPv6", () => {
+  test("may have an IPv6 address", () => {
     assert.equal(parseUrls("http://[::1]:2379")[0]?.hostname, "::1");
   });
 
-  test("are told apart by what Go prints of them", () => {
+  test("are deduplicated by their Go string form", () => {
     const texts = parseUrls(" HTTP://a:1,http://a:1 ,http://a:1?x=/,http://u:p@a:1").map(({ text }) => text);
     assert.deepEqual(texts, ["http://a:1", "http://a:1?x=/", "http://u:p@a:1"]);
     assert.equal(parseUrls("http://u:p@a:1")[0]?.hostname, "a");
   });
 
-  test("of unix sockets have a path for their host", () => {
+  test("use the path as the hostname for Unix sockets", () => {
     const paths = { "unix:///tmp/a.sock": "/tmp/a.sock", "unixs:/a": "/a", "unix://a/b": "a/b", "UNIX://a:1": "a:1" };
     for (const [text, hostname] of Object.entries(paths)) {
       const scheme = text.startsWith("unixs") ? "unixs" : "unix";
@@ -128,7 +128,7 @@ describe("URLs", () => {
 });
 
 describe("the option table", () => {
-  test("every default is what its own text reads as", () => {
+  test("every default survives printing and parsing", () => {
     for (const [name, each] of Object.entries(options)) {
       const { parse, print, default: byDefault } = each as Option<unknown>;
       assert.deepEqual(parse(print(byDefault)), byDefault, name);

@@ -222,7 +222,7 @@ function checkCertificates(config: Config): void {
   // In etcd such a socket has no TLS, and is dialled with it.
   const unsupported = config.listenPeerUrls.find(({ scheme }) => scheme === "unixs");
   if (unsupported !== undefined)
-    throw new ConfigError(`cannot listen on ${unsupported.text}: members reach each other by http, https and unix`);
+    throw new ConfigError(`cannot listen on ${unsupported.text}: peer URLs must use http, https or unix`);
   checkAllowedNames(config.peerCertAllowedCn, config.peerCertAllowedHostname);
   checkAllowedNames(config.clientCertAllowedCn, config.clientCertAllowedHostname);
   const peerUrl = config.listenPeerUrls.find(isSecure);

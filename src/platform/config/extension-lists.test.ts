@@ -26,7 +26,7 @@ const lists = [
 ] as const;
 
 for (const [flag, property, a, b] of lists) {
-  test(`--${flag} ignores spaces around commas and adds up when repeated`, () => {
+  test(`--${flag} ignores spaces around commas and accumulates when repeated`, () => {
     const configs = [
       config(`--${flag}= ${a} , ${b},`),
       config(`--${flag}`, a, `--${flag}=`, `--${flag}`, b),

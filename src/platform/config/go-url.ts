@@ -53,7 +53,7 @@ interface Parts {
 
 /** What follows ? or # is kept in the text alone. */
 function takeApart(value: string): Parts {
-  // oxlint-disable-next-line no-control-regex -- these are what Go refuses
+  // oxlint-disable-next-line no-control-regex -- Go rejects these characters
   if (/[\x00-\x1f\x7f]/.test(value)) throw notParsed(value, "net/url: invalid control character in URL");
   const [, given, rest] = /^(?:([a-zA-Z][a-zA-Z0-9+.-]*):)?(.*)$/.exec(value)!;
   const address = rest!.split(/[?#]/, 1)[0]!;

@@ -30,8 +30,8 @@ export const usageText = `Usage:
     Show this help.
 
   etcd --config-file PATH
-    Read all options from a YAML or JSON file; flags and ETCD_ variables are then left aside.
-    Durations in the file are whole numbers of nanoseconds.
+    Read all options from a YAML or JSON file. Other flags and ETCD_* environment variables are ignored.
+    As in etcd, durations in the file are integers, in nanoseconds.
 `;
 
 const extensionMark = " (etcd-ts extension)";
@@ -42,13 +42,13 @@ export function extensionFlagNames(): string[] {
 }
 
 function standing({ noEffect }: Option<unknown>): string {
-  return noEffect === undefined ? "" : ` Without effect here: ${noEffect}.`;
+  return noEffect === undefined ? "" : ` Has no effect in etcd-ts: ${noEffect}.`;
 }
 
 function describe(name: string, option: Option<unknown>): string {
   const shown = option.print(option.default);
   const head = option.isBoolean && shown === "false" ? `  --${name}` : `  --${name} '${shown}'`;
-  const agree = option.scope === "cluster" ? " All members must agree on it." : "";
+  const agree = option.scope === "cluster" ? " Must be the same on all members." : "";
   const lines = (option.lines ?? []).map((line) => `\n    ${line}`).join("");
   return `${head}\n    ${option.help.replace(extensionMark, "")}${agree}${standing(option)}${lines}`;
 }
@@ -72,7 +72,7 @@ export function helpText(): string {
     ),
   ];
   return `${usageText}
-Every flag has a variable ETCD_<NAME>, in capitals and with _ for -; a flag and its variable exclude each other.
+Every flag can also be set by an environment variable, such as ETCD_DATA_DIR for --data-dir. Setting both is an error.
 
 ${blocks.join("\n")}`;
 }

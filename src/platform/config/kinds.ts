@@ -122,7 +122,7 @@ export function integer(about: About<number> & { go?: GoInteger }): Option<numbe
   };
   const fromYaml = (value: unknown): number => {
     if (typeof value === "bigint") return inRange(value);
-    throw notA("a whole number", value);
+    throw notA("an integer", value);
   };
   return { ...option(about, parse, String), fromYaml, logged: (value) => value };
 }

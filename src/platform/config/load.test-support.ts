@@ -24,5 +24,5 @@ export function failure(args: readonly string[], env: Env = {}): readonly [2 | 1
     if (error instanceof ConfigError || error instanceof LoadError) return [1, error.message];
     throw error;
   }
-  return assert.fail(`${args.join(" ")} was taken`);
+  return assert.fail(`${args.join(" ")} was accepted`);
 }

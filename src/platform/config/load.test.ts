@@ -9,7 +9,7 @@ import { memberAddress } from "./member-address.js";
 import { refused } from "./refused.test-support.js";
 
 describe("flag syntax", () => {
-  test("-f and --f, = and a following value are one; the last one given wins", () => {
+  test("accepts -f and --f, with the value after = or as the next argument; the last value wins", () => {
     assert.equal(config("--name=a").name, "a");
     assert.equal(config("-name=a").name, "a");
     assert.equal(config("--name", "a").name, "a");
@@ -30,7 +30,7 @@ describe("flag syntax", () => {
     assert.deepEqual(failure(["--pre-vote", "maybe"]), [1, '"maybe" is not a valid flag']);
   });
 
-  test("numbers are Go's literals", () => {
+  test("parses numbers as Go literals", () => {
     assert.equal(config("--max-txn-ops=0x1_0").maxTxnOps, 16);
     assert.equal(config("--heartbeat-interval=010").heartbeatInterval, 8);
     assert.equal(config("--election-timeout=1_000").electionTimeout, 1000);
@@ -40,7 +40,7 @@ describe("flag syntax", () => {
     assert.equal(config("--max-request-bytes=0").maxRequestBytes, 0);
   });
 
-  test("durations are Go's", () => {
+  test("parses durations as Go does", () => {
     const took = (text: string): number => config(`--warning-apply-duration=${text}`).warningApplyDuration;
     assert.equal(took("1h15m30.5s"), 4_530_500);
     assert.equal(took("100us"), 0.1);
@@ -49,12 +49,12 @@ describe("flag syntax", () => {
     assert.equal(took("-1s"), -1000);
   });
 
-  test("log levels are zap's, in any case", () => {
+  test("parses zap's log levels case-insensitively", () => {
     const levels = { WARN: "warn", Warning: "warn", "": "info", DPanic: "panic", TRACE: "trace" };
     for (const [given, level] of Object.entries(levels)) assert.equal(config(`--log-level=${given}`).logLevel, level);
   });
 
-  test("sets are sorted, and an empty list of URLs is the default", () => {
+  test("sorts sets, and uses the default for an empty URL list", () => {
     assert.deepEqual(config("--log-outputs=stdout,stderr,stdout").logOutputs, ["stderr", "stdout"]);
     assert.equal(config("--advertise-client-urls=").advertiseClientUrls[0]?.text, "http://localhost:2379");
   });
@@ -68,12 +68,12 @@ describe("flag syntax", () => {
   });
 });
 
-describe("refusals, with etcd's text and exit status", () => {
+describe("validation, with etcd's messages and exit codes", () => {
   for (const [args, code, text] of refused) {
     test(args.join(" "), () => assert.deepEqual(failure(args), [code, text]));
   }
 
-  test("a negative retention, with which etcd crashes, is refused", () => {
+  test("rejects a negative retention, which crashes etcd", () => {
     const text = "auto-compaction-retention must not be negative (set to -5m)";
     assert.deepEqual(failure(["--auto-compaction-retention=-5m"]), [1, text]);
   });
@@ -97,7 +97,7 @@ describe("refusals, with etcd's text and exit status", () => {
     );
   });
 
-  test("TLS settings are left aside on listeners without TLS, with a warning as in etcd", () => {
+  test("ignores TLS settings on listeners without TLS, and warns as etcd does", () => {
     const { config: loaded, warnings } = load([
       "--cert-file=a",
       "--key-file=b",
@@ -115,7 +115,7 @@ describe("refusals, with etcd's text and exit status", () => {
     );
   });
 
-  test("deprecated flags are told of as by etcd, and one is left aside", () => {
+  test("warns about deprecated flags as etcd does, and ignores --v2-deprecation", () => {
     const { config: loaded, warnings } = load(["--max-snapshots=9", "--v2-deprecation=gone"]);
     assert.deepEqual([loaded.maxSnapshots, loaded.v2Deprecation], [9, "write-only"]);
     assert.match(
@@ -124,7 +124,7 @@ describe("refusals, with etcd's text and exit status", () => {
     );
   });
 
-  test("a group of features has those that are not named themselves", () => {
+  test("AllAlpha and AllBeta apply to the gates that are not listed explicitly", () => {
     const on = (value: string): string[] =>
       featureGateStates(config(`--feature-gates=${value}`).featureGates).flatMap(({ name, isOn }) =>
         isOn ? [name] : [],
@@ -137,7 +137,7 @@ describe("refusals, with etcd's text and exit status", () => {
     assert.deepEqual(on("AllBeta=false,FastLeaseKeepAlive=true"), ["FastLeaseKeepAlive"]);
   });
 
-  test("a rotation's sizes, ages and numbers are those of lumberjack", () => {
+  test("log rotation settings follow lumberjack", () => {
     const rotation = (json: string): unknown =>
       logRotation(config("--enable-log-rotation", "--log-outputs=/x", `--log-rotation-config-json=${json}`));
     const usual = { bytesMax: 100 << 20, daysMax: 0, backupsMax: 0, isLocalTime: false, isCompressed: false };
@@ -153,7 +153,7 @@ describe("refusals, with etcd's text and exit status", () => {
     assert.equal(logRotation(config("--log-rotation-config-json=x")), null);
   });
 
-  test("members are dialled from the first address that they could be reached at", () => {
+  test("dials peers from the first advertised IP address that is not loopback", () => {
     const from = (urls: string, gate = "SetMemberLocalAddr=true"): string | undefined =>
       memberAddress(config(`--initial-advertise-peer-urls=${urls}`, `--feature-gates=${gate}`)).address;
     assert.equal(from("http://127.0.0.1:1,http://a.com:1,http://10.0.0.1:1,http://10.0.0.2:1"), "10.0.0.1");
@@ -162,15 +162,15 @@ describe("refusals, with etcd's text and exit status", () => {
     assert.equal(from("http://10.0.0.1:1", ""), undefined);
   });
 
-  test("discovery's details are of no account without it", () => {
+  test("accepts discovery settings when discovery is not used", () => {
     assert.equal(config("--discovery-dial-timeout=9s", "--discovery-cert=a").discoveryDialTimeout, 9000);
   });
 
-  test("options may be named with the value that they have anyway", () => {
+  test("accepts options that are explicitly set to their defaults", () => {
     config("--cert-file=", "--auto-tls=false", "--feature-gates=LeaseCheckpoint=false,FastLeaseKeepAlive=true");
   });
 
-  test("a feature that is built may be switched on, by flag, variable and file; it may need another", () => {
+  test("enables feature gates by flag or environment variable, and checks their dependencies", () => {
     const stops = "StopGRPCServiceOnDefrag=true";
     assert.equal(config(`--feature-gates=${stops}`).featureGates, stops);
     assert.equal(load([], { ETCD_FEATURE_GATES: stops }).config.featureGates, stops);
@@ -192,7 +192,7 @@ describe("refusals, with etcd's text and exit status", () => {
     assert.deepEqual(warned(gates), []);
   });
 
-  test("old flags are taken and left aside", () => {
+  test("accepts and ignores obsolete flags", () => {
     const { warnings } = load(["--force", "--max-result-buffer=5"]);
     assert.deepEqual(
       warnings.map(({ fields }) => fields["flag"]),
@@ -202,13 +202,13 @@ describe("refusals, with etcd's text and exit status", () => {
 });
 
 describe("environment", () => {
-  test("gives what flags do not", () => {
+  test("sets options that have no flag on the command line", () => {
     const { config: loaded, warnings } = load(["--name=a"], { ETCD_SNAPSHOT_COUNT: "5", ETCD_PRE_VOTE: "false" });
     assert.deepEqual([loaded.name, loaded.snapshotCount, loaded.preVote], ["a", 5, false]);
     assert.equal(warnings.length, 2);
   });
 
-  test("beside the same flag it is a conflict, even empty", () => {
+  test("a variable conflicts with its flag, even if it is empty", () => {
     for (const value of ["b", "a", ""]) {
       assert.throws(
         () => loadConfig(["--name=a"], { ETCD_NAME: value }),
@@ -217,7 +217,7 @@ describe("environment", () => {
     }
   });
 
-  test("a wrong value is not a usage error", () => {
+  test("an invalid value is not a usage error", () => {
     const texts: Env = {
       ETCD_HEARTBEAT_INTERVAL: 'invalid value "x" for ETCD_HEARTBEAT_INTERVAL: parse error',
       ETCD_PRE_VOTE: 'invalid value "x" for ETCD_PRE_VOTE: parse error',
@@ -227,7 +227,7 @@ describe("environment", () => {
     for (const [name, text] of Object.entries(texts)) assert.deepEqual(failure([], { [name]: "x" }), [1, text]);
   });
 
-  test("other ETCD_ variables and empty ones draw a warning; other variables none", () => {
+  test("warns about unknown and empty ETCD_ variables, but not about other variables", () => {
     const { warnings } = load([], { ETCD_NOPE: "1", ETCD_NAME: "", HOME: "/", ETCD_UNSUPPORTED_ARCH: "arm" });
     assert.deepEqual(
       warnings.map(({ message, fields }) => [message, fields["environment-variable"]]),
@@ -238,7 +238,7 @@ describe("environment", () => {
     );
   });
 
-  test("a password is not shown", () => {
+  test("does not log a password", () => {
     const { config: loaded, warnings } = load([], { ETCD_DISCOVERY_PASSWORD: "secret" });
     assert.equal(loaded.discoveryPassword, "secret");
     assert.doesNotMatch(JSON.stringify(warnings), /secret/);

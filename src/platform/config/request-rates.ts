@@ -21,5 +21,5 @@ function rateOf(of: RequestRate["of"], text: string): RequestRate {
   const [, name, perSecond] = /^(.+?)\s*=\s*([1-9]\d{0,8})$/s.exec(text) ?? [];
   if (name !== undefined) return { of, name: Buffer.from(name), perSecond: Number(perSecond) };
   const example = of === "prefix" ? "/shop/=100" : "alice=100";
-  throw new OptionValueError(`--${of}-rates: ${JSON.stringify(text)} is not like ${example}`);
+  throw new OptionValueError(`--${of}-rates: invalid rate ${JSON.stringify(text)}, expected a value like ${example}`);
 }

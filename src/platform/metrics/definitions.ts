@@ -28,25 +28,25 @@ export const bucketSets = { B14, A20, P16 } as const;
 export const definitions = {
   etcd_audit_lines_dropped_total: {
     kind: "counter",
-    help: "Audit log lines dropped because the destination was too slow or not writable.",
+    help: "Total number of audit log lines dropped because the destination was too slow or not writable.",
   },
-  etcd_audit_lines_total: { kind: "counter", help: "Lines written to the audit log." },
+  etcd_audit_lines_total: { kind: "counter", help: "Total number of lines written to the audit log." },
   // The backup metrics are etcd-ts extensions.
   etcd_backup_conflict: {
     kind: "gauge",
-    help: "1 if this member is the leader and its backup location holds another history. 0 otherwise.",
+    help: "1 if this member is the leader and its backup location holds a conflicting cluster history, 0 otherwise.",
   },
   etcd_backup_late: {
     kind: "gauge",
-    help: "1 if this member leads and its backup is out of date, or if its leader makes no backups. 0 otherwise.",
+    help: "1 if this member is the leader and its backup is out of date, or if the current leader makes no backups. 0 otherwise.",
   },
   etcd_backup_restorable_timestamp_seconds: {
     kind: "gauge",
-    help: "Until when the backup of this leader has all that was written, as unix time. 0 if it does not lead.",
+    help: "Unix time in seconds up to which all writes can be restored from the backup. 0 if this member is not the leader.",
   },
   etcd_backup_snapshot_timestamp_seconds: {
     kind: "gauge",
-    help: "When the newest snapshot of this leader's backup was taken, as unix time. 0 if it does not lead.",
+    help: "Unix time in seconds of the newest snapshot in the backup. 0 if this member is not the leader.",
   },
   etcd_cluster_version: {
     kind: "gauge",
@@ -323,27 +323,27 @@ export const definitions = {
   },
   etcd_prefix_quota: {
     kind: "gauge",
-    help: "How many keys, or bytes of names and values, may live under a prefix.",
+    help: "Quota of a key prefix: the maximum number of keys (of=keys) or total bytes of keys and values (of=bytes).",
     labels: ["prefix", "of"],
   },
   etcd_prefix_quota_refused_requests_total: {
     kind: "counter",
-    help: "Requests that would have taken a prefix beyond its quota.",
+    help: "Total number of requests rejected because they would have exceeded the quota of a key prefix.",
     labels: ["prefix"],
   },
   etcd_prefix_usage: {
     kind: "gauge",
-    help: "Keys that live under a prefix with a quota, and the bytes of their names and values.",
+    help: "Current usage of a key prefix with a quota: the number of keys (of=keys) or total bytes of keys and values (of=bytes).",
     labels: ["prefix", "of"],
   },
   etcd_rate_limited_requests_total: {
     kind: "counter",
-    help: "Requests that came faster than a rate of a prefix or user allows, by what became of them.",
+    help: "Total number of requests that exceeded a prefix or user rate limit, by outcome (delayed or refused).",
     labels: ["limit", "outcome"],
   },
   etcd_server_apply_commits_index: {
     kind: "gauge",
-    help: "The index of the last entry that this member has applied. Older name of etcd_server_proposals_applied_total.",
+    help: "Index of the last Raft entry that this member has applied. Legacy alias of etcd_server_proposals_applied_total.",
   },
   etcd_server_apply_duration_seconds: {
     kind: "histogram",
@@ -358,7 +358,7 @@ export const definitions = {
   },
   etcd_server_commits_total: {
     kind: "counter",
-    help: "The number of entries that this member knows to be committed. Older name of etcd_server_proposals_committed_total.",
+    help: "Number of Raft entries that this member knows to be committed. Legacy alias of etcd_server_proposals_committed_total.",
   },
   etcd_server_feature_enabled: {
     kind: "gauge",
@@ -392,7 +392,7 @@ export const definitions = {
   etcd_server_is_learner: { kind: "gauge", help: "Whether or not this member is a learner. 1 if is, 0 otherwise." },
   etcd_server_leader_commits_index: {
     kind: "gauge",
-    help: "The leader's commit index, as this member has it from the leader.",
+    help: "The leader's commit index, as last known to this member.",
   },
   etcd_server_leader_changes_seen_total: { kind: "counter", help: "The number of leader changes seen." },
   etcd_server_learner_promote_failures: {
@@ -457,12 +457,12 @@ export const definitions = {
   // Not one of etcd's.
   etcd_tls_certificate_expiration_timestamp_seconds: {
     kind: "gauge",
-    help: "When the first certificate or revocation list of a file runs out, as unix time.",
+    help: "Unix time in seconds of the earliest expiry among the certificates or revocation lists in a TLS file.",
     labels: ["file"],
   },
   etcd_wal_fsync_duration_seconds: {
     kind: "histogram",
-    help: "Older name of etcd_disk_wal_fsync_duration_seconds.",
+    help: "Latency distribution of WAL fsync calls. Legacy alias of etcd_disk_wal_fsync_duration_seconds.",
     buckets: B14,
   },
   grpc_server_handled_total: {

@@ -29,7 +29,7 @@ test("labels are sorted and escaped", () => {
     /^etcd_server_client_requests_total\{client_api_version="a\\"b\\\\c\\nd",type="unary"\} 2$/m,
   );
   assert.throws(() => requests.with({ type: "unary" }), /labels do not match/);
-  assert.throws(() => registry.counterVector("etcd_server_client_requests_total"), /made twice/);
+  assert.throws(() => registry.counterVector("etcd_server_client_requests_total"), /registered twice/);
 });
 
 test("histograms: bounds are inclusive, buckets cumulative", () => {
@@ -47,7 +47,7 @@ test("histograms: bounds are inclusive, buckets cumulative", () => {
   assert.equal(Number(value("_sum")), 100.5021);
 });
 
-test("histograms counted elsewhere", () => {
+test("histograms load counts that were accumulated elsewhere", () => {
   const registry = new Registry();
   const histogram = registry.histogram("etcd_disk_wal_fsync_duration_seconds");
   const counts = new Float64Array(bucketSets.B14.length + 1).fill(1);
@@ -56,7 +56,7 @@ test("histograms counted elsewhere", () => {
   assert.throws(() => histogram.load([1], 1), /do not match/);
 });
 
-test("numbers", () => {
+test("formats numbers as Go's client does", () => {
   const registry = new Registry();
   const gauge = registry.gauge("etcd_server_quota_backend_bytes");
   const printed = (value: number): string => {
@@ -68,7 +68,7 @@ test("numbers", () => {
   assert.deepEqual([NaN, Infinity, 0.1 + 0.2].map(printed), ["NaN", "+Inf", "0.30000000000000004"]);
 });
 
-test("texts of threads are joined by metric", async () => {
+test("merges the texts of several threads by metric", async () => {
   const [one, two] = [new Registry(), new Registry()];
   one.counter("etcd_mvcc_put_total").inc();
   two.gaugeVector("etcd_server_version").with({ server_version: "3.7.5" }).set(1);

@@ -166,7 +166,7 @@ export class Registry {
   }
 
   #add<M extends Metric<Value> | Metric<Histogram>>(metric: M): M {
-    assert(!this.#metrics.has(metric.name), `metric ${metric.name} is made twice`);
+    assert(!this.#metrics.has(metric.name), `metric ${metric.name} is registered twice`);
     this.#metrics.set(metric.name, metric);
     return metric;
   }

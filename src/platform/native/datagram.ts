@@ -19,5 +19,6 @@ export const sendDatagram: (socket: string, datagram: Uint8Array, waitMs: number
 
 /** Sends `state`, such as "READY=1", to the socket that NOTIFY_SOCKET names. Throws when nobody takes it. */
 export function notifyServiceManager(socket: string, state: string): void {
-  if (!sendDatagram(socket, Buffer.from(state), managerWaitMs)) throw new Error("nobody reads what is sent there");
+  if (!sendDatagram(socket, Buffer.from(state), managerWaitMs))
+    throw new Error("timed out: the service manager is not reading its socket");
 }

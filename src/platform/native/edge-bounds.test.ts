@@ -14,10 +14,10 @@ import { ReplyKind } from "./reply-batch.js";
 const message = Buffer.from("hello");
 const put = framed(message);
 
-describe("the end of calls", () => {
+describe("call termination", () => {
   const silent = (): EdgeRig => new EdgeRig(() => {});
 
-  test("a deadline ends the call with Go's text and cancels it", async () => {
+  test("an expired deadline fails the call with Go's message and cancels it", async () => {
     const rig = silent();
     const client = rig.connect();
     const got = await client.call(putPath, [put], { "grpc-timeout": "300m" });
@@ -26,7 +26,7 @@ describe("the end of calls", () => {
     await rig.until(({ kind, callId }) => kind === CallKind.Cancel && callId === call.callId);
     rig.writer.message(call.callId, ReplyKind.MessageAndEnd, message);
     rig.flush();
-    assert.equal((await client.call("/x.Y/Z", [])).code, 12, "the late reply met nobody");
+    assert.equal((await client.call("/x.Y/Z", [])).code, 12, "the late reply was dropped");
     const counters = rig.edge.counterBuffer();
     rig.edge.counters(counters);
     assert.equal(counters[edgeCounters.perMethod + edgeCounters.ended + 4], 1);
@@ -34,7 +34,7 @@ describe("the end of calls", () => {
     await rig.close();
   });
 
-  test("a reset cancels; a lost connection cancels and disconnects", async () => {
+  test("a stream reset cancels the call; a lost connection cancels its calls and disconnects", async () => {
     const rig = silent();
     const client = rig.connect();
     const first = client.open(putPath);
@@ -57,7 +57,7 @@ describe("the end of calls", () => {
     await rig.close();
   });
 
-  test("an error's text is percent-encoded", async () => {
+  test("percent-encodes the status message", async () => {
     const text = "etcdserver: 100% ümlaut\n";
     const rig = new EdgeRig((seen, { writer }) => {
       if (seen.kind === CallKind.Call) writer.status(seen.callId, 3, text);
@@ -70,7 +70,7 @@ describe("the end of calls", () => {
     await rig.close();
   });
 
-  test("closing lets calls end, and refuses connections", async () => {
+  test("close lets in-flight calls finish and stops accepting connections", async () => {
     const listener = { address: { host: "127.0.0.1", port: 0 }, grpc: true };
     const rig = new EdgeRig(() => {}, { listeners: [listener, listener, listener] });
     const clients = Array.from({ length: 6 }, () => rig.connect());
@@ -90,7 +90,7 @@ describe("the end of calls", () => {
     );
   });
 
-  test("closing cuts off what does not end in time", async () => {
+  test("close aborts calls that outlast the grace period", async () => {
     const rig = silent();
     const client = rig.connect();
     const ended = client.call(putPath, [put]);
@@ -101,8 +101,8 @@ describe("the end of calls", () => {
   });
 });
 
-describe("a client that is a nuisance", () => {
-  test("pings too often are answered with GOAWAY", async () => {
+describe("misbehaving clients", () => {
+  test("sends GOAWAY to a client that pings too often", async () => {
     const rig = new EdgeRig(echo);
     const client = rig.connect();
     await client.call(putPath, [put]);
@@ -113,7 +113,7 @@ describe("a client that is a nuisance", () => {
     await rig.close();
   });
 
-  test("a silent client that answers no ping is closed", async () => {
+  test("disconnects an idle client that does not acknowledge pings", async () => {
     const rig = new EdgeRig(echo, { keepalive: { intervalMs: 50, timeoutMs: 100 } });
     const raw = net.connect(rig.port, "127.0.0.1");
     raw.write(Buffer.concat([Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), Buffer.alloc(9).fill(4, 3, 4)]));
@@ -122,7 +122,7 @@ describe("a client that is a nuisance", () => {
     await rig.close();
   });
 
-  test("one that answers pings stays", async () => {
+  test("keeps a client that acknowledges pings", async () => {
     const rig = new EdgeRig(echo, { keepalive: { intervalMs: 50, timeoutMs: 60_000 } });
     const polite = rig.connect();
     await polite.call(putPath, [put]);
@@ -132,7 +132,7 @@ describe("a client that is a nuisance", () => {
     await rig.close();
   });
 
-  test("as in etcd, an interval or a time-out of 0 leaves both at their defaults", async () => {
+  test("as in etcd, a keepalive interval or timeout of 0 leaves both at their defaults", async () => {
     const rig = new EdgeRig(echo, { keepalive: { intervalMs: 0, timeoutMs: 0 } });
     const client = rig.connect();
     let pings = 0;
@@ -143,7 +143,7 @@ describe("a client that is a nuisance", () => {
     await rig.close();
   });
 
-  test("one that takes no replies is not given more work, and memory stays bounded", async () => {
+  test("stops dispatching calls of a client that does not read replies, which bounds memory", async () => {
     const answer = Buffer.alloc(100_000, 1);
     const rig = new EdgeRig((seen, { writer }) => {
       if (seen.kind === CallKind.Call) writer.message(seen.callId, ReplyKind.MessageAndEnd, answer);
@@ -151,17 +151,18 @@ describe("a client that is a nuisance", () => {
     const client = rig.connect({ settings: { initialWindowSize: 0 } });
     for (let i = 0; i < 3000; i++) client.open(putPath).end(put);
     const other = rig.connect();
-    for (let i = 0; i < 50; i++) assert.equal((await other.call(putPath, [put])).code, 0, "others are served");
+    for (let i = 0; i < 50; i++)
+      assert.equal((await other.call(putPath, [put])).code, 0, "other clients are still served");
     const first = rig.seen.find(({ kind }) => kind === CallKind.Call)?.connectionId;
     const given = rig.seen.filter(({ kind, connectionId }) => kind === CallKind.Call && connectionId === first).length;
-    assert.ok(given <= 1100, `${given} calls of a client that takes nothing were passed on`);
-    assert.ok(pendingReplyBytes() <= given * framed(answer).length, `${pendingReplyBytes()} bytes wait`);
+    assert.ok(given <= 1100, `${given} calls were dispatched for a client that reads nothing`);
+    assert.ok(pendingReplyBytes() <= given * framed(answer).length, `${pendingReplyBytes()} bytes are pending`);
     client.destroy();
     other.destroy();
     await rig.close();
   });
 
-  test("while calls are not drained, clients are not read; later nothing is missing", async () => {
+  test("stops reading from clients while calls are not drained, and loses none", async () => {
     const rig = new EdgeRig(echo);
     rig.paused = true;
     const client = rig.connect();
@@ -176,7 +177,7 @@ describe("a client that is a nuisance", () => {
       received = counters[edgeCounters.perMethod + edgeCounters.messagesReceived]!;
     }
     // The queue's 8 MiB, and what a connection may have been granted to complete by then.
-    assert.ok(received <= 8 + 22, `${received} MiB were taken in`);
+    assert.ok(received <= 8 + 22, `${received} MiB were received`);
     rig.paused = false;
     rig.drain();
     for (const { code } of await Promise.all(answers)) assert.equal(code, 0);
@@ -196,7 +197,7 @@ function edgeSleeps(pid: number): number {
 const preface = Buffer.concat([Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), Buffer.alloc(9).fill(4, 3, 4)]);
 
 test(
-  "a process without file descriptors left serves those who are there, rests, and then serves the others",
+  "when out of file descriptors, serves existing clients, does not spin, and accepts the others later",
   { timeout: 600_000, skip: process.platform !== "linux" },
   async (t) => {
     const program = fileURLToPath(new URL("edge-echo.test-support.js", import.meta.url));

@@ -41,7 +41,7 @@ describe("HTTP/1.1 on the same port", () => {
       request.end(body);
     });
 
-  test("the HTTP server is asked for once, and may come later than its first clients", async () => {
+  test("requests the HTTP server once, and holds clients until it listens", async () => {
     const agent = new http.Agent();
     const answers = ["/a", "/b"].map((path) => get(agent, "GET", path, Buffer.alloc(0)));
     await rig.until(({ kind }) => kind === CallKind.HttpWanted);
@@ -50,7 +50,7 @@ describe("HTTP/1.1 on the same port", () => {
     assert.equal(rig.seen.filter(({ kind }) => kind === CallKind.HttpWanted).length, 1);
   });
 
-  test("requests and large bodies pass, on kept connections too", async () => {
+  test("proxies requests and large bodies, also on keep-alive connections", async () => {
     const agent = new http.Agent({ keepAlive: true, maxSockets: 1 });
     assert.equal(await get(agent, "GET", "/health", Buffer.alloc(0)), "GET /health 0");
     assert.equal(await get(agent, "POST", "/v3/kv/put", Buffer.alloc(3_000_000)), "POST /v3/kv/put 3000000");
@@ -58,7 +58,7 @@ describe("HTTP/1.1 on the same port", () => {
     agent.destroy();
   });
 
-  test("a request whose first bytes come one at a time", async () => {
+  test("handles a request that arrives one byte at a time", async () => {
     const raw = net.connect(rig.port, "127.0.0.1");
     const answer = new Promise<string>((resolve) => raw.once("data", (chunk) => resolve(chunk.toString())));
     for (const character of "PRX /a HTTP/1.1\r\nhost: x\r\n\r\n") {
@@ -70,7 +70,7 @@ describe("HTTP/1.1 on the same port", () => {
     raw.destroy();
   });
 
-  test("gRPC works beside it", async () => {
+  test("serves gRPC on the same port", async () => {
     const client = rig.connect();
     assert.equal((await client.call(putPath, [put])).code, 0);
     client.destroy();

@@ -16,7 +16,7 @@ import {
 const message = Buffer.from("hello");
 const put = framed(message);
 
-describe("calls that the edge refuses, as etcd 3.7.5 does", () => {
+describe("calls that the edge rejects as etcd 3.7.5 does", () => {
   let rig: EdgeRig;
   let client: Client;
   before(() => {
@@ -40,7 +40,7 @@ describe("calls that the edge refuses, as etcd 3.7.5 does", () => {
   const cardinality = "cardinality violation: received";
   const cases: Case[] = [
     [
-      "a foreign content type",
+      "a non-gRPC content type",
       putPath,
       [put],
       { "content-type": "application/json" },
@@ -59,7 +59,7 @@ describe("calls that the edge refuses, as etcd 3.7.5 does", () => {
     ],
     ["an unknown service", "/foo.Bar/Baz", [put], {}, 200, 12, "unknown service foo.Bar"],
     ["an unknown method", "/etcdserverpb.KV/Baz", [put], {}, 200, 12, "unknown method Baz for service etcdserverpb.KV"],
-    ["a path that is none", "/foo", [put], {}, 200, 12, 'malformed method name: "/foo"'],
+    ["a malformed path", "/foo", [put], {}, 200, 12, 'malformed method name: "/foo"'],
     [
       "an unknown encoding",
       putPath,
@@ -88,9 +88,9 @@ describe("calls that the edge refuses, as etcd 3.7.5 does", () => {
       "grpc: received unexpected payload format 7",
     ],
     ["no message", putPath, [], {}, 200, 2, "EOF"],
-    ["a message cut short", putPath, [framed(message, 0, 20)], {}, 200, 2, "unexpected EOF"],
+    ["a truncated message", putPath, [framed(message, 0, 20)], {}, 200, 2, "unexpected EOF"],
     [
-      "a message too large",
+      "an oversized message",
       putPath,
       [framed(message, 0, receiveBytesMax + 1)],
       {},
@@ -98,7 +98,7 @@ describe("calls that the edge refuses, as etcd 3.7.5 does", () => {
       8,
       `grpc: received message larger than max (${receiveBytesMax + 1} vs. ${receiveBytesMax})`,
     ],
-    ["a timeout of nothing", putPath, [put], { "grpc-timeout": "0S" }, 200, 4, "context deadline exceeded"],
+    ["a zero timeout", putPath, [put], { "grpc-timeout": "0S" }, 200, 4, "context deadline exceeded"],
     [
       "a timeout without unit",
       putPath,
@@ -109,7 +109,7 @@ describe("calls that the edge refuses, as etcd 3.7.5 does", () => {
       'malformed grpc-timeout: transport: timeout unit is not recognized: "10"',
     ],
     [
-      "binary metadata that is none",
+      "malformed binary metadata",
       putPath,
       [put],
       { "x-bin": "!!!" },
@@ -135,7 +135,7 @@ describe("calls that the edge refuses, as etcd 3.7.5 does", () => {
       13,
       `${cardinality} multiple request messages for non-client-streaming RPC`,
     ],
-    ["a bidi stream cut short", watchPath, [framed(message, 0, 20)], {}, 200, 13, "unexpected EOF"],
+    ["a truncated message on a bidi stream", watchPath, [framed(message, 0, 20)], {}, 200, 13, "unexpected EOF"],
   ];
   for (const [name, path, body, headers, http, code, text] of cases) {
     test(name, async () => {
@@ -147,12 +147,12 @@ describe("calls that the edge refuses, as etcd 3.7.5 does", () => {
     });
   }
 
-  test("a second message of a unary call is nobody's", async () => {
+  test("ignores a second message on a unary call", async () => {
     const got = await client.call(putPath, [put, put]);
     assert.deepEqual(unframed(got.data), [message]);
   });
 
-  test("a stream beyond the limit is refused", async () => {
+  test("resets a stream over the concurrency limit with REFUSED_STREAM", async () => {
     const limited = new EdgeRig(() => {}, { maxConcurrentStreams: 1 });
     const raw = net.connect(limited.port, "127.0.0.1");
     raw.write("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
@@ -167,7 +167,7 @@ describe("calls that the edge refuses, as etcd 3.7.5 does", () => {
       received = Buffer.concat([received, chunk as Buffer]);
       if (received.includes(refused)) break;
     }
-    assert.deepEqual([...received.subarray(15, 21)], [0, 3, 0, 0, 0, 1], "SETTINGS name the limit");
+    assert.deepEqual([...received.subarray(15, 21)], [0, 3, 0, 0, 0, 1], "SETTINGS advertises the limit");
     await limited.close();
   });
 });

@@ -139,7 +139,7 @@ export function unframed(bytes: Buffer): Buffer[] {
   const messages: Buffer[] = [];
   for (let at = 0; at < bytes.length;) {
     const end = at + 5 + bytes.readUInt32BE(at + 1);
-    if (end > bytes.length) throw new Error("a message is cut short");
+    if (end > bytes.length) throw new Error("truncated message");
     messages.push(bytes.subarray(at + 5, end));
     at = end;
   }

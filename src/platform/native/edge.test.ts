@@ -34,7 +34,7 @@ import { ReplyBatchWriter, ReplyKind } from "./reply-batch.js";
 const message = Buffer.from("hello");
 const put = framed(message);
 
-describe("calls that are answered at once", () => {
+describe("calls with an immediate response", () => {
   let rig: EdgeRig;
   let client: Client;
   before(() => {
@@ -56,7 +56,7 @@ describe("calls that are answered at once", () => {
     assert.deepEqual(unframed(data), [message]);
   });
 
-  test("HPACK's indices stay right over many calls and errors between them", async () => {
+  test("keeps HPACK indexes consistent across many calls and errors", async () => {
     for (let i = 0; i < 20; i++) {
       assert.equal((await client.call(putPath, [put])).code, 0);
       assert.equal((await client.call("/x.Y/Z", [put])).text, "unknown service x.Y");
@@ -67,7 +67,7 @@ describe("calls that are answered at once", () => {
     }
   });
 
-  test("a client without a header table understands the answers", async () => {
+  test("supports a client without an HPACK dynamic table", async () => {
     const small = rig.connect({ settings: { headerTableSize: 0 } });
     for (let i = 0; i < 3; i++) assert.equal((await small.call(putPath, [put])).code, 0);
     small.destroy();
@@ -80,20 +80,20 @@ describe("calls that are answered at once", () => {
     assert.ok(answer[0]?.equals(large));
   });
 
-  test("a message in many pieces is put together", async () => {
+  test("reassembles a message sent in many chunks", async () => {
     const stream = client.open(putPath);
     for (const byte of put) stream.write(Buffer.from([byte]));
     stream.end();
     assert.deepEqual(unframed((await outcome(stream)).data), [message]);
   });
 
-  test("a gzip message is taken", async () => {
+  test("accepts a gzip-compressed message", async () => {
     const headers = { "grpc-encoding": "gzip" };
     const { data } = await client.call(putPath, [framed(gzipSync(message), 1)], headers);
     assert.deepEqual(unframed(data), [message]);
   });
 
-  test("a large message waits for no other: many at once on one connection", async () => {
+  test("handles many concurrent large messages on one connection", async () => {
     const large = framed(Buffer.alloc(1_500_000, 1));
     const answers = await Promise.all(Array.from({ length: 40 }, () => client.call(putPath, [large])));
     for (const { code, data } of answers) assert.deepEqual([code, data.length], [0, large.length]);
@@ -126,7 +126,7 @@ describe("calls that are answered at once", () => {
 });
 
 describe("streams", () => {
-  test("a bidi stream: its opening, messages both ways, half-close, end", async () => {
+  test("a bidi stream delivers open, messages in both directions, half-close and end", async () => {
     const rig = new EdgeRig((seen, { writer }) => {
       if (seen.kind === CallKind.Message) writer.message(seen.callId, ReplyKind.Message, seen.message);
       if (seen.kind === CallKind.HalfClose) writer.status(seen.callId, 1, "etcdserver: watch canceled");
@@ -142,7 +142,7 @@ describe("streams", () => {
     await rig.close();
   });
 
-  test("a server stream is one Call with its whole message, once the client has ended", async () => {
+  test("a server stream arrives as one Call record with its request, after the client half-closes", async () => {
     const rig = new EdgeRig((seen, { writer }) => {
       if (seen.kind !== CallKind.Call) return;
       for (const part of ["x", "y", "z"]) writer.message(seen.callId, ReplyKind.Message, Buffer.from(part));
@@ -157,7 +157,7 @@ describe("streams", () => {
     await rig.close();
   });
 
-  test("many messages beyond the stream's window", async () => {
+  test("receives more data than the stream's flow-control window", async () => {
     const rig = new EdgeRig((seen, { writer }) => {
       if (seen.kind === CallKind.HalfClose) writer.status(seen.callId, 0, "");
     });
@@ -171,7 +171,7 @@ describe("streams", () => {
     await rig.close();
   });
 
-  test("what a client does not take waits, and Writable comes when it has been taken", async () => {
+  test("buffers replies for a slow reader, and delivers Writable once they are read", async () => {
     const part = Buffer.alloc(64 << 10, 5);
     let sent = 0;
     const rig = new EdgeRig((seen, { writer }) => {
@@ -190,8 +190,8 @@ describe("streams", () => {
     stream.pause();
     await new Promise((resolve) => stream.once("response", resolve));
     const probe = await client.call("/x.Y/Z", [put]);
-    assert.equal(probe.code, 12, "other calls go on");
-    assert.ok(sent < 40, `${sent} messages were sent to a client that takes none`);
+    assert.equal(probe.code, 12, "other calls are still served");
+    assert.ok(sent < 40, `${sent} messages were sent to a client that reads nothing`);
     const ended = outcome(stream);
     stream.resume();
     assert.equal((await ended).data.length, 400 * (part.length + 5));
@@ -200,8 +200,8 @@ describe("streams", () => {
   });
 });
 
-describe("replies in bulk", () => {
-  test("come whole and in order, of whatever sizes, while other calls are answered", async () => {
+describe("bulk replies", () => {
+  test("arrive whole and in order at any size, while other calls are served", async () => {
     // A record has 16 bytes before its message: 64 of the second size make just what the edge takes in a turn.
     const sizes = [100, (16 << 10) - 16, 300_000, 0, 70_000];
     const batches = 120;
@@ -241,7 +241,7 @@ describe("replies in bulk", () => {
   });
 });
 
-describe("what travels with a call", () => {
+describe("call attributes", () => {
   test("metadata and flags", async () => {
     const rig = new EdgeRig(echo);
     const client = rig.connect();
@@ -273,7 +273,7 @@ describe("what travels with a call", () => {
 });
 
 describe("listeners", () => {
-  test("an address in use is told by name, in Go's words", async () => {
+  test("reports an address in use with Go's message", async () => {
     const rig = new EdgeRig(echo);
     const options = {
       listeners: [{ address: { host: "127.0.0.1", port: rig.port }, grpc: true }],
@@ -291,11 +291,11 @@ describe("listeners", () => {
     await rig.close();
   });
 
-  test("an edge that has just begun ends when it is asked to", async () => {
+  test("an edge can be closed immediately after it starts", async () => {
     for (let i = 0; i < 100; i++) await new EdgeRig(echo).close();
   });
 
-  test("a port is shared with others who share it", async () => {
+  test("shares a port only among listeners that set reusePort", async () => {
     const rig = new EdgeRig(echo, { reusePort: true });
     const another = (reusePort: boolean): Promise<void> => {
       const listeners = [{ address: { host: "127.0.0.1", port: rig.port }, grpc: true }];
@@ -325,7 +325,7 @@ describe("listeners", () => {
 });
 
 describe("the gateway's calls", () => {
-  test("go to the drain, and their replies to its mailbox", async () => {
+  test("are delivered by drain, and their replies go to the gateway's mailbox", async () => {
     const rig = new EdgeRig(echo);
     const mailbox = new Mailbox(1 << 16);
     setGatewayMailbox(mailbox.handle);
@@ -349,7 +349,7 @@ describe("the gateway's calls", () => {
     await rig.close();
   });
 
-  test("replies of both kinds in one batch find their way", async () => {
+  test("routes a batch that mixes gateway and gRPC replies", async () => {
     const mailbox = new Mailbox(1 << 16);
     setGatewayMailbox(mailbox.handle);
     const writer = new ReplyBatchWriter();

@@ -20,7 +20,7 @@ function take(inbox: InboxBuffer, length: number): [number, number] {
   return [size, inbox.bytes.length];
 }
 
-test("the buffer grows to the usual size while it is filled, and stays small else", () => {
+test("stays small under light load, and grows to the usual size when it fills up", () => {
   const inbox = new InboxBuffer();
   const least = inbox.bytes.length;
   assert.deepEqual(take(inbox, 100), [least, least]);
@@ -28,16 +28,16 @@ test("the buffer grows to the usual size while it is filled, and stays small els
   assert.equal(inbox.bytes.length, inboxBytesUsual);
 });
 
-test("a record that needs more gets it, and the memory goes with it", () => {
+test("grows for an oversized record, and shrinks afterward", () => {
   const inbox = new InboxBuffer();
   const length = 3 * inboxBytesUsual;
   const [size, after] = take(inbox, length);
   assert.ok(size >= length);
-  assert.equal(after, size, "more of that kind may follow");
+  assert.equal(after, size, "the buffer is kept in case more large records follow");
   assert.deepEqual(take(inbox, 0), [size, inboxBytesUsual]);
 });
 
-test("a buffer that is read on is replaced by another one", () => {
+test("renew replaces a buffer that is still being read", () => {
   const inbox = new InboxBuffer();
   inbox.receive(record(3 * inboxBytesUsual));
   const { bytes } = inbox;

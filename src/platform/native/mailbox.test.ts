@@ -32,7 +32,7 @@ function messages(bytes: Uint8Array, length: number): string[] {
 }
 
 describe("a mailbox", () => {
-  test("brings messages from one thread to another, with one wake-up for many", async () => {
+  test("delivers messages between threads, and coalesces wake-ups", async () => {
     const mailbox = new Mailbox(1 << 20);
     const into = new Uint8Array(1 << 16);
     const received: string[] = [];
@@ -74,7 +74,7 @@ describe("a mailbox", () => {
     assert.throws(() => Mailbox.attach(mailbox.handle), /it was closed/);
   });
 
-  test("wakes a receiver that comes after the messages", async () => {
+  test("wakes a receiver that registers after the messages were sent", async () => {
     const mailbox = new Mailbox(1024);
     mailbox.send(Buffer.from("early"), 5);
     await new Promise<void>((resolve) => mailbox.onWake(resolve));
@@ -99,7 +99,7 @@ describe("a mailbox", () => {
     assert.equal(await end, 0);
   });
 
-  test("outlives a receiver that ends or is terminated while messages come", async () => {
+  test("survives a receiver that exits or is terminated while messages are sent", async () => {
     for (let round = 0; round < 20; round++) {
       const mailbox = new Mailbox(1 << 16);
       const thread = worker(

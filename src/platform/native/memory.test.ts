@@ -27,19 +27,23 @@ async function startThread(): Promise<{ worker: Worker; heard: (what: string) =>
   return { worker, heard };
 }
 
-test("one thread has the heaps of all collected, those that have ended no more", { timeout: 600_000 }, async () => {
-  const [idle, asking] = [await startThread(), await startThread()];
-  const collected = idle.heard("collected");
-  asking.worker.postMessage("collect");
-  await collected;
-  idle.worker.postMessage("end");
-  await once(idle.worker, "exit");
-  const again = asking.heard("collected");
-  asking.worker.postMessage("collect");
-  await again;
-  asking.worker.postMessage("end");
-  await once(asking.worker, "exit");
-});
+test(
+  "collectGarbage collects the heaps of all running threads, and skips exited ones",
+  { timeout: 600_000 },
+  async () => {
+    const [idle, asking] = [await startThread(), await startThread()];
+    const collected = idle.heard("collected");
+    asking.worker.postMessage("collect");
+    await collected;
+    idle.worker.postMessage("end");
+    await once(idle.worker, "exit");
+    const again = asking.heard("collected");
+    asking.worker.postMessage("collect");
+    await again;
+    asking.worker.postMessage("end");
+    await once(asking.worker, "exit");
+  },
+);
 
 /** KiB that are resident: "RssFile" of files, "RssAnon" of the process' own. */
 function residentKib(kind: "RssFile" | "RssAnon"): number {
@@ -49,21 +53,25 @@ function residentKib(kind: "RssFile" | "RssAnon"): number {
 
 const hasGlibc = process.platform === "linux" && !readFileSync("/proc/self/maps", "latin1").includes("musl");
 
-test("what is not used goes back to the system", { skip: !hasGlibc && "no Linux with glibc" }, async () => {
-  const program = residentKib("RssFile");
-  await releaseMemory();
-  assert.ok(residentKib("RssFile") + 4096 < program, "of Node's own file less is there than its start has read");
-
-  // Every sixteenth block stays, so that `free` alone gives back nothing of what lies between.
-  let blocks = Array.from({ length: 64_000 }, () => Buffer.allocUnsafeSlow(1000).fill(1));
-  const full = residentKib("RssAnon");
-  blocks = blocks.filter((_, i) => i % 16 === 0);
-  // The collector gives blocks to `free` when it has time.
-  for (let rounds = 0; rounds < 1000 && residentKib("RssAnon") + 32_768 > full; rounds++) {
-    collectGarbage();
-    await turn();
+test(
+  "releaseMemory returns unused memory to the system",
+  { skip: !hasGlibc && "requires Linux with glibc" },
+  async () => {
+    const program = residentKib("RssFile");
     await releaseMemory();
-  }
-  assert.ok(residentKib("RssAnon") + 32_768 <= full);
-  assert.ok(blocks.every((block) => block.every((byte) => byte === 1)));
-});
+    assert.ok(residentKib("RssFile") + 4096 < program, "pages of the Node executable were released");
+
+    // Every sixteenth block stays, so that `free` alone gives back nothing of what lies between.
+    let blocks = Array.from({ length: 64_000 }, () => Buffer.allocUnsafeSlow(1000).fill(1));
+    const full = residentKib("RssAnon");
+    blocks = blocks.filter((_, i) => i % 16 === 0);
+    // The collector gives blocks to `free` when it has time.
+    for (let rounds = 0; rounds < 1000 && residentKib("RssAnon") + 32_768 > full; rounds++) {
+      collectGarbage();
+      await turn();
+      await releaseMemory();
+    }
+    assert.ok(residentKib("RssAnon") + 32_768 <= full);
+    assert.ok(blocks.every((block) => block.every((byte) => byte === 1)));
+  },
+);

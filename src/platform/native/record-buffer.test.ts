@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RecordBuffer } from "./record-buffer.js";
 
-test("records keep their order, wherever they come from, and outlive their source once copied", () => {
+test("keeps records from different sources in order, and does not depend on a source after copy", () => {
   const buffer = new RecordBuffer();
   const first = Uint8Array.of(1, 2, 3, 4, 5, 6);
   const second = new Uint8Array(100_000).fill(9);

@@ -29,7 +29,7 @@ const surroundings = { logger, expiry: new CertificateExpiry(new Registry()) };
 const peers = (...flags: string[]): TlsFiles =>
   openPeerTls(config(`--peer-cert-file=${own.certFile}`, `--peer-key-file=${own.keyFile}`, ...flags), surroundings)!;
 
-test("members that are dialled are shown --peer-client-cert-file", () => {
+test("outgoing peer connections present --peer-client-cert-file", () => {
   const { settings, material } = peers(
     `--peer-client-cert-file=${shown.certFile}`,
     `--peer-client-key-file=${shown.keyFile}`,
@@ -38,14 +38,14 @@ test("members that are dialled are shown --peer-client-cert-file", () => {
   assert.equal(String(dialRules(settings, material).key), shown.key);
 });
 
-test("client URLs of others are shown --client-cert-file", () => {
+test("connections to other members' client URLs present --client-cert-file", () => {
   const options = memberClientOptions(
     config(`--client-cert-file=${shown.certFile}`, `--client-key-file=${shown.keyFile}`),
   );
   assert.deepEqual([String(options.cert), String(options.key)], [shown.certificate, shown.key]);
 });
 
-test("--peer-auto-tls: a certificate that the member makes for itself, which others need not check", () => {
+test("--peer-auto-tls generates a self-signed certificate and does not verify peers", () => {
   const files = openPeerTls(config("--peer-auto-tls", `--data-dir=${folder}`), surroundings)!;
   assert.equal(dialRules(files.settings, files.material).trustedCas, null);
   assert.ok(new X509Certificate(files.material.certificate).validTo !== "");

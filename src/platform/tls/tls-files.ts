@@ -115,7 +115,7 @@ export class TlsFiles {
       this.#tellExpiry();
       this.#logger.info("reloaded TLS files", about);
     } catch (error) {
-      this.#logger.warn("failed to reload TLS files; the former ones stay in use", {
+      this.#logger.warn("failed to reload TLS files; keeping the previous ones", {
         ...about,
         error: (error as Error).message,
       });

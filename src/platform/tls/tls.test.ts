@@ -17,7 +17,7 @@ const config = (values: Partial<Record<OptionName, unknown>>) =>
   makeConfig(new Map(Object.entries({ "data-dir": join(folder, "data"), ...values }) as [OptionName, unknown][]));
 const surroundings = () => ({ logger, expiry: new CertificateExpiry(new Registry()) });
 
-test("a member makes a certificate for what it listens on, once, and keys that it can use", () => {
+test("auto TLS generates a certificate for the listen URLs and a matching key, only once", () => {
   const urls = parseUrls("https://127.0.0.1:1,https://[fd00::1]:1,https://localhost:1");
   const auto = config({ "auto-tls": true, "listen-client-urls": urls, "self-signed-cert-validity": 3 });
   const { certificate, key } = openClientTls(auto, surroundings())!.material;
@@ -30,7 +30,7 @@ test("a member makes a certificate for what it listens on, once, and keys that i
   assert.equal(statSync(keyFile).mode & 0o777, 0o600);
 });
 
-test("files that cannot be had are named as etcd names them", () => {
+test("reports missing files with etcd's messages", () => {
   const fault = (values: Partial<Record<OptionName, unknown>>): string => {
     try {
       openPeerTls(config(values), surroundings());
@@ -38,14 +38,14 @@ test("files that cannot be had are named as etcd names them", () => {
       assert.ok(error instanceof TlsError);
       return error.message;
     }
-    throw new Error("nothing is wrong");
+    throw new Error("expected a TlsError");
   };
   assert.equal(fault({ "peer-cert-file": "/a", "peer-key-file": "/b" }), "open /a: no such file or directory");
   assert.match(fault({ "peer-cert-file": "/a" }), /^KeyFile and CertFile must both be present/);
   assert.equal(openPeerTls(config({}), surroundings()), null);
 });
 
-test("a certificate that has expired is told of, and a file without one is refused", () => {
+test("warns about an expired certificate, and rejects a CA file without certificates", () => {
   const authority = new Authority(join(folder, "authority"));
   const { certFile, keyFile } = authority.issue("old", { from: new Date(0), days: 1 });
   const warned: unknown[] = [];
@@ -64,7 +64,7 @@ test("a certificate that has expired is told of, and a file without one is refus
   assert.throws(() => open(keyFile), new TlsError(`${keyFile} has no certificate`));
 });
 
-test("a revocation list that is out of date is told of, in DER and in PEM", () => {
+test("warns about an outdated revocation list, in DER and in PEM", () => {
   const authority = new Authority(join(folder, "revoking"));
   const { certFile, keyFile } = authority.issue("server");
   const crlFile = join(folder, "revoked.crl");

@@ -5,7 +5,7 @@ import { errorOf, EtcdError, ErrCompacted, GrpcCode, grpcCodeNames, toStatus, un
 
 const classes = Object.entries(errors).filter(([name]) => name.startsWith("Err")) as [string, errors.EtcdErrorClass][];
 
-test("every error is an EtcdError with its own name, code and text", () => {
+test("every error is an EtcdError with a unique name and message, and its class's code", () => {
   assert.ok(classes.length > 70);
   for (const [name, Class] of classes) {
     const error = new Class();
@@ -18,7 +18,7 @@ test("every error is an EtcdError with its own name, code and text", () => {
   assert.equal(new Set(classes.map(([, Class]) => Class.message)).size, classes.length);
 });
 
-test("codes have the numbers of gRPC", () => {
+test("codes have gRPC's numbers", () => {
   assert.equal(grpcCodeNames[GrpcCode.OutOfRange], "OutOfRange");
   assert.equal(grpcCodeNames.length, 17);
   const compacted = new ErrCompacted();
@@ -26,7 +26,7 @@ test("codes have the numbers of gRPC", () => {
   assert.equal(compacted.message, "etcdserver: mvcc: required revision has been compacted");
 });
 
-test("what is no EtcdError goes out as Unknown with its own text", () => {
+test("toStatus maps other errors to Unknown and keeps their message", () => {
   assert.deepEqual(toStatus(new Error("disk on fire")), { code: 2, message: "disk on fire" });
   assert.deepEqual(toStatus(new ErrCompacted()), { code: 11, message: ErrCompacted.message });
 });

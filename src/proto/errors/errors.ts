@@ -339,27 +339,27 @@ export const ErrRangeStreamRevisionFilters = defineError(
 export const ErrTenantSettingInvalid = defineError(
   "ErrTenantSettingInvalid",
   GrpcCode.InvalidArgument,
-  "etcdserver: no valid setting for tenants: quotas must not be negative, rates are positive, prefixes have at most 1024 bytes",
+  "etcdserver: invalid tenant setting: quotas must not be negative, rates must be positive, and prefixes must be at most 1024 bytes",
 );
 export const ErrTenantSettingNotFound = defineError(
   "ErrTenantSettingNotFound",
   GrpcCode.NotFound,
-  "etcdserver: there is no such setting for tenants",
+  "etcdserver: tenant setting not found",
 );
 export const ErrTooManyTenantSettings = defineError(
   "ErrTooManyTenantSettings",
   GrpcCode.ResourceExhausted,
-  "etcdserver: there are too many settings for tenants",
+  "etcdserver: too many tenant settings",
 );
 export const ErrMembersChanged = defineError(
   "ErrMembersChanged",
   GrpcCode.FailedPrecondition,
-  "etcdserver: a member was added meanwhile that has not said whether it knows tenants' settings; try again",
+  "etcdserver: a member was added concurrently and has not confirmed support for tenant settings; retry the request",
 );
 
 /** `member` is one of etcd, or cannot be asked now. */
 export function memberWithoutTenants(member: string): EtcdError {
-  const text = `etcdserver: tenants' settings need members that know them, and member ${member} does not say so`;
+  const text = `etcdserver: all members must support tenant settings, but member ${member} has not confirmed support`;
   return new EtcdError(GrpcCode.FailedPrecondition, text);
 }
 

@@ -105,7 +105,7 @@ class Replay {
     failed.catch(() => {});
     const post = (message: FromApply): void => {
       if (message.type === "ready") lastIndex = message.consistentIndex;
-      if (message.type === "fatal") fail(new BackupError(`the log cannot be applied: ${message.message}`));
+      if (message.type === "fatal") fail(new BackupError(`failed to apply the backup's log: ${message.message}`));
     };
     const thread = await ApplyThread.start(
       {

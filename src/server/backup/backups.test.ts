@@ -16,7 +16,7 @@ import { Backups } from "./backups.js";
 
 const noon = Date.UTC(2026, 11, 20, 12);
 
-test("a backup that lags behind is late, and said to be so once", async (t) => {
+test("reports a lagging backup as late, and logs that only once", async (t) => {
   t.mock.timers.enable({ apis: ["Date", "setInterval"], now: noon });
   const pass = (seconds: number): void => {
     for (let i = 0; i < seconds; i++) t.mock.timers.tick(1000);
@@ -47,7 +47,7 @@ test("a backup that lags behind is late, and said to be so once", async (t) => {
       memberId: 1n,
       clusterId: 2n,
       jobs,
-      snapshots: { openFile: () => Promise.reject(new Error("not asked for")) },
+      snapshots: { openFile: () => Promise.reject(new Error("unexpected snapshot request")) },
       progress: emptyProgress(),
       registry,
       logger,
@@ -88,10 +88,10 @@ test("a backup that lags behind is late, and said to be so once", async (t) => {
   assert.equal(late(), "1");
   assert.deepEqual(lines, [
     "continuous backup is enabled",
-    "the leader makes no backups; nothing is being backed up",
-    "failed to back up; trying again",
+    "the leader is not configured for backups; nothing is being backed up",
+    "backup failed; retrying",
     "the backup is late",
-    "the backup has a snapshot",
+    "backup snapshot is available",
     "the backup is up to date again",
     "the backup is late",
   ]);

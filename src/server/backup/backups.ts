@@ -158,7 +158,7 @@ export class Backups {
     };
     this.#ended = jobs
       .backup(init, port2)
-      .catch((error: Error) => logger.warn("the backup's thread has failed", { error: error.message }))
+      .catch((error: Error) => logger.warn("backup thread failed", { error: error.message }))
       .then(() => {
         port1.close();
         this.#port = null;
@@ -208,9 +208,9 @@ export class Backups {
     const { logger, config } = this.#options;
     const { failure } = state;
     if (failure !== null && failure !== this.#state.failure)
-      logger.warn("failed to back up; trying again", { "backup-to": config.backupTo, error: failure });
+      logger.warn("backup failed; retrying", { "backup-to": config.backupTo, error: failure });
     if (state.snapshotMs !== null && state.snapshotMs !== this.#state.snapshotMs)
-      logger.info("the backup has a snapshot", { "backup-to": config.backupTo, time: timeText(state.snapshotMs) });
+      logger.info("backup snapshot is available", { "backup-to": config.backupTo, time: timeText(state.snapshotMs) });
     if (conflictKey(state.conflict) !== conflictKey(this.#state.conflict)) this.#logConflict(state.conflict);
     this.#state = state;
   }

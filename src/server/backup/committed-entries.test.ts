@@ -25,7 +25,7 @@ const read = (entries: CommittedEntries, index: number): unknown => {
   return { first: part.firstIndex, index: part.index, revision: part.revision, timeMs: part.timeMs, batches };
 };
 
-test("entries are given once apply has told the revision behind them, from any index on", () => {
+test("returns entries from any index once the apply thread has reported their revision", () => {
   const entries = new CommittedEntries();
   entries.add(batchOf(5, 10), 1000);
   entries.add(batchOf(15, 10), 1000);
@@ -65,7 +65,7 @@ test("entries are given once apply has told the revision behind them, from any i
   });
 });
 
-test("behind a snapshot of another member there is nothing of before", () => {
+test("discards the entries that precede a peer's snapshot", () => {
   const entries = new CommittedEntries();
   entries.add(batchOf(1, 10), 1000);
   entries.applied({ appliedIndex: 10, revision: 2 }, 0);
@@ -76,7 +76,7 @@ test("behind a snapshot of another member there is nothing of before", () => {
   assert.equal(entries.from(0)?.firstIndex, 100);
 });
 
-test("what is kept has a bound, and a lower one for what is old", () => {
+test("bounds the buffer, with a lower bound for old entries", () => {
   const entries = new CommittedEntries();
   const megabyte = 1 << 20;
   let index = 0;
@@ -93,7 +93,7 @@ test("what is kept has a bound, and a lower one for what is old", () => {
   assert.equal(entries.from(0)!.firstIndex, 101);
 });
 
-test("who is near gets small parts, who is far behind large ones", () => {
+test("returns small parts to a reader that is nearly caught up, and large parts to one far behind", () => {
   const entries = new CommittedEntries();
   for (let index = 1; index <= 3000; index++) {
     entries.add(batchOf(index, 1, 10_000), 1000);
@@ -103,7 +103,7 @@ test("who is near gets small parts, who is far behind large ones", () => {
   assert.deepEqual([countFrom(2900), countFrom(1)], [13, 102]);
 });
 
-test("entries keep the time of the clock when it goes back", () => {
+test("entries keep their wall-clock time when the clock goes backward", () => {
   const entries = new CommittedEntries();
   entries.add(batchOf(1, 1), 9000);
   entries.add(batchOf(2, 1), 1000);
@@ -111,7 +111,7 @@ test("entries keep the time of the clock when it goes back", () => {
   assert.equal(entries.from(0)?.timeMs, 1000);
 });
 
-test("entries are never labelled with the revision of a snapshot that overtook them", () => {
+test("never labels entries with the revision of a snapshot that superseded them", () => {
   const entries = new CommittedEntries();
   entries.add(batchOf(1, 10), 1000);
   entries.applied({ appliedIndex: 99, revision: 80 }, 0);

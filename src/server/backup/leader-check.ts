@@ -46,7 +46,7 @@ export class LeaderCheck {
     this.#query(leader, (backsUp) => {
       if (leader !== this.#leader || backsUp === undefined) return;
       if (!backsUp && !this.#isUnprotected)
-        this.#logger.warn("the leader makes no backups; nothing is being backed up", {
+        this.#logger.warn("the leader is not configured for backups; nothing is being backed up", {
           "leader-member-id": memberIdText(leader),
           remedy: "run every member as etcd-ts with --backup-to, or use etcdctl move-leader",
         });

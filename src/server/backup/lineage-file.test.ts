@@ -36,12 +36,12 @@ function restart(wal: number, markIndex: number, batches: EntryBatch[] = []): Li
   return new Lineage(file.segments);
 }
 
-test("proves a backup after a crash, although the WAL no longer has its entries", async () => {
+test("proves ownership of a backup after a crash, although the WAL no longer has its entries", async () => {
   await save();
   assert.ok(restart(1, 5000, [entry(5001, 3)]).continues(lineageOf(100), 0));
 });
 
-test("proves nothing beyond the state of the data directory", async () => {
+test("drops lineage beyond the state of the data directory", async () => {
   await save();
   assert.equal(restart(1, 4).lastIndex, 4);
 });

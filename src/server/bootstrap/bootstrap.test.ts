@@ -37,7 +37,7 @@ function entries(term: number, firstIndex: number, count: number): EntryBatch {
   });
 }
 
-test("IDs of a default member are those that etcd gives it", () => {
+test("a member with default flags gets the same IDs as in etcd", () => {
   const cluster = planNewCluster(config());
   assert.equal(cluster.memberId.toString(16), "8e9e05c52164694d");
   assert.equal(cluster.clusterId.toString(16), "cdf818194e3a8c32");
@@ -46,14 +46,14 @@ test("IDs of a default member are those that etcd gives it", () => {
   assert.deepEqual(decodeLogMetadata(encodeLogMetadata({ identity, pairId })), { identity, pairId });
 });
 
-test("a cluster that does not name this member, or names other URLs, is refused", () => {
+test("rejects an --initial-cluster that omits this member or is malformed", () => {
   assert.throws(() => planNewCluster(config("--name=a", "--initial-cluster=b=http://localhost:2380")), BootstrapError);
   assert.throws(() => planNewCluster(config("--initial-cluster=nonsense")), /name=URL/);
   assert.throws(() => planNewCluster(config("--initial-cluster=default=localhost:2380")), /URL scheme must be http/);
   assert.equal(planNewCluster(config("--initial-cluster=default=HTTP://localhost:2380")).founders.length, 1);
 });
 
-test("a founder advertises the URLs by which others know it; a name and its address are the same", async () => {
+test("a founding member must advertise its --initial-cluster URLs; a host name equals its address", async () => {
   const check = (named: string, ...args: string[]): Promise<void> => {
     const of = config(`--initial-cluster=default=${named}`, ...args);
     return checkAdvertised(of, initialMembers(of).self, new StartupNames(silentLogger, undefined, 0));
@@ -63,7 +63,7 @@ test("a founder advertises the URLs by which others know it; a name and its addr
   await assert.rejects(check("http://127.0.0.2:2380"), /make them equal/);
 });
 
-test("the first entries are one AddNode a member by ascending ID, with the type written as etcd writes it", () => {
+test("the first entries are one AddNode per member by ascending ID, with the type encoded as in etcd", () => {
   const cluster = planNewCluster(config());
   const batch = firstEntries(cluster.founders);
   assert.deepEqual([batch.term, batch.firstIndex, batch.count, batch.typeOf(1)], [1, 1, 1, EntryType.ConfChange]);
@@ -76,7 +76,7 @@ test("the first entries are one AddNode a member by ascending ID, with the type 
   );
 });
 
-test("a replayed log is what was written last for each index, behind the newest mark (§5.3)", () => {
+test("replay keeps the last write of each index after the newest snapshot mark (§5.3)", () => {
   const log = new ReplayedLog();
   log.entriesRecord(entries(1, 1, 5));
   log.entriesRecord(entries(1, 6, 5));

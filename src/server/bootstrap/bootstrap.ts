@@ -141,7 +141,7 @@ interface LogMetadata {
 }
 
 export function encodeLogMetadata({ identity, pairId }: LogMetadata): Uint8Array {
-  if (pairId.length !== pairIdBytes) fail("log metadata: length of the pair ID", { length: pairId.length });
+  if (pairId.length !== pairIdBytes) fail("WAL metadata: wrong pair ID length", { length: pairId.length });
   return Buffer.concat([pairId, encodeMetadata({ NodeID: identity.memberId, ClusterID: identity.clusterId })]);
 }
 

@@ -15,14 +15,14 @@ const tls = (...flags: string[]): ReturnType<typeof discoveryTls> => {
   return discoveryTls((loadConfig([...base, ...flags], {}) as { config: Config }).config);
 };
 
-test("without TLS, unless an option asks for it", () => {
+test("uses no TLS unless a flag requires it", () => {
   assert.equal(tls(), undefined);
   assert.equal(tls("--discovery-insecure-transport=false")?.skipVerify, false);
   assert.equal(tls("--discovery-insecure-skip-tls-verify")?.skipVerify, true);
   assert.notEqual(tls("--discovery-endpoints=https://a:1"), undefined);
 });
 
-test("with the certificates that are given", () => {
+test("uses the configured certificates", () => {
   const fileOf = (name: string): string => {
     writeFileSync(join(folder, name), name);
     return join(folder, name);

@@ -45,7 +45,7 @@ export async function planMember({ config, network, logger, isRejoining = false 
     if (again !== null) return again;
     if (isRejoining) {
       throw new BootstrapError(
-        "this member has lost its data, and no cluster answers that it could join: start it again when others run",
+        "this member has lost its data and cannot reach a cluster to rejoin: start it again when its peers are running",
       );
     }
   }
@@ -90,7 +90,7 @@ export const ask = <T extends PeerTopic>(
 export async function clusterOf(network: PeerNetwork, others: readonly Member[]): Promise<ClusterMembers | null> {
   const answers = others.map(async (other) => {
     const answer = await ask(network, other, { topic: "members" });
-    if (answer === null || "error" in answer || answer.value.members.length === 0) throw new Error("no answer");
+    if (answer === null || "error" in answer || answer.value.members.length === 0) throw new Error("no response");
     return answer.value;
   });
   return Promise.any(answers).catch(() => null);

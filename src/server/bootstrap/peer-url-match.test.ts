@@ -23,7 +23,7 @@ test("a name matches any of its addresses, without waiting for the names of othe
     assert.equal(await names.find(members, [url]), undefined);
 });
 
-test("every URL needs a counterpart, and equal text needs no lookup", async () => {
+test("every URL needs a counterpart, and identical URLs need no lookup", async () => {
   const names = new StartupNames(silentLogger, lookup, forever);
   assert.equal(
     await names.find([member("http://dual:1", "http://two:1")], ["http://10.0.0.1:1", "http://dual:1"]),

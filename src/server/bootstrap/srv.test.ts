@@ -73,14 +73,14 @@ function config(...args: string[]): Config {
   return (loaded as { config: Config }).config;
 }
 
-test("SRV records name the cluster: this member by its name, others by numbers, unknown hosts not at all", async () => {
+test("builds the cluster from SRV records: names this member, numbers its peers, omits unresolvable hosts", async () => {
   const own = config("--initial-advertise-peer-urls=http://one.example.com:2380");
   assert.equal(await discover(own), "n1=http://one.example.com:2380,0=http://two.example.com:2380");
   const blue = config("--initial-advertise-peer-urls=http://one.example.com:2381", "--discovery-srv-name=blue");
   assert.equal(await discover(blue), "n1=http://one.example.com:2381");
 });
 
-test("a member that no record names, and a domain without records, are refused", async () => {
+test("rejects a member that no record lists, and a domain without records", async () => {
   const stranger = config("--initial-advertise-peer-urls=http://two.example.com:9");
   await assert.rejects(discover(stranger), /cannot find local etcd member "n1" in SRV records/);
   const none = config("--initial-advertise-peer-urls=http://one.example.com:2380", "--discovery-srv-name=red");

@@ -77,7 +77,9 @@ export async function openStorage(surroundings: Surroundings, hooks: StorageHook
     dataDir.release();
     const isLoss = error instanceof LogLossError || error instanceof WalCorruptError;
     if (!isLoss || !config.rejoinAfterLoss || othersOf(config).length === 0) throw withAdvice(error);
-    logger.error("the log has lost entries; this member is to come back as a new one", { error: error.message });
+    logger.error("the WAL has lost entries; this member will rejoin the cluster as a new member", {
+      error: error.message,
+    });
     setAside(dataDir.paths);
     return openStorage({ ...surroundings, dataDirHeld: () => {} }, hooks);
   }
@@ -155,8 +157,7 @@ async function reopen(surroundings: Surroundings, hooks: StorageHooks, dataDir: 
       written = resolve;
       append();
     });
-  if (wal.cut !== null)
-    logger.warn("cut a torn write, which nobody had been told of, from the end of the log", { ...wal.cut });
+  if (wal.cut !== null) logger.warn("truncated an unacknowledged torn write at the end of the WAL", { ...wal.cut });
   const { identity, pairId } = decodeLogMetadata(wal.metadata);
   checkPairId(dataDir.paths, pairId);
   guardWal(dataDir.paths);
@@ -170,7 +171,7 @@ async function reopen(surroundings: Surroundings, hooks: StorageHooks, dataDir: 
     startApply(surroundings, hooks, dataDir, identity, installable(dataDir, log));
   const { client: apply, ready } = await start().catch(async (error: unknown) => {
     if (!(error instanceof StoreDamagedError) || config.forceNewCluster || othersOf(config).length === 0) throw error;
-    logger.error("the database is damaged; taking the state of another member", { error: error.message });
+    logger.error("database is corrupt; repairing from a peer's snapshot", { error: error.message });
     const taken = await takeState({ ...surroundings, identity, snapDir: dataDir.paths.snapDir }, log);
     if (taken !== null) await write(() => noteTaken(wal, taken));
     beginMending(dataDir.paths, pairId);
@@ -266,9 +267,9 @@ function walOptions(
     segmentBytes: logShares.segmentBytes,
     unsafeNoFsync: config.unsafeNoFsync,
     onDurable,
-    onFatal: (error) => fatal("failed to write the log", { error: error.message }),
+    onFatal: (error) => fatal("failed to write WAL", { error: error.message }),
     onBuffered: (reason) =>
-      logger.warn("the log's file system refuses direct I/O; writing through its cache", { reason }),
+      logger.warn("the WAL's file system does not support direct I/O; writing through the page cache", { reason }),
     onSpace: (low) => hooks.space(low),
   };
 }

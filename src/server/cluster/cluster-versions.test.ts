@@ -48,20 +48,20 @@ function decided({ cluster, others, target }: Case): string | null {
   return proposed;
 }
 
-test("the cluster speaks what its oldest member speaks", () => {
+test("the cluster version is that of the oldest member", () => {
   assert.equal(decided({ cluster: null, others: [] }), "3.7.0");
   assert.equal(decided({ cluster: null, others: ["3.7.5", "3.6.4"] }), "3.6.0");
   assert.equal(
     decided({ cluster: null, others: ["3.7.5", null] }),
     "3.0.0",
-    "the lowest while somebody is not reached",
+    "the lowest version while a member is unreachable",
   );
   assert.equal(decided({ cluster: "3.0.0", others: ["3.7.5", "3.7.2"] }), "3.7.0");
   assert.equal(decided({ cluster: "3.6.0", others: ["3.7.5", null] }), null, "an unknown version changes nothing");
-  assert.equal(decided({ cluster: "3.7.0", others: ["3.6.4"] }), null, "never down by itself");
+  assert.equal(decided({ cluster: "3.7.0", others: ["3.6.4"] }), null, "never drops without a downgrade");
 });
 
-test("a downgrade lowers the version by one, and ends when all members run it", () => {
+test("a downgrade lowers the cluster version by one minor version, and ends when all members run it", () => {
   assert.equal(decided({ cluster: "3.7.0", others: ["3.7.5"], target: "3.6.0" }), "3.6.0");
   assert.equal(decided({ cluster: "3.6.0", others: ["3.7.5"], target: "3.6.0" }), null);
   assert.equal(decided({ cluster: "3.7.0", others: ["3.7.5"], target: "3.5.0" }), null);

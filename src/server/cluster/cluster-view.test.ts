@@ -13,12 +13,12 @@ const member = (id: bigint): Member => ({
 });
 const nothing = { removedMembers: [], clusterVersion: null, downgrade: { enabled: false, targetVersion: "" } };
 
-test("one that joins speaks with those it was told of, until its log has told of itself", () => {
+test("a joining member connects to the peers it learned of at join time until it applies its own addition", () => {
   const view = new ClusterView(4n, { ...nothing, members: [], joined: [1n, 2n, 4n].map(member) });
   const ids = (): bigint[] => view.correspondents.map(({ id }) => id);
   assert.deepEqual(ids(), [1n, 2n]);
   view.setMembers([1n, 3n].map(member));
-  assert.deepEqual(ids(), [1n, 2n, 3n], "the log is read from its beginning");
+  assert.deepEqual(ids(), [1n, 2n, 3n], "the log is replayed from the beginning");
   view.setMembers([1n, 3n, 4n].map(member));
   assert.deepEqual(ids(), [1n, 3n]);
 });

@@ -63,22 +63,26 @@ class Rig {
   }
 }
 
-test("a late proposal is told of a lost leader, a lost connection, or only that it is late", () => {
+test("a timed-out proposal reports a leader failure, a lost connection, or a plain timeout", () => {
   const rig = new Rig();
   assert.equal(rig.late(93_000), "late", "no leader");
   rig.lead = 2n;
   rig.cluster.leaderChanged();
   assert.equal(rig.late(99_000), "late, possibly due to previous leader failure");
-  assert.equal(rig.late(97_000), "late, possibly due to connection lost", "more than two election timeouts before");
+  assert.equal(
+    rig.late(97_000),
+    "late, possibly due to connection lost",
+    "proposed more than two election timeouts before the leader change",
+  );
   rig.active.set(2n, 90_000);
   assert.equal(rig.late(97_000), "late");
   rig.lead = 1n;
-  assert.equal(rig.late(97_000), "late", "a leader with one of two others");
+  assert.equal(rig.late(97_000), "late", "a leader connected to one of its two peers");
   rig.active.set(2n, 98_000);
-  assert.equal(rig.late(97_000), "late, possibly due to connection lost", "not since then");
+  assert.equal(rig.late(97_000), "late, possibly due to connection lost", "the peer connected only after the proposal");
 });
 
-test("a change of membership waits for a leader, unless its caller goes", () => {
+test("a membership change waits for a leader unless its caller cancels", () => {
   const rig = new Rig();
   const giveUp = rig.cluster.reconfiguration.remove(3n, () => {});
   rig.cluster.reconfiguration.remove(2n, () => {});
@@ -89,23 +93,23 @@ test("a change of membership waits for a leader, unless its caller goes", () => 
   assert.equal(rig.proposed.length, 1);
 });
 
-test("a change of membership waits until another one is in force", () => {
+test("a membership change waits until the previous one is applied", () => {
   const rig = new Rig();
   rig.lead = 1n;
   rig.node.hasPendingConfChange = true;
-  const refuse = (): void => assert.fail("nobody has judged it");
+  const refuse = (): void => assert.fail("the change has not been applied, so it has no outcome");
   for (const member of [2n, 3n]) rig.cluster.reconfiguration.remove(member, refuse);
   rig.cluster.entriesApplied();
   assert.equal(rig.proposed.length, 0);
   rig.node.hasPendingConfChange = false;
   rig.cluster.entriesApplied();
-  assert.equal(rig.proposed.length, 1, "and the next one until that is");
+  assert.equal(rig.proposed.length, 1, "the second change waits for the first");
   rig.node.hasPendingConfChange = false;
   rig.cluster.entriesApplied();
   assert.equal(rig.proposed.length, 2);
 });
 
-test("a change that has waited is refused when the members have become too few for it", () => {
+test("rejects a queued change if too few members remain by the time it is proposed", () => {
   const rig = new Rig();
   rig.lead = 1n;
   rig.node.hasPendingConfChange = true;
@@ -120,7 +124,7 @@ test("a change that has waited is refused when the members have become too few f
   );
 });
 
-test("the server hears that this very member was removed, and of no other", () => {
+test("notifies the server when this member is removed, but not when a peer is", () => {
   const rig = new Rig();
   const members = [...rig.cluster.view.members.values()];
   const change = { type: "confChange", accepted: true, id: 0n, changeType: 1, refusal: null } as const;

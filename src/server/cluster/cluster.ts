@@ -122,7 +122,7 @@ export class Cluster implements LateErrors {
     this.#askForVoteMs = Number.POSITIVE_INFINITY;
     this.reconfiguration.promote(identity.memberId, ({ error }) => {
       this.#askForVoteMs = this.#options.nowMs() + askForVoteEveryMs;
-      if (error !== null) logger.info("this member has no vote yet", { reason: error.message });
+      if (error !== null) logger.info("this member is not yet promoted to a voter", { reason: error.message });
     });
   }
 

@@ -59,7 +59,7 @@ class Rig {
       barriers: { linearizable: (done) => queueMicrotask(() => done(this.late)) },
       hashes: {
         hashNow: () => Promise.resolve(this.own.length > 1 ? this.own.shift()! : this.own[0]!),
-        hashAt: () => assert.fail("that is for other members"),
+        hashAt: () => assert.fail("hashAt only serves requests from peers"),
         keptHashes: () => Promise.resolve(this.kept),
       },
       periodicMs: options.periodicMs ?? 0,
@@ -77,7 +77,7 @@ class Rig {
 const saying = (answer: HashAnswer) => (): HashAnswer => answer;
 const settled = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-test("at a start only another hash at the same compaction ends it", async () => {
+test("initial: only a different hash at the same compact revision aborts the start", async () => {
   const passes = async (answer: HashAnswer): Promise<string[]> => {
     const rig = new Rig([saying(answer), saying(null)]);
     await rig.subject.initial();
@@ -98,7 +98,7 @@ test("at a start only another hash at the same compaction ends it", async () => 
   assert.deepEqual(rig.lines, ["starting initial corruption check", "found different hash values from remote peer"]);
 });
 
-test("a member alone passes at a start, and says so", async () => {
+test("initial: a single member passes and logs the result", async () => {
   const rig = new Rig([]);
   await rig.subject.initial();
   assert.deepEqual(rig.lines, [
@@ -107,7 +107,7 @@ test("a member alone passes at a start, and says so", async () => {
   ]);
 });
 
-test("periodic: one alarm, for this member first, then for the first that cannot be right", async () => {
+test("periodic: raises one alarm, for this member if it differs, else for the first inconsistent peer", async () => {
   const raised = async (owns: PeerHash[], ...answers: HashAnswer[]): Promise<bigint[]> => {
     const rig = new Rig(answers.map(saying));
     rig.own = owns;
@@ -116,19 +116,27 @@ test("periodic: one alarm, for this member first, then for the first that cannot
     return rig.raised;
   };
   assert.deepEqual(await raised([own()], peer(), null, new ErrCompacted()), []);
-  assert.deepEqual(await raised([own(), own({ hash: 2 })], peer({ hash: 3 })), [1n], "its own, read twice");
+  assert.deepEqual(
+    await raised([own(), own({ hash: 2 })], peer({ hash: 3 })),
+    [1n],
+    "the member's own two hashes differ",
+  );
   assert.deepEqual(await raised([own(), own({ hash: 2, revision: 11, currentRevision: 11 })], peer()), []);
   assert.deepEqual(await raised([own(), own({ hash: 2, compactRevision: 6 })], peer()), []);
   assert.deepEqual(await raised([own()], peer(), peer({ currentRevision: 11 }), peer({ hash: 4 })), [3n]);
   const later = own({ revision: 11, currentRevision: 11 });
-  assert.deepEqual(await raised([own(), later], peer({ currentRevision: 11 })), [], "it has come since");
+  assert.deepEqual(
+    await raised([own(), later], peer({ currentRevision: 11 })),
+    [],
+    "the leader has reached that revision since",
+  );
   assert.deepEqual(await raised([own()], peer({ compactRevision: 6, hash: 2 })), [2n]);
   assert.deepEqual(await raised([own(), own({ compactRevision: 6 })], peer({ compactRevision: 6, hash: 2 })), []);
   assert.deepEqual(await raised([own()], peer({ compactRevision: 4, hash: 2 })), [], "still compacting");
   assert.deepEqual(await raised([own()], peer({ hash: 2 })), [2n]);
 });
 
-test("periodic: whoever does not know in time what was committed finds nothing", async () => {
+test("periodic: raises no alarm if the linearizable read times out", async () => {
   const rig = new Rig([saying(peer({ hash: 2 }))]);
   rig.late = new ErrTimeout();
   assert.equal((await rig.subject.periodic())?.message, "etcdserver: request timed out");
@@ -144,21 +152,21 @@ const other =
   (revision: number): HashAnswer =>
     peer({ hash, compactRevision: revision - 2 });
 
-test("compactions: the newest that all have is looked at, once", async () => {
+test("compactions: checks the newest compaction that all members have, only once", async () => {
   const rig = new Rig([alike, (revision) => (revision > 6 ? null : alike(revision))]);
   rig.kept = kept(4, 6, 8);
   await rig.subject.compactions();
   assert.deepEqual(rig.asked, ["2@8", "3@8", "2@6", "3@6"]);
   assert.deepEqual(rig.raised, []);
   await rig.subject.compactions();
-  assert.deepEqual(rig.asked.slice(4), ["2@8", "3@8"], "6 and before are settled");
+  assert.deepEqual(rig.asked.slice(4), ["2@8", "3@8"], "compactions up to revision 6 are already checked");
   const behind = new Rig([(revision) => peer({ hash: 99, compactRevision: revision - 4 })]);
   behind.kept = kept(8);
   await behind.subject.compactions();
-  assert.deepEqual(behind.raised, [], "another compaction before it");
+  assert.deepEqual(behind.raised, [], "the peer's previous compaction differs");
 });
 
-test("compactions: whoever is outside a quorum of equal hashes is corrupt; without one nobody knows who", async () => {
+test("compactions: members outside a quorum of equal hashes are corrupt; without a quorum the alarm is for member 0", async () => {
   const raised = async (...answers: ((revision: number) => HashAnswer)[]): Promise<bigint[]> => {
     const rig = new Rig(answers);
     rig.kept = kept(8);
@@ -173,14 +181,14 @@ test("compactions: whoever is outside a quorum of equal hashes is corrupt; witho
   assert.deepEqual(await raised(alike, alike, other(9), other(10)), [4n, 5n]);
 });
 
-test("a member alone looks at what it has, and has nobody to accuse", async () => {
+test("compactions: a single member raises no alarm", async () => {
   const rig = new Rig([]);
   rig.kept = kept(4, 6);
   await rig.subject.compactions();
   assert.deepEqual(rig.lines, ["starting compact hash check", "finished compaction hash check"]);
 });
 
-test("each check comes after its time, on the leader alone, and not beside itself", async () => {
+test("each check runs at its interval, only on the leader, and never concurrently with itself", async () => {
   const rig = new Rig([], { periodicMs: 1000 });
   assert.deepEqual(rig.lines.splice(0), ["enabled corruption checking"]);
   const checks = async (nowMs: number): Promise<number> => {
@@ -195,7 +203,7 @@ test("each check comes after its time, on the leader alone, and not beside itsel
   rig.leads = false;
   assert.equal(await checks(2000), 0);
   rig.leads = true;
-  assert.equal(await checks(2500), 0, "the time of another's turn");
+  assert.equal(await checks(2500), 0, "the run that was due while another member was leader is skipped");
   rig.subject.tick(3000);
   rig.subject.tick(4000);
   await settled();

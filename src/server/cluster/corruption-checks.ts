@@ -291,7 +291,7 @@ export class CorruptionChecks {
             "local-member-id": memberIdText(localId),
             "requested-revision": revision,
             "remote-peer-endpoint": member.peerURLs.join(","),
-            error: answer?.message ?? "no answer",
+            error: answer?.message ?? "no response",
           });
         }
         return { member, answer };

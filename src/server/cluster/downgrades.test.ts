@@ -64,7 +64,7 @@ const badTarget = "etcdserver: invalid downgrade target version";
 const inProcess = "etcdserver: cluster has a downgrade job in progress";
 const timedOut = "etcdserver: request timed out";
 
-test("a target is judged by its form, then the cluster's version, then what is allowed, then what is under way", () => {
+test("validates the target's format, then the cluster version, then the allowed target, then a downgrade in progress", () => {
   const unborn = new Rig(null);
   assert.equal(unborn.answer(validate, "3.x"), badFormat);
   assert.equal(unborn.answer(validate, "3.6"), "etcdserver: cluster version not found during downgrade");
@@ -75,7 +75,7 @@ test("a target is judged by its form, then the cluster's version, then what is a
   assert.equal(new Rig().answer(3, "3.6"), "etcdserver: unknown method");
 });
 
-test("nothing is judged before this member knows what was committed", () => {
+test("validates nothing until the linearizable read completes", () => {
   const rig = new Rig();
   rig.ask(validate, "3.6");
   rig.ask(enable, "3.6");
@@ -88,7 +88,7 @@ test("nothing is judged before this member knows what was committed", () => {
   assert.deepEqual(rig.proposed, ["1302 false "]);
 });
 
-test("who does not learn it in time says so, but for a cancel, which succeeds and is logged", () => {
+test("a timed-out linearizable read fails the call, except for a cancel, which succeeds and logs the error", () => {
   const rig = new Rig("3.7.0", "3.6.0");
   for (const [action, version] of [
     [validate, "3.6"],
@@ -102,7 +102,7 @@ test("who does not learn it in time says so, but for a cancel, which succeeds an
   assert.deepEqual(rig.warnings, [`reject downgrade request: ${timedOut}`, `failed to cancel downgrade: ${timedOut}`]);
 });
 
-test("refused enabling and a cancel of nothing are logged, refused validation is not", () => {
+test("logs a rejected enable and a cancel without a downgrade, but not a rejected validate", () => {
   const rig = new Rig();
   assert.equal(rig.answer(validate, "3"), badFormat);
   assert.equal(rig.answer(enable, "3"), badFormat);
@@ -115,7 +115,7 @@ test("refused enabling and a cancel of nothing are logged, refused validation is
   ]);
 });
 
-test("who enables or cancels is answered when that is applied, or told that it takes too long", () => {
+test("enable and cancel respond once applied, or time out", () => {
   const rig = new Rig();
   rig.ask(enable, "3.6.2");
   rig.pass();
@@ -137,5 +137,5 @@ test("who enables or cancels is answered when that is applied, or told that it t
   assert.deepEqual(rig.answers, ["3.7", "3.6"]);
   assert.deepEqual(rig.warnings, [`failed to cancel downgrade: ${timedOut}`]);
   rig.subject.applied({ enabled: false, targetVersion: "" });
-  assert.equal(rig.answers.length, 2, "nobody waits any more");
+  assert.equal(rig.answers.length, 2, "no caller is waiting anymore");
 });

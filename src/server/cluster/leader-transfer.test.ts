@@ -55,7 +55,7 @@ class Rig {
   }
 }
 
-test("a disk that stands still: the voter with the most of the log first, then the next, then stepping down", () => {
+test("on a stalled disk, tries the voter with the longest log, then the next, then steps down", () => {
   const rig = new Rig(3, 1);
   rig.followers[2] = { ...rig.followers[2]!, match: 20 };
   rig.followers[3] = { ...rig.followers[3]!, match: 30 };
@@ -71,7 +71,7 @@ test("a disk that stands still: the voter with the most of the log first, then t
   assert.equal(rig.steppedDown, 1);
 });
 
-test("whoever is needed for a quorum stays", () => {
+test("a stalled leader stays if the other voters cannot form a quorum", () => {
   const rig = new Rig(3);
   rig.followers[1] = { ...rig.followers[1]!, recentActive: false };
   rig.stall(10_000);
@@ -81,7 +81,7 @@ test("whoever is needed for a quorum stays", () => {
   assert.deepEqual([alone.transfers.length, alone.steppedDown], [0, 0]);
 });
 
-test("a stopping leader hands over to the voter that is connected for longest, and stays a little longer", () => {
+test("a leader that shuts down transfers to the longest-connected voter, then lingers briefly", () => {
   const rig = new Rig(3, 1);
   const answers: (string | null)[] = [];
   const leave = (): void => rig.subject.leave((error) => answers.push(error?.message ?? null));
@@ -111,7 +111,7 @@ test("a stopping leader hands over to the voter that is connected for longest, a
   assert.equal(answers.at(-1), "etcdserver: request timed out, leader transfer took too long");
 });
 
-test("MoveLeader is for a leader and a voter, and to itself is done at once", () => {
+test("MoveLeader requires the leader and a voting target, and completes immediately if the target is the leader", () => {
   const rig = new Rig(2, 1);
   const answers: (string | null)[] = [];
   for (const id of [9n, 3n, 1n, 2n]) rig.subject.move(id, (error) => answers.push(error?.message ?? null));
@@ -123,11 +123,11 @@ test("MoveLeader is for a leader and a voter, and to itself is done at once", ()
   assert.deepEqual(answers.slice(3), [null, "etcdserver: not leader"]);
 });
 
-test("MoveLeader has no limit of its own, and one that is given up is not answered", () => {
+test("MoveLeader has no server-side timeout, and a canceled call gets no response", () => {
   const rig = new Rig(3);
   const answers: (string | null)[] = [];
   rig.subject.move(2n, (error) => answers.push(error?.message ?? null));
-  const giveUp = rig.subject.move(2n, () => answers.push("given up"));
+  const giveUp = rig.subject.move(2n, () => answers.push("canceled"));
   rig.now = 3_600_000;
   rig.subject.tick(0);
   assert.deepEqual(answers, []);

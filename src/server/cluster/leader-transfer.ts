@@ -179,13 +179,13 @@ export class LeaderTransfer {
         null,
       );
     if (heir === null) {
-      logger.warn("the log's disk stands still, and nobody has taken the leadership: stepping down", facts);
+      logger.warn("WAL fsync stalled and no peer took over leadership; stepping down", facts);
       this.#asked.clear();
       raft.node.stepDown();
       requests.flush();
       return;
     }
-    logger.warn("the log's disk stands still: handing leadership over", { ...facts, to: memberIdText(heir.id) });
+    logger.warn("WAL fsync stalled; transferring leadership", { ...facts, to: memberIdText(heir.id) });
     this.#asked.add(heir.id);
     this.#askedUntilMs = now + electionMs;
     this.#transfer(heir.id);

@@ -26,7 +26,7 @@ function rig(clusterVersion: string | null = "3.7.0", shortage = { isSet: false 
 
 const self = { id: 7n, name: "default", peerURLs: [], clientURLs: ["http://localhost:2379"], isLearner: false };
 
-test("attributes are proposed until they have been applied as they are now", async () => {
+test("proposes the member's attributes until their current values have been applied", async () => {
   const { publisher, proposed } = rig(null);
   publisher.tick(0);
   assert.equal(proposed.length, 0, "no leader yet");
@@ -35,7 +35,11 @@ test("attributes are proposed until they have been applied as they are now", asy
   publisher.tick(timeoutMs);
   assert.equal(proposed.length, 1);
   publisher.membersChanged([{ ...self, clientURLs: ["http://before:2379"] }]);
-  assert.equal(publisher.isPublished, false, "another member's attributes came; this one's are those of its last run");
+  assert.equal(
+    publisher.isPublished,
+    false,
+    "a peer's attributes were applied; this member's are still from its previous run",
+  );
   publisher.leaderChanged(false);
   publisher.tick(timeoutMs + 1);
   assert.equal(proposed.length, 1, "no leader");
@@ -60,10 +64,10 @@ test("the member is capable once the cluster has a version, not before", async (
   assert.equal(await isCapable(publisher), false);
   publisher.clusterVersionSet("3.7.0");
   assert.equal(await isCapable(publisher), true);
-  assert.equal(await isCapable(rig("3.6.0").publisher), true, "it was set before this start");
+  assert.equal(await isCapable(rig("3.6.0").publisher), true, "the version was set before this start");
 });
 
-test("NOSPACE is raised while the disk is nearly full, raised again when it was taken back, and cleared with room", () => {
+test("raises NOSPACE while the disk is nearly full, raises it again if disarmed, and clears it when space returns", () => {
   const { publisher, actions } = rig();
   publisher.membersChanged([self]);
   publisher.diskSpace({ low: true, isRaised: false, isOverQuota: false });
@@ -74,17 +78,17 @@ test("NOSPACE is raised while the disk is nearly full, raised again when it was 
   publisher.diskSpace({ low: false, isRaised: true, isOverQuota: false });
   publisher.diskSpace({ low: false, isRaised: false, isOverQuota: false });
   publisher.diskSpace({ low: false, isRaised: true, isOverQuota: false });
-  assert.deepEqual(actions(), [1, 1, 2], "an alarm raised later is not its own");
+  assert.deepEqual(actions(), [1, 1, 2], "does not clear a later alarm that it did not raise");
 });
 
-test("NOSPACE that was raised and is not on yet when there is room again is cleared as well", () => {
+test("clears NOSPACE that was proposed but not yet active when space returns", () => {
   const { publisher, actions } = rig();
   publisher.diskSpace({ low: true, isRaised: false, isOverQuota: false });
   publisher.diskSpace({ low: false, isRaised: false, isOverQuota: false });
   assert.deepEqual(actions(), [1, 2]);
 });
 
-test("NOSPACE that the last run has raised for the disk is cleared once it is applied, if there is room", () => {
+test("clears the previous run's disk NOSPACE alarm once it is applied, if there is space", () => {
   const shortage = { isSet: true };
   const { publisher, actions } = rig("3.7.0", shortage);
   publisher.diskSpace({ low: false, isRaised: false, isOverQuota: false });
@@ -95,7 +99,7 @@ test("NOSPACE that the last run has raised for the disk is cleared once it is ap
   assert.equal(shortage.isSet, false);
 });
 
-test("an alarm found at start is taken as the disk's own only if the quota does not explain it", () => {
+test("attributes an alarm found at startup to the disk only if the quota does not explain it", () => {
   const disk = rig();
   disk.publisher.diskSpace({ low: true, isRaised: true, isOverQuota: false });
   disk.publisher.diskSpace({ low: false, isRaised: true, isOverQuota: false });

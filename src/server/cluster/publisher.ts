@@ -121,7 +121,7 @@ export class Publisher {
       if (!isRaised) this.#noSpace(alarmActivate);
       if (!isRaised || !isOverQuota) this.#shortage.isSet = true;
     } else if (this.#shortage.isSet) {
-      if (isRaised) logger.info("there is space on the disk again; clearing alarm");
+      if (isRaised) logger.info("disk space is available again; clearing alarm");
       if (mayBeRaised) this.#noSpace(alarmDeactivate);
       // Before that, the last run's alarm may be in a part of the log that is not applied yet.
       if (!isRaised && this.#isPublished) this.#shortage.isSet = false;

@@ -70,7 +70,7 @@ class Rig {
 const three = [member(1n), member(2n), member(3n)];
 const notEnough = "re-configuration failed due to not enough started members";
 
-test("a voter is added only where a quorum of the larger cluster has been connected for five seconds", () => {
+test("adds a voter only if a quorum of the enlarged cluster has been connected for five seconds", () => {
   const rig = new Rig(three);
   rig.others.active.set(2n, rig.now - 6000);
   rig.subject.add(["http://n:1"], false, rig.note);
@@ -84,17 +84,17 @@ test("a voter is added only where a quorum of the larger cluster has been connec
   rig.strict = false;
   rig.others.active.clear();
   rig.subject.add(["http://n:1"], false, rig.note);
-  assert.equal(rig.proposed.length, 2, "whoever turns the checks off has been warned");
+  assert.equal(rig.proposed.length, 2, "no health check without --strict-reconfig-check");
 });
 
-test("members that never started count as not there", () => {
+test("members that never started do not count toward the quorum", () => {
   const rig = new Rig([member(1n), member(2n, { name: "" })]);
   rig.subject.add(["http://n:1"], false, rig.note);
   rig.subject.remove(1n, rig.note);
   assert.deepEqual(rig.results, [notEnough, notEnough]);
 });
 
-test("a removal leaves a quorum that works; whoever cannot be reached, or does not vote, may go", () => {
+test("a removal must leave a working quorum; unreachable members and learners may always be removed", () => {
   const rig = new Rig([...three, member(4n, { isLearner: true })]);
   rig.others.active.set(2n, rig.now - 6000);
   rig.subject.remove(2n, rig.note);
@@ -107,14 +107,14 @@ test("a removal leaves a quorum that works; whoever cannot be reached, or does n
   );
 });
 
-test("the last voter is never removed, whatever the options say: no member could apply that", () => {
+test("never removes the last voter, even without strict checks, because no member could apply that", () => {
   const rig = new Rig([member(1n), member(4n, { isLearner: true })]);
   rig.strict = false;
   rig.subject.remove(1n, rig.note);
   assert.deepEqual(rig.results, [notEnough]);
 });
 
-test("URLs that a member could not be reached by are refused in an update, too: real members end by them", () => {
+test("rejects invalid peer URLs in an update, because they would crash etcd members", () => {
   const rig = new Rig(three);
   for (const urls of [[], ["http://a:1/"], ["nonsense"]]) rig.subject.update(2n, urls, rig.note);
   assert.deepEqual(rig.results, Array(3).fill("given member URLs are invalid"));
@@ -123,7 +123,7 @@ test("URLs that a member could not be reached by are refused in an update, too: 
   assert.equal(Buffer.from(context).toString(), '{"id":2,"peerURLs":["http://b:1","http://a:1"]}');
 });
 
-test("a learner is promoted once it has nine tenths of the leader's log", () => {
+test("promotes a learner once it has 90% of the leader's log", () => {
   const rig = new Rig([member(1n), member(4n, { isLearner: true })]);
   rig.subject.promote(4n, rig.note);
   rig.matches.set(4n, 89);
@@ -134,7 +134,7 @@ test("a learner is promoted once it has nine tenths of the leader's log", () => 
   assert.equal(rig.proposed.length, 1);
 });
 
-test("a learner is promoted only where a quorum of the larger cluster has started, unless the check is off", () => {
+test("promotes a learner only if a quorum of the enlarged cluster has started, unless strict checks are off", () => {
   const rig = new Rig([
     member(1n),
     member(2n, { name: "" }),
@@ -153,7 +153,7 @@ test("a learner is promoted only where a quorum of the larger cluster has starte
   assert.deepEqual([started.results, started.proposed.length], [[], 1], "the learner counts as started");
 });
 
-test("a promotion is passed on to the leader, whose word counts", () => {
+test("a follower forwards a promotion to the leader and returns its response", () => {
   const rig = new Rig([...three, member(4n, { isLearner: true })]);
   rig.leads = false;
   rig.subject.promote(4n, rig.note, "a.1");

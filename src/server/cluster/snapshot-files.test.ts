@@ -143,7 +143,7 @@ const emptyMessage: Message = {
 };
 
 for (const kind of kinds)
-  test(`the other store becomes what this one was, by ${kind}'s file`, async (t) => {
+  test(`the receiver's store matches the sender's at the time of the snapshot (${kind})`, async (t) => {
     const { source, target, snapDir, files, opened } = await rig(t, kind);
     const { message, bytes } = await opened();
     const expected = contentsOf(source);
@@ -164,7 +164,7 @@ for (const kind of kinds)
     };
     const { members, removed_members: gone, version } = Root.Children["0"]!.Children;
     const told = [Object.keys(members!.Children), Object.keys(gone!.Children), version!.Value];
-    assert.deepEqual(told, [["77"], ["88"], "3.7.0"], "etcd's older members read the membership there");
+    assert.deepEqual(told, [["77"], ["88"], "3.7.0"], "older etcd members read the membership from the message");
     assert.equal(isEnvironmentFile(snapshotPath(snapDir, index)), kind === "lmdb");
     const fresh = await target.beginInstall(snapshotPath(snapDir, index));
     assert.equal(target.consistentIndex, 10);
@@ -183,10 +183,10 @@ for (const kind of kinds)
   });
 
 for (const kind of kinds)
-  test(`what is cut short, damaged or of another entry is refused, by ${kind}'s file`, async (t) => {
+  test(`rejects a file that is truncated, corrupt or for a different entry (${kind})`, async (t) => {
     const { files, opened, snapDir } = await rig(t, kind);
     const spoilt: Record<string, (bytes: Buffer) => Buffer> = {
-      "cut short": (bytes) => bytes.subarray(0, bytes.length / 2),
+      truncated: (bytes) => bytes.subarray(0, bytes.length / 2),
       "pages overwritten": (bytes) => bytes.fill(0xee, 40_960, 1 << 20),
       empty: () => Buffer.alloc(0),
     };
@@ -207,13 +207,13 @@ for (const kind of kinds)
   });
 
 for (const kind of kinds)
-  test(`what there is no room to install is refused, by ${kind}'s file`, async (t) => {
+  test(`rejects a snapshot when there is no space to install it (${kind})`, async (t) => {
     const { files, opened, snapDir, volume } = await rig(t, kind);
     const overlayBytes = 64 << 20;
     // A bbolt file is there beside the database that is made of it.
     volume.freeBytes = kind === "lmdb" ? overlayBytes - 1 : overlayBytes;
     const refused = await opened();
-    await assert.rejects(files.keep(refused.message, refused.bytes), /there is no room to install it/);
+    await assert.rejects(files.keep(refused.message, refused.bytes), /not enough disk space to install the snapshot/);
     assert.deepEqual(readdirSync(snapDir), []);
     volume.freeBytes = kind === "lmdb" ? overlayBytes : overlayBytes + refused.size;
     const { message, bytes } = await opened();
@@ -221,7 +221,7 @@ for (const kind of kinds)
     assert.equal(readdirSync(snapDir).length, 1);
   });
 
-test("what is kept is on the disk: its folder, its bytes, then its name", async (t) => {
+test("saves a snapshot durably: syncs its directory, then its bytes, then its final name", async (t) => {
   const { snapDir, files, opened } = await rig(t);
   const { message, bytes } = await opened();
   const path = snapshotPath(snapDir, entries);
@@ -235,13 +235,13 @@ test("what is kept is on the disk: its folder, its bytes, then its name", async 
     const isNamed = existsSync(path);
     await sync.call(this);
     if (name.includes(".tmp-")) synced.push("bytes");
-    else synced.push(name === "snap" && isNamed ? "name" : "folder");
+    else synced.push(name === "snap" && isNamed ? "name" : "directory");
   });
   await files.keep(message, bytes);
-  assert.deepEqual(synced, ["folder", "bytes", "name"]);
+  assert.deepEqual(synced, ["directory", "bytes", "name"]);
 });
 
-test("a connection that breaks leaves nothing, and the thread goes on with others", async (t) => {
+test("a broken connection leaves no file behind, and later transfers succeed", async (t) => {
   const { files, opened, snapDir } = await rig(t);
   const broken = async function* (bytes: SnapshotBytes): AsyncGenerator<Uint8Array, void> {
     for await (const piece of bytes) {
@@ -264,7 +264,7 @@ test("a connection that breaks leaves nothing, and the thread goes on with other
   assert.equal(readdirSync(snapDir).length, 1);
 });
 
-test("a file that Raft does not want is removed, and so are old ones", async (t) => {
+test("removes a snapshot that Raft does not need, and obsolete ones", async (t) => {
   const { files, opened, snapDir } = await rig(t);
   const { message, bytes } = await opened();
   await files.keep(message, bytes);
@@ -279,7 +279,7 @@ test("a file that Raft does not want is removed, and so are old ones", async (t)
 });
 
 for (const kind of kinds)
-  test(`a damaged file found at the installation changes nothing, by ${kind}'s file`, async (t) => {
+  test(`corruption found during installation leaves the store unchanged (${kind})`, async (t) => {
     const { target, snapDir, files, opened } = await rig(t, kind);
     const { message, bytes } = await opened();
     await files.keep(message, bytes);

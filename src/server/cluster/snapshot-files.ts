@@ -70,7 +70,7 @@ export class SnapshotFiles implements MemberSnapshots {
   }
 
   async keep({ snapshot, from }: Message, bytes: SnapshotBytes): Promise<void> {
-    if (snapshot === null) throw new SnapshotFileError("a message without a snapshot");
+    if (snapshot === null) throw new SnapshotFileError("the message has no snapshot");
     if (this.#receiving.size >= receivingMax) throw new Error("too many snapshots are being received");
     const { logger } = this.#options;
     const about = { "incoming-snapshot-index": snapshot.index, "remote-snapshot-sender-id": memberIdText(from) };
@@ -132,7 +132,9 @@ export class SnapshotFiles implements MemberSnapshots {
     // An LMDB file becomes the database itself.
     const needed = rebuildRoom(isEnvironmentFile(path) ? 0 : size, volumeBytes);
     if (freeBytes >= needed) return;
-    throw new SnapshotFileError(`there is no room to install it: ${needed} bytes are needed, ${freeBytes} are free`);
+    throw new SnapshotFileError(
+      `not enough disk space to install the snapshot: ${needed} bytes are needed, ${freeBytes} are free`,
+    );
   }
 }
 
@@ -170,7 +172,7 @@ function openFor(message: Message, file: OutgoingSnapshot): OpenSnapshot | Error
   const { index, term, confState, fileBytes } = file.state;
   if (index < message.snapshot!.index) {
     file.drop();
-    return new Error(`the store stands at entry ${index} only`);
+    return new Error(`the store is only at entry ${index}, before the requested snapshot`);
   }
   const snapshot = { index, term, confState: parseConfState(confState), data: v2StoreOf(file.state) };
   return {

@@ -41,18 +41,22 @@ function outcomeOf(others: readonly (boolean | null)[], isOn = false): string | 
   return outcome;
 }
 
-test("a change goes into the log with the members that know it", () => {
+test("proposes a change together with the members that support it", () => {
   assert.deepEqual(outcomeOf([]), [1n]);
   assert.deepEqual(outcomeOf([true, true]), [1n, 2n, 3n]);
 });
 
-test("one that does not know it, or cannot be asked, is named", () => {
+test("the error names a member that lacks support or is unreachable", () => {
   assert.match(String(outcomeOf([true, false])), /member m3 \(3\) does not say so/);
   assert.match(String(outcomeOf([null, true])), /member m2 \(2\) does not say so/);
-  assert.deepEqual(outcomeOf([null, true], true), [1n, 2n, 3n], "others are kept out since the first setting");
+  assert.deepEqual(
+    outcomeOf([null, true], true),
+    [1n, 2n, 3n],
+    "no check is needed, because unsupported members are rejected after the first setting",
+  );
 });
 
-test("others are kept out until the log has no entries that settings have judged", () => {
+test("rejects unsupported members until the log has no entries that were subject to tenant settings", () => {
   const required: boolean[] = [];
   const cuts: number[] = [];
   const node = { firstIndex: 1 };

@@ -31,7 +31,7 @@ const denying =
     accessSync(path, mode);
   };
 
-test("what is there and may be used passes, and so does what is missing; nothing is made", () => {
+test("accepts accessible and missing paths, and creates nothing", () => {
   mkdirSync(at("data/member"), { recursive: true });
   writeFileSync(at("data/member/lock"), "");
   assert.equal(refusal(["data", "data/member", "data/member/wal"], ["data/member/lock", "data/member/none"]), "");
@@ -39,7 +39,7 @@ test("what is there and may be used passes, and so does what is missing; nothing
   assert.ok(!existsSync(at("a")) && !existsSync(at("data/member/wal")));
 });
 
-test("a folder or file of another user is named, with its owner and what to do", () => {
+test("reports a directory or file of another user, with its owner and a remedy", () => {
   mkdirSync(at("data"));
   chmodSync(at("data"), 0o750);
   writeFileSync(at("data/segment"), "");
@@ -51,37 +51,37 @@ test("a folder or file of another user is named, with its owner and what to do",
   assert.match(refusal(["data"], ["data/segment"], denying("data/segment", "EPERM")), /segment cannot be used.*chown/);
 });
 
-test("a folder that has yet to be made needs one above it that takes it", () => {
+test("a missing directory requires a writable ancestor", () => {
   mkdirSync(at("parent"));
   assert.match(refusal(["parent/data/member"], [], denying("parent", "EACCES")), /parent cannot be used.*Nothing was/);
 });
 
-test("a file system that is mounted read-only is named as such", () => {
+test("reports a read-only file system", () => {
   mkdirSync(at("data"));
-  assert.match(refusal(["data"], [], denying("data", "EROFS")), /mounted read-only\. Mount it for writing/);
-  assert.match(refusal(["data"], [], denying("data", "EIO")), /the system says EIO/);
+  assert.match(refusal(["data"], [], denying("data", "EROFS")), /mounted read-only\. Mount it read-write/);
+  assert.match(refusal(["data"], [], denying("data", "EIO")), /the operating system returned EIO/);
 });
 
-test("a file in place of a folder, or the other way round, is named, however far above", () => {
+test("reports a file in place of a directory or any of its ancestors, and a directory in place of a file", () => {
   writeFileSync(at("file"), "");
   mkdirSync(at("folder"));
   for (const place of ["file", "file/data", "file/data/member"]) {
-    assert.match(refusal([place], []), /file is not a folder\. Choose another --data-dir/, place);
+    assert.match(refusal([place], []), /file is not a directory\. Choose another --data-dir/, place);
   }
   assert.match(refusal(["folder"], ["folder"]), /folder is not a file/);
 });
 
-test("links: to nowhere and in a circle are named, to a folder are followed", () => {
+test("reports dangling and circular symbolic links, and follows links to directories", () => {
   symlinkSync(at("nowhere"), at("dangling"));
   symlinkSync(at("circle"), at("circle"));
   mkdirSync(at("folder"));
   symlinkSync(at("folder"), at("link"));
-  assert.match(refusal(["dangling/member"], []), /dangling is a link to a place that does not exist/);
-  assert.match(refusal(["circle"], []), /the system says ELOOP/);
+  assert.match(refusal(["dangling/member"], []), /dangling is a symbolic link to a path that does not exist/);
+  assert.match(refusal(["circle"], []), /the operating system returned ELOOP/);
   assert.equal(refusal(["link", "link/member"], []), "");
 });
 
-test("the files of a folder are those whose names match; of no folder, none", () => {
+test("filesIn returns the matching files, and none for a path that is not a directory", () => {
   mkdirSync(at("wal"));
   for (const name of ["b.seg", "a.seg", "other"]) writeFileSync(at(`wal/${name}`), "");
   assert.deepEqual(filesIn(at("wal"), /\.seg$/), [at("wal/a.seg"), at("wal/b.seg")]);

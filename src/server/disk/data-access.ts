@@ -51,7 +51,7 @@ function refuseUnmakeable(path: string, access: Access): void {
   for (; statOf(above) === undefined && dirname(above) !== above; above = dirname(above)) {
     if (isDanglingLink(above)) {
       throw new DataDirError(
-        `${above} is a link to a place that does not exist. Make that folder, or choose another --data-dir or --wal-dir.`,
+        `${above} is a symbolic link to a path that does not exist. Create that directory, or choose another --data-dir or --wal-dir.`,
       );
     }
   }
@@ -60,7 +60,7 @@ function refuseUnmakeable(path: string, access: Access): void {
 
 function checkFolder(path: string, access: Access): void {
   const stat = statOf(path);
-  if (!isFolder(stat)) throw new DataDirError(`${path} is not a folder. Choose another --data-dir or --wal-dir.`);
+  if (!isFolder(stat)) throw new DataDirError(`${path} is not a directory. Choose another --data-dir or --wal-dir.`);
   asked(path, () => access(path, constants.R_OK | constants.W_OK | constants.X_OK), stat);
 }
 
@@ -68,7 +68,9 @@ function checkFile(path: string, access: Access): void {
   const stat = statOf(path);
   if (stat === undefined) return;
   if (!stat.isFile()) {
-    throw new DataDirError(`${path} is not a file, but this server keeps one there. Put it back, or move it away.`);
+    throw new DataDirError(
+      `${path} is not a file, but the server expects one there. Restore the original file, or move this entry away.`,
+    );
   }
   asked(path, () => access(path, constants.R_OK | constants.W_OK), stat);
 }
@@ -113,13 +115,13 @@ function adviceOn(error: unknown, stat: Stats | undefined): string {
     case "EACCES":
     case "EPERM":
       return (
-        `this process runs as user ${user} and may not read and write it` +
+        `this process runs as user ${user} and lacks read and write permission` +
         `${stat === undefined ? "" : ` (its owner is user ${stat.uid}, its mode ${(stat.mode & 0o777).toString(8)})`}. ` +
-        "Start the server as the owner of its data, or give all of it to that user (chown -R)."
+        "Start the server as the owner of the data, or change the owner of all of it to this user (chown -R)."
       );
     case "EROFS":
-      return "its file system is mounted read-only. Mount it for writing, or choose another --data-dir or --wal-dir.";
+      return "its file system is mounted read-only. Mount it read-write, or choose another --data-dir or --wal-dir.";
     default:
-      return `the system says ${code ?? String(error)}. Choose another --data-dir or --wal-dir.`;
+      return `the operating system returned ${code ?? String(error)}. Choose another --data-dir or --wal-dir.`;
   }
 }

@@ -55,7 +55,7 @@ function writeDb(): void {
   writeFileSync(dbPath, "db");
 }
 
-test("a new folder is made private and is fresh", () => {
+test("creates a new directory with mode 0700 and reports it as fresh", () => {
   const held = hold();
   assert.ok(held.fresh);
   assert.equal(statSync(dataDir()).mode & 0o777, 0o700);
@@ -63,7 +63,7 @@ test("a new folder is made private and is fresh", () => {
   held.release();
 });
 
-test("with both halves it is not fresh; with one of them it is refused and left alone", () => {
+test("a directory with both WAL and database is not fresh; one with only either is rejected and left unchanged", () => {
   writeWal();
   assert.throws(hold, (error) => error instanceof DataDirError && /incomplete.*db is missing/s.test(error.message));
   assert.ok(existsSync(join(memberPaths(dataDir(), "").walDir, "0000000000000001-00000001.seg")));
@@ -75,7 +75,7 @@ test("with both halves it is not fresh; with one of them it is refused and left 
   assert.throws(hold, /incomplete.*the WAL in .*wal is missing/s);
 });
 
-test("a second holder is refused, with or without a WAL folder of its own", () => {
+test("rejects a second process, even if it shares only the WAL directory", () => {
   const walDir = join(root, "wal");
   const held = hold(walDir);
   assert.throws(() => hold(walDir), /in use by another process/);
@@ -84,7 +84,7 @@ test("a second holder is refused, with or without a WAL folder of its own", () =
   hold(walDir, join(root, "other")).release();
 });
 
-test("a bootstrap that was cut short is made anew, a finished one never", () => {
+test("restarts an interrupted bootstrap, but never a completed one", () => {
   const held = hold();
   beginBootstrap(held.paths);
   writeDb();
@@ -102,7 +102,7 @@ test("a bootstrap that was cut short is made anew, a finished one never", () => 
   done.release();
 });
 
-test("a bootstrap that was cut short leaves the log of another --wal-dir alone", () => {
+test("an interrupted bootstrap does not delete the WAL in a different --wal-dir", () => {
   const held = hold();
   beginBootstrap(held.paths);
   held.release();
@@ -146,19 +146,19 @@ test("--wal-dir may name member/wal", () => {
   held.release();
 });
 
-test("the remains of a restore that an earlier build did not finish are not a new member", () => {
+test("rejects the remains of a restore that an earlier build did not finish", () => {
   mkdirSync(join(dataDir(), ".making", "member"), { recursive: true });
   assert.throws(hold, /a restore or conversion into .* was interrupted/);
 });
 
-test("a file in place of any of the folders is named, a folder in place of any of the files, and nothing is made", () => {
+test("reports a file in place of any directory and a directory in place of any file, and creates nothing", () => {
   const { memberDir, walDir, dbPath, snapDir, lockFile } = memberPaths(dataDir(), "");
   const elsewhere = join(root, "wal");
   for (const folder of [dataDir(), memberDir, walDir, snapDir, elsewhere]) {
     if (folder !== dataDir() && folder !== elsewhere) mkdirSync(memberDir, { recursive: true });
     rmSync(folder, { recursive: true, force: true });
     writeFileSync(folder, "");
-    assert.throws(() => hold(folder === elsewhere ? elsewhere : ""), /is not a folder/, folder);
+    assert.throws(() => hold(folder === elsewhere ? elsewhere : ""), /is not a directory/, folder);
     assert.ok(!existsSync(lockFile));
     rmSync(folder);
     rmSync(dataDir(), { recursive: true, force: true });
@@ -172,7 +172,7 @@ test("a file in place of any of the folders is named, a folder in place of any o
   }
 });
 
-test("a folder that others may enter draws etcd's warning, with its mode", () => {
+test("logs etcd's permission warning, with the mode, for a directory that other users can access", () => {
   mkdirSync(dataDir());
   chmodSync(dataDir(), 0o751);
   const warnings: unknown[] = [];
@@ -181,7 +181,7 @@ test("a folder that others may enter draws etcd's warning, with its mode", () =>
   assert.match(JSON.stringify(warnings), /exist, but the permission is ..drwxr-x--x../);
 });
 
-test("a log finds the database it belongs to, and refuses any other", () => {
+test("checkPairId accepts the WAL's own database and rejects any other", () => {
   const held = hold();
   const { paths } = held;
   mkdirSync(paths.snapDir, { recursive: true });
@@ -234,7 +234,7 @@ test("a repair that an earlier build began by deleting the database is resumed",
   held.release();
 });
 
-test("a log that has lost entries is refused from then on; set aside, it makes room for a member that must join", () => {
+test("a WAL that has lost entries is rejected permanently; once set aside, the directory is fresh and must rejoin", () => {
   writeWal();
   writeDb();
   const held = hold();
@@ -252,7 +252,7 @@ test("a log that has lost entries is refused from then on; set aside, it makes r
   renewed.release();
 });
 
-test("a member that is set aside takes its log along last, and no other one's", () => {
+test("setAside removes the member's external WAL last, and never another member's WAL", () => {
   const walDir = join(root, "wal");
   const segment = join(walDir, "0000000000000001-00000001.seg");
   const paths = memberPaths(dataDir(), walDir);

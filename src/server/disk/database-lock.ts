@@ -19,9 +19,9 @@ export class DatabaseLock {
     const lock = memoryLockOf(dbPath);
     try {
       const bytes = await lock.extend();
-      logger.info("the database is kept in memory", { "locked-bytes": bytes });
+      logger.info("locked the database in memory", { "locked-bytes": bytes });
     } catch (error) {
-      throw new Error(`--memory-mlock: cannot keep the database in memory: ${(error as Error).message}. ${advice}`, {
+      throw new Error(`--memory-mlock: cannot lock the database in memory: ${(error as Error).message}. ${advice}`, {
         cause: error,
       });
     }
@@ -46,11 +46,11 @@ export class DatabaseLock {
       this.#hasFailed = false;
     } catch (error) {
       // Writes go on: they do not depend on it.
-      if (!this.#hasFailed) this.#logger.warn(`a part of the database is not kept in memory. ${advice}`, { error });
+      if (!this.#hasFailed) this.#logger.warn(`failed to lock part of the database in memory. ${advice}`, { error });
       this.#hasFailed = true;
     }
     this.#isLooking = false;
   }
 }
 
-const advice = "Lift the limit of locked memory (ulimit -l unlimited; LimitMEMLOCK=infinity in a unit of systemd)";
+const advice = "Raise the locked memory limit (ulimit -l unlimited, or LimitMEMLOCK=infinity in a systemd unit)";

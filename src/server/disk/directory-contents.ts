@@ -100,7 +100,7 @@ function problemOf(paths: MemberPaths, { database, hasOwnWal, hasEtcdWal }: Dire
     "Check --data-dir and --wal-dir, and that their volumes are mounted. If the files are lost, replace this member";
   if (database === null) return `${incomplete(walDir, dbPath)} or restore a snapshot (docs/recovery.md).`;
   if (hasEtcdWal) {
-    const other = hasOwnWal ? "also has WAL segments of etcd-ts" : `${dbPath} is not a database of etcd`;
+    const other = hasOwnWal ? "also has etcd-ts WAL segments" : `${dbPath} is not an etcd database`;
     return `${walDir} holds a WAL of etcd, but ${other}: these files belong to different members, or are corrupt (docs/recovery.md).`;
   }
   if (database === "bbolt" && hasOwnWal) {

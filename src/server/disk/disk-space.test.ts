@@ -31,7 +31,7 @@ function rig(free: number | Error) {
   return { space, state, changes, failures, reports, asked };
 }
 
-test("writes are refused before the database's reserve is touched, and taken again with some more room", async () => {
+test("rejects writes before the reserve is used, and accepts them again above a higher threshold", async () => {
   const { space, state, changes, reports } = rig(192 * mib);
   await space.look();
   assert.deepEqual(changes, []);
@@ -39,7 +39,7 @@ test("writes are refused before the database's reserve is touched, and taken aga
   await space.look();
   await space.look();
   assert.deepEqual(changes, [true]);
-  assert.equal(reports.n, 3, "said at each look");
+  assert.equal(reports.n, 3, "the listener is called at every poll");
   state.free = 255 * mib;
   await space.look();
   assert.deepEqual(changes, [true]);
@@ -48,7 +48,7 @@ test("writes are refused before the database's reserve is touched, and taken aga
   assert.deepEqual(changes, [true, false]);
 });
 
-test("either shortage counts, and only the end of both ends the alarm", async () => {
+test("either shortage raises the alarm, and it clears only when both have ended", async () => {
   const { space, state, changes } = rig(0);
   space.log(true);
   await space.look();
@@ -59,7 +59,7 @@ test("either shortage counts, and only the end of both ends the alarm", async ()
   assert.deepEqual(changes, [true, false]);
 });
 
-test("a look that fails concludes nothing, and a disk that hangs is asked once", async () => {
+test("a failed poll changes nothing, and a hung disk is queried only once", async () => {
   const { space, state, changes, failures } = rig(0);
   await space.look();
   state.free = new Error("EIO");
@@ -80,11 +80,11 @@ test("a look that fails concludes nothing, and a disk that hangs is asked once",
   assert.equal(asked, 1);
 });
 
-test("on a small volume the reserve is a share of it, which grows with the volume", async () => {
+test("on a small volume the reserve is a fraction of its size, and grows with the volume", async () => {
   const { space, state, changes } = rig(50 * mib);
   state.volumeBytes = 100 * mib;
   await space.look();
-  assert.deepEqual(changes, [], "half of it is free");
+  assert.deepEqual(changes, [], "half of the volume is free");
   state.free = 9 * mib;
   await space.look();
   assert.deepEqual(changes, [true]);
@@ -106,7 +106,7 @@ const entry = (index: number, bytes: number): EntryBatch =>
     bytes: new Uint8Array(bytes),
   });
 
-test("what is on its way counts twice, for log and database, until the database has it on the disk", async () => {
+test("in-flight bytes count twice, for the WAL and the database, until the database has flushed them", async () => {
   const { space, state, changes, asked } = rig(50 * mib);
   state.volumeBytes = 100 * mib;
   await space.look();
@@ -114,7 +114,7 @@ test("what is on its way counts twice, for log and database, until the database 
     assert.equal(space.hasRoomFor(mib), true, `entry ${index}`);
     space.appended(entry(index, mib));
   }
-  assert.equal(asked.n, 2, "it is looked at again before the next tick of a clock");
+  assert.equal(asked.n, 2, "the disk is polled again before the next timed poll");
   // 50 MiB less twice 21 are below the reserve of 9.4.
   assert.equal(space.hasRoomFor(mib), false);
   assert.deepEqual(changes, [true]);
@@ -126,7 +126,7 @@ test("what is on its way counts twice, for log and database, until the database 
   assert.equal(space.hasRoomFor(mib), true);
 });
 
-test("requests that never come to the log take no room for long", async () => {
+test("requests that never reach the WAL reserve space only briefly", async () => {
   const { space, changes } = rig(1024 * mib);
   for (let i = 0; i < 500; i++) {
     space.hasRoomFor(mib);

@@ -25,7 +25,7 @@ function truncation(start = 0): LogTruncation {
   return new LogTruncation(options, { index: start, confState: confState(1n) });
 }
 
-test("the log is cut once snapshot-count entries have been flushed, and keeps catch-up entries in memory", () => {
+test("truncates once snapshot-count entries are flushed, and keeps the catch-up entries in memory", () => {
   const log = truncation();
   assert.equal(log.next(99, node(), some), null);
   assert.deepEqual(log.next(250, node(), some), {
@@ -37,14 +37,14 @@ test("the log is cut once snapshot-count entries have been flushed, and keeps ca
   assert.equal(log.next(350, node(221), some)?.compactIndex, 320);
 });
 
-test("a log that grows large is cut early, and keeps of the catch-up entries what a quarter of its bytes holds", () => {
+test("truncates a large log early, and keeps only the catch-up entries that fit in a quarter of the byte limit", () => {
   const log = truncation();
   log.appended(1001);
   assert.equal(log.next(100, node(1, 100), some)?.compactIndex, 75);
   assert.equal(log.next(101, node(76, 101), some), null);
 });
 
-test("entries of a newer version than may join leave the log as soon as the store holds them", () => {
+test("a forced truncation removes entries as soon as the store has flushed them", () => {
   const log = truncation();
   log.cutUpTo(12);
   assert.equal(log.next(11, node(), some), null);
@@ -52,7 +52,7 @@ test("entries of a newer version than may join leave the log as soon as the stor
   assert.equal(log.next(40, node(14), some), null);
 });
 
-test("the mark carries the configuration that held at its index, not a later one", () => {
+test("the mark carries the configuration in effect at its index, not a later one", () => {
   const log = truncation();
   log.confChanged(120, confState(1n, 2n));
   log.confChanged(260, confState(1n, 2n, 3n));
@@ -60,7 +60,7 @@ test("the mark carries the configuration that held at its index, not a later one
   assert.deepEqual(log.next(400, node(221), some)?.mark?.confState, confState(1n, 2n, 3n));
 });
 
-test("a lone member's memory keeps no more than a thousand flushed entries, or 2 MiB, between two marks", () => {
+test("between marks, a single member keeps at most 1,000 flushed entries or 2 MiB in memory", () => {
   const log = new LogTruncation(
     { snapshotCount: 5000, catchupEntries: 30, logBytesMax: 100 << 20, receiversBytesMax: 100 << 20 },
     { index: 0, confState: confState(1n) },
@@ -75,10 +75,10 @@ test("a lone member's memory keeps no more than a thousand flushed entries, or 2
   assert.equal(log.next(5000, node(4501), lone)?.compactIndex, 5000);
   assert.equal(log.next(10_000, node(5001), some)?.compactIndex, 9970);
   log.appended(3 << 20);
-  assert.equal(log.next(10_001, node(10_002), lone), null, "nothing is there to be cut");
+  assert.equal(log.next(10_001, node(10_002), lone), null, "there is nothing to compact");
 });
 
-test("the bytes of a lone member's log bring a mark, whatever has left memory", () => {
+test("a single member writes a mark at the byte limit, even if the entries have already left memory", () => {
   const log = truncation();
   log.appended(600);
   log.appended(600);
@@ -93,14 +93,14 @@ test("nothing is compacted twice", () => {
 const one = confState(1n);
 const two = confState(1n, 2n);
 
-test("a snapshot for a follower is the newest flushed state with the configuration at it", () => {
+test("a snapshot for a follower is the newest flushed state, with the configuration at that index", () => {
   const truncation = new LogTruncation(
     { snapshotCount: 100, catchupEntries: 30, logBytesMax: 1000, receiversBytesMax: 5000 },
     { index: 10, confState: one },
   );
   const log = { termOf: (index: number) => (index > 500 ? 0 : 3) };
   assert.equal(truncation.snapshotAt(0, log), null);
-  assert.equal(truncation.snapshotAt(9, log), null, "behind the mark");
+  assert.equal(truncation.snapshotAt(9, log), null, "before the mark");
   assert.equal(truncation.snapshotAt(501, log), null, "not in the log");
   truncation.confChanged(40, two);
   assert.equal(truncation.snapshotAt(39, log)!.confState, one);
@@ -108,7 +108,7 @@ test("a snapshot for a follower is the newest flushed state with the configurati
   assert.deepEqual([index, term, confState], [40, 3, two]);
 });
 
-test("an installed snapshot is where the log begins; configurations that it holds come too late", () => {
+test("the log restarts at an installed snapshot, and earlier configuration changes are ignored", () => {
   const truncation = new LogTruncation(
     { snapshotCount: 100, catchupEntries: 30, logBytesMax: 1000, receiversBytesMax: 5000 },
     { index: 10, confState: one },
@@ -119,7 +119,7 @@ test("an installed snapshot is where the log begins; configurations that it hold
   assert.deepEqual(truncation.next(1100, node(1001), some)!.mark, { index: 1100, term: 11, confState: two });
 });
 
-test("who lacks half of what each cut leaves, by entries or by bytes, is near the end of the log", () => {
+test("a follower is near the end of the log if it lacks at most half of the retained entries and bytes", () => {
   const log = truncation();
   const isNearEnd = (index: number, indexBeforeNewest = node(1, 100).indexBeforeNewest): boolean =>
     log.isNearEnd(index, { lastIndex: 100, indexBeforeNewest });
@@ -128,7 +128,7 @@ test("who lacks half of what each cut leaves, by entries or by bytes, is near th
   assert.deepEqual([isNearEnd(85, ofSmall), isNearEnd(84, ofSmall)], [true, false], "30 entries are kept");
 });
 
-test("while a snapshot is being sent, memory keeps what its receiver needs next, as long as it has room", () => {
+test("keeps the entries that a snapshot's receiver needs next, up to the byte limit", () => {
   const log = truncation();
   log.appended(6000);
   assert.deepEqual(
@@ -140,7 +140,7 @@ test("while a snapshot is being sent, memory keeps what its receiver needs next,
   assert.deepEqual([mark!.index, compactIndex], [700, 200]);
 });
 
-test("what was kept for the receiver of a snapshot leaves memory as it catches up, without another mark", () => {
+test("drops the entries kept for a snapshot's receiver as it catches up, without another mark", () => {
   const log = truncation();
   assert.equal(log.next(400, node(1, 400), receiverAt(150))!.compactIndex, 150);
   assert.deepEqual(log.next(400, node(151, 400), receiverAt(250)), { mark: null, compactIndex: 250 });

@@ -71,7 +71,7 @@ function varint(value: number): Uint8Array {
   return bytes.subarray(0, writeVarint64(BigInt(value), bytes, 0));
 }
 
-test("a put fits as long as the file and what it costs stay below the quota; then the alarm is asked for", () => {
+test("accepts a put while the file size plus its cost is below the quota, and otherwise raises the alarm", () => {
   const rig = new Rig("10000", 9000);
   assert.equal(rig.exceeds(RequestField.Put, put(10_000 - 9000 - overhead - 1)), false);
   assert.deepEqual([rig.raised, rig.lines], [0, []]);
@@ -81,7 +81,7 @@ test("a put fits as long as the file and what it costs stay below the quota; the
   assert.deepEqual(rig.lines, [["message exceeded backend quota; raising alarm", fields]]);
 });
 
-test("a transaction costs its dearer branch, nested ones included; a grant 64 bytes; what frees space nothing", () => {
+test("a transaction costs its larger branch, including nested ones; a lease grant 64 bytes; requests that free space nothing", () => {
   const rig = new Rig("10000", 9000);
   const half = [putOp(244), putOp(243)];
   assert.equal(rig.exceeds(RequestField.Txn, encodeTxnRequest({ success: half, failure: half })), false);
@@ -103,7 +103,7 @@ test("a transaction costs its dearer branch, nested ones included; a grant 64 by
   assert.equal(full.raised, 0);
 });
 
-test("a transaction nested as deep as a parser lets it costs what its innermost put does", () => {
+test("a transaction nested to the parser's limit costs as much as its innermost put", () => {
   let txn = encodeTxnRequest({ success: [putOp(100)] });
   for (let depth = 0; depth < 20_000; depth++) {
     const op = Buffer.concat([Uint8Array.of(0x22), varint(txn.length), txn]);
@@ -113,14 +113,14 @@ test("a transaction nested as deep as a parser lets it costs what its innermost 
   assert.equal(new Rig("10000", 10_000 - overhead - 100).exceeds(RequestField.Txn, txn), true);
 });
 
-test("0 is etcd's 2 GiB, a negative quota none", () => {
+test("a quota of 0 means etcd's default of 2 GiB, and a negative quota means no limit", () => {
   const twoGiB = 2 * 1024 ** 3;
   assert.equal(new Rig("0", twoGiB - overhead - 2).exceeds(RequestField.Put, put(1)), false);
   assert.equal(new Rig("0", twoGiB - overhead - 1).exceeds(RequestField.Put, put(1)), true);
   assert.equal(new Rig("-1", 1e15).exceeds(RequestField.Put, put(1)), false);
 });
 
-test("this member's alarm is not raised while it is on; another member's, or another alarm, is none of it", () => {
+test("does not raise this member's NOSPACE while it is active, but does despite other alarms or members", () => {
   for (const [alarms, raised] of [
     [[{ memberId: 1n, alarm: noSpace }], 0],
     [[{ memberId: 2n, alarm: noSpace }], 1],
@@ -151,7 +151,7 @@ test("this member's alarm is not raised while it is on; another member's, or ano
   assert.deepEqual([...late.failed.keys()], [7]);
 });
 
-test("on a full disk what takes room is refused before the alarm is on, what frees some is not", () => {
+test("on a full disk, rejects requests that need space even before the alarm is active, but not those that free space", () => {
   const rig = new Rig("0", 0);
   assert.equal(rig.exceeds(RequestField.Put, put(1)), false);
   rig.disk.log(true);

@@ -7,7 +7,7 @@ import { LeaseRig, other } from "./lease-rig.test-support.js";
 
 const checkpoint = -1;
 
-test("the leader tells the log of what long leases have left, and a renewal gives the whole time back first", () => {
+test("the leader checkpoints the remaining TTL of long leases, and a renewal first resets the checkpoint", () => {
   const rig = new LeaseRig();
   rig.event(7, 1000);
   rig.event(8, 300);
@@ -31,7 +31,7 @@ test("the leader tells the log of what long leases have left, and a renewal give
   assert.deepEqual(rig.checkpoints, [[7, 700]]);
 });
 
-test("a checkpoint of 0 that was lost is proposed again; a member that leads no longer proposes none", () => {
+test("proposes a lost checkpoint of 0 again, but not after losing leadership", () => {
   const rig = new LeaseRig();
   rig.event(7, 1000, 500);
   assert.equal(rig.keeper.keepAlive(5, 7, 0), false);
@@ -49,7 +49,7 @@ test("a checkpoint of 0 that was lost is proposed again; a member that leads no 
   assert.deepEqual(rig.checkpoints, []);
 });
 
-test("a new leader renews nothing before it knows of the last checkpoint of a former one", () => {
+test("a new leader renews nothing until it has applied the previous leader's last checkpoint", () => {
   const rig = new LeaseRig();
   rig.event(7, 1000);
   rig.keeper.leadershipChanged(false);
@@ -68,7 +68,7 @@ test("a new leader renews nothing before it knows of the last checkpoint of a fo
   assert.deepEqual(answers, [false, true]);
 });
 
-test("a new leader ends no lease and writes no checkpoint before it knows what former ones have written", () => {
+test("a new leader expires no lease and writes no checkpoint until it has applied previous leaders' entries", () => {
   const rig = new LeaseRig();
   rig.event(7, 1000);
   rig.event(8, 5);
@@ -76,7 +76,7 @@ test("a new leader ends no lease and writes no checkpoint before it knows what f
   rig.keeper.leadershipChanged(true);
   rig.pass(310_000);
   assert.deepEqual([rig.proposed, rig.checkpoints], [[], []]);
-  assert.equal(rig.barriers.length, 1, "one question under way");
+  assert.equal(rig.barriers.length, 1, "only one barrier is in flight");
   // Nobody has answered in time: it is asked again.
   rig.barriers.pop()!(new ErrTimeout());
   rig.pass(100);
@@ -87,11 +87,11 @@ test("a new leader ends no lease and writes no checkpoint before it knows what f
   assert.deepEqual(rig.checkpoints, [[7, 691]]);
 });
 
-test("checkpoints that are lost on their way do not keep others from being written", () => {
+test("lost checkpoints do not block later ones", () => {
   const rig = new LeaseRig();
   for (let id = 1; id <= 2500; id++) rig.event(id, 1000);
   rig.pass(300_100);
-  assert.equal(rig.checkpoints.splice(0).length, 1000, "no more before the log tells of them");
+  assert.equal(rig.checkpoints.splice(0).length, 1000, "no more are proposed until these are applied");
   rig.pass(2900);
   assert.equal(rig.checkpoints.length, 0);
   rig.pass(200);
@@ -100,7 +100,7 @@ test("checkpoints that are lost on their way do not keep others from being writt
   assert.equal(rig.checkpoints.splice(0).length, 500);
 });
 
-test("a new leader says how much of a lease is left once it knows what former ones have written", () => {
+test("a new leader reports a lease's remaining TTL only after applying previous leaders' entries", () => {
   const rig = new LeaseRig();
   rig.event(7, 1000, 400);
   rig.keeper.leadershipChanged(false);

@@ -5,7 +5,7 @@ import { JudgedOp } from "../../apply/index.js";
 import { ErrTimeout } from "../../proto/errors/index.js";
 import { LeaseRig, other } from "./lease-rig.test-support.js";
 
-test("an ended lease is revoked through the log, once, and counted when it is gone", () => {
+test("proposes one revoke for an expired lease and counts it once applied", () => {
   const rig = new LeaseRig();
   rig.event(300, 2);
   rig.pass(1900);
@@ -21,7 +21,7 @@ test("an ended lease is revoked through the log, once, and counted when it is go
   assert.deepEqual([rig.keeper.expiredCount, rig.keeper.count], [1, 0]);
 });
 
-test("ten thousand leases that end together are all asked for as fast as apply makes them go", () => {
+test("revokes 10,000 simultaneously expired leases as fast as they are applied, with at most 64 in flight", () => {
   const rig = new LeaseRig();
   for (let id = 1; id <= 10_000; id++) rig.event(id, 2);
   rig.pass(2200);
@@ -34,10 +34,10 @@ test("ten thousand leases that end together are all asked for as fast as apply m
   }
   assert.equal(done, 10_000);
   assert.equal(rig.keeper.count, 0);
-  assert.ok(most <= 64, `${most} on their way`);
+  assert.ok(most <= 64, `${most} revokes in flight`);
 });
 
-test("after a pause, renewals that were waiting come first", () => {
+test("handles pending renewals before expiring leases after a pause", () => {
   const rig = new LeaseRig();
   rig.event(1, 2);
   rig.now += 60_000;
@@ -50,7 +50,7 @@ test("after a pause, renewals that were waiting come first", () => {
   assert.equal(rig.proposed.length, 1);
 });
 
-test("keepalives are answered by apply, in their stream's order", () => {
+test("sends keepalive responses through the apply thread in stream order", () => {
   const rig = new LeaseRig();
   rig.event(1, 20);
   rig.event(2, 20);
@@ -68,7 +68,7 @@ test("keepalives are answered by apply, in their stream's order", () => {
   );
 });
 
-test("without FastLeaseKeepAlive a stream is answered, and ends, once all is applied that was committed", () => {
+test("without FastLeaseKeepAlive, responses and the end of a stream wait for the commit index to be applied", () => {
   const rig = new LeaseRig({ renewsFast: false });
   rig.event(1, 20);
   rig.commit = 17;
@@ -84,7 +84,7 @@ test("without FastLeaseKeepAlive a stream is answered, and ends, once all is app
   );
 });
 
-test("a lease of a former leader's that is applied after a promotion gets the time on top, one of this leader's not", () => {
+test("extends a lease applied after promotion only if a previous leader granted it", () => {
   const rig = new LeaseRig();
   const isEnded = (): boolean => rig.proposed.length > 0;
   rig.keeper.leadershipChanged(false);
@@ -93,7 +93,7 @@ test("a lease of a former leader's that is applied after a promotion gets the ti
   rig.lead();
   rig.event(1, 2);
   rig.pass(2900);
-  assert.equal(isEnded(), false, "the former leader, cut off, may renew it for an election timeout yet");
+  assert.equal(isEnded(), false, "a partitioned previous leader may still renew it for an election timeout");
   rig.pass(200);
   assert.ok(isEnded());
   rig.proposed.length = 0;
@@ -106,7 +106,7 @@ test("a lease of a former leader's that is applied after a promotion gets the ti
   assert.ok(isEnded());
 });
 
-test("a leader that does not know a lease says so once it knows all that was committed before the question", () => {
+test("reports an unknown lease as missing only after a barrier that started after the request", () => {
   const rig = new LeaseRig();
   let again: () => boolean = () => rig.keeper.keepAlive(5, 1, 0);
   const answers: boolean[] = [];
@@ -115,7 +115,7 @@ test("a leader that does not know a lease says so once it knows all that was com
   assert.equal(rig.keeper.keepAlive(5, 1, 0), false);
   assert.equal(rig.keeper.keepAlive(5, 1, 0), false);
   assert.equal(rig.keeper.keepAlive(6, 2, 0), false);
-  assert.equal(rig.barriers.length, 1, "one ReadIndex under way for all that wait");
+  assert.equal(rig.barriers.length, 1, "all waiting requests share one ReadIndex");
   rig.untold = () => rig.event(1, 20);
   rig.barriers[0]!(null);
   assert.deepEqual(answers, [true]);
@@ -132,7 +132,7 @@ test("a leader that does not know a lease says so once it knows all that was com
   assert.equal(rig.barriers.length, 4);
 });
 
-test("a lease's time is asked of apply after a ReadIndex where the leader does not know the lease", () => {
+test("LeaseTimeToLive uses a linearizable read for a lease that the leader does not know", () => {
   const rig = new LeaseRig();
   rig.event(1, 20);
   rig.timeToLive(6, 1, 0, true);
@@ -148,7 +148,7 @@ test("a lease's time is asked of apply after a ReadIndex where the leader does n
   );
 });
 
-test("what apply has told but main has not read counts as known", () => {
+test("polls for unread lease events before treating a lease as unknown", () => {
   const rig = new LeaseRig();
   rig.untold = () => rig.event(3, 20);
   assert.ok(rig.keeper.keepAlive(5, 3, 0));
@@ -158,7 +158,7 @@ test("what apply has told but main has not read counts as known", () => {
   assert.equal(Math.round(rig.calls[1]!.number), 20_000);
 });
 
-test("a new leader has read all that apply told of leases once it knows them", () => {
+test("a new leader reads all pending lease events when its catch-up barrier completes", () => {
   const rig = new LeaseRig();
   rig.event(1, 20);
   rig.keeper.leadershipChanged(true);
@@ -169,7 +169,7 @@ test("a new leader has read all that apply told of leases once it knows them", (
   assert.ok(isRead);
 });
 
-test("a keepalive of a lease about to end waits for that", () => {
+test("a keepalive for a lease that is being revoked waits for the revoke", () => {
   const rig = new LeaseRig();
   rig.event(1, 2);
   rig.pass(2200);
@@ -185,7 +185,7 @@ test("a keepalive of a lease about to end waits for that", () => {
   assert.deepEqual([ended, rig.calls.length], [2, 1]);
 });
 
-test("without leadership nothing ends, and questions wait for a leader, but not for ever", () => {
+test("a non-leader expires no leases, and its calls wait for a leader until they time out", () => {
   const rig = new LeaseRig();
   rig.event(1, 2);
   rig.leads = false;
@@ -212,7 +212,7 @@ test("without leadership nothing ends, and questions wait for a leader, but not 
   assert.equal(rig.proposed.length, 1);
 });
 
-test("where another member leads, it renews and tells a lease's time, and is asked again until it answers", () => {
+test("a follower forwards renewals and TTL requests to the leader, and retries until it responds", () => {
   const rig = new LeaseRig();
   rig.leads = false;
   rig.leader = other;
@@ -250,7 +250,7 @@ test("where another member leads, it renews and tells a lease's time, and is ask
   assert.deepEqual(answers.slice(1), ["late", "here"]);
 });
 
-test("a leader that stood still renews nothing until a quorum has said that it still leads", () => {
+test("a leader that was paused renews nothing until a quorum confirms its leadership", () => {
   const rig = new LeaseRig();
   rig.event(1, 20);
   assert.ok(rig.keeper.keepAlive(5, 1, 0));
@@ -261,13 +261,13 @@ test("a leader that stood still renews nothing until a quorum has said that it s
   rig.onLeasesChanged = () => again++;
   assert.equal(rig.keeper.keepAlive(5, 1, 0), false);
   assert.equal(rig.keeper.keepAlive(5, 1, 0), false);
-  assert.equal(rig.confirmations.length, 1, "one question for all that wait");
+  assert.equal(rig.confirmations.length, 1, "all waiting renewals share one confirmation");
   rig.confirmations[0]!(true);
   assert.equal(again, 1);
   assert.ok(rig.keeper.keepAlive(5, 1, 0));
 });
 
-test("a leader that is cut off renews for half an election timeout after its last question that was answered", () => {
+test("a partitioned leader renews for half an election timeout after requesting its last successful confirmation", () => {
   const rig = new LeaseRig();
   rig.event(1, 20);
   const renews = (): boolean => rig.keeper.keepAlive(5, 1, 0);
@@ -282,7 +282,7 @@ test("a leader that is cut off renews for half an election timeout after its las
   assert.ok(renews());
   rig.pass(100);
   assert.equal(renews(), false);
-  assert.equal(rig.confirmations.length, 3, "asked before it was needed, once");
+  assert.equal(rig.confirmations.length, 3, "requested once, ahead of need");
   // Nobody has answered in time: asked again, as the renewal still waits.
   let again = 0;
   rig.onLeasesChanged = () => {

@@ -6,7 +6,7 @@ import { LeaseRig } from "./lease-rig.test-support.js";
 
 const ask = { topic: "renewLease", id: 0x1_0000_0005n } as const;
 
-test("the leader renews a lease and tells its TTL, and of one that is not there once that is certain", () => {
+test("the leader returns a renewed lease's TTL, and reports a missing lease only once that is confirmed", () => {
   const rig = new LeaseRig();
   const answers: unknown[] = [];
   rig.event(5, 20);
@@ -14,12 +14,12 @@ test("the leader renews a lease and tells its TTL, and of one that is not there 
   assert.deepEqual(answers.splice(0), [{ value: 20 }]);
   assert.equal(rig.keeper.renewedCount, 1);
   rig.peers.renew(ask, (answer) => answers.push(answer));
-  assert.equal(answers.length, 0, "a former leader may have granted it");
+  assert.equal(answers.length, 0, "a previous leader may have granted it");
   rig.barriers.pop()!(null);
   assert.deepEqual(answers, [{ value: null }]);
 });
 
-test("a renewal waits for a revoke that is on its way; who leads no longer has no answer", () => {
+test("a renewal waits for an in-flight revoke, and gets null once leadership is lost", () => {
   const rig = new LeaseRig();
   const answers: unknown[] = [];
   rig.event(5, 2);
@@ -37,7 +37,7 @@ test("a renewal waits for a revoke that is on its way; who leads no longer has n
   assert.deepEqual(answers, [null]);
 });
 
-test("a lease's time is told by the leader's clock, its keys by apply once that is as far as the log", () => {
+test("returns the TTL from the leader's clock, and the keys from the apply thread at the commit index", () => {
   const rig = new LeaseRig();
   const answers: unknown[] = [];
   rig.event(5, 20);

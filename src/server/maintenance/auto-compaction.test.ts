@@ -62,7 +62,7 @@ class Rig {
 }
 
 // Of eleven notes the oldest is taken before the newest is made: after the first time it is 11 tenths of an hour old.
-test("periodic, an hour: nothing in the first hour, then each hour to what was an hour ago", () => {
+test("periodic, 1h retention: compacts hourly to the revision of an hour ago, starting after the first hour", () => {
   const rig = new Rig({ mode: "periodic", retention: hour });
   rig.pass(hour - 1000);
   assert.deepEqual(rig.proposed, []);
@@ -74,7 +74,7 @@ test("periodic, an hour: nothing in the first hour, then each hour to what was a
   );
 });
 
-test("periodic, a day: after the first day each hour to what was a day ago", () => {
+test("periodic, 24h retention: compacts hourly to the revision of a day ago, starting after the first day", () => {
   const rig = new Rig({ mode: "periodic", retention: 24 * hour });
   rig.pass(26 * hour + minute);
   assert.deepEqual(rig.times, [24 * hour, 25 * hour, 26 * hour]);
@@ -84,13 +84,13 @@ test("periodic, a day: after the first day each hour to what was a day ago", () 
   );
 });
 
-test("periodic, five minutes: each five minutes", () => {
+test("periodic, 5m retention: compacts every five minutes", () => {
   const rig = new Rig({ mode: "periodic", retention: 5 * minute });
   rig.pass(15 * minute);
   assert.deepEqual(rig.times, [5 * minute, 10 * minute, 15 * minute]);
 });
 
-test("nothing is compacted to where it was, nor by a follower", () => {
+test("does not compact on a follower, or twice to the same revision", () => {
   const rig = new Rig({ mode: "periodic", retention: 5 * minute });
   rig.isLeader = false;
   rig.pass(10 * minute);
@@ -107,7 +107,7 @@ test("nothing is compacted to where it was, nor by a follower", () => {
   assert.equal(still.proposed.length, 1);
 });
 
-test("what fails is tried again at the next note", () => {
+test("retries a failed compaction at the next sampling time", () => {
   const rig = new Rig({ mode: "periodic", retention: 5 * minute });
   rig.refusal = new ErrTooManyRequests();
   rig.pass(5 * minute);
@@ -123,7 +123,7 @@ test("what fails is tried again at the next note", () => {
   assert.equal(rig.lines.at(-1), "completed auto periodic compaction");
 });
 
-test("revision: each five minutes to so many below the present", () => {
+test("revision mode: compacts every five minutes to the current revision minus the retention", () => {
   const rig = new Rig({ mode: "revision", retention: 500 });
   rig.pass(15 * minute);
   // At five minutes there are fewer revisions than are kept.
@@ -133,7 +133,7 @@ test("revision: each five minutes to so many below the present", () => {
   ]);
 });
 
-test("lines are etcd's, with its fields", () => {
+test("logs the same messages and fields as etcd", () => {
   const rig = new Rig({ mode: "periodic", retention: 90 * minute });
   rig.pass(90 * minute);
   const of = { revision: 1, "compact-period": "1h30m0s" };
@@ -166,7 +166,7 @@ test("lines are etcd's, with its fields", () => {
   ]);
 });
 
-test("a corrupt cluster is not asked: it refuses, and its reason is told", () => {
+test("logs a failure instead of proposing while the cluster is corrupt", () => {
   const rig = new Rig({ mode: "periodic", retention: 5 * minute });
   rig.isCorrupt = true;
   rig.pass(5 * minute);
@@ -181,7 +181,7 @@ test("a corrupt cluster is not asked: it refuses, and its reason is told", () =>
   assert.deepEqual(rig.times, [5 * minute + 30_000]);
 });
 
-test("what another has compacted past is complete, and not asked for again", () => {
+test("completes without proposing if the revision is already compacted", () => {
   const rig = new Rig({ mode: "revision", retention: 100 });
   rig.compactRevision = 250;
   rig.pass(5 * minute);

@@ -16,12 +16,12 @@ function heard(...events: readonly DefragmentEvent[]): string[] {
   return list;
 }
 
-test("a call is answered when everybody knows that its defragmentation has ended", () => {
+test("responds only after listeners have been notified that the defragmentation ended", () => {
   const list = heard({ type: "defragmenting" }, { type: "defragmented", callId: 7, failure: null });
   assert.deepEqual(list, ["active", "idle", "answer 7, 0 bytes", "flush"]);
 });
 
-test("one that fails has ended, too, and the next one begins", () => {
+test("reports a failed defragmentation as ended, and handles the next one", () => {
   const list = heard(
     { type: "defragmenting" },
     { type: "defragmented", callId: 7, failure: "no space" },

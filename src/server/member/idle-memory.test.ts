@@ -29,32 +29,32 @@ function when(what: string, all: readonly string[]): number[] {
   return all.flatMap((found, second) => (found === what ? [second] : []));
 }
 
-test("memory is collected and given back once after a start and after each time of work", () => {
+test("collects and releases memory after startup and after each busy period", () => {
   const calm = Array.from({ length: 20 }, () => 0.05);
   const all = done([1.5, 0.2, ...calm, 0.3, 1, 0.01, ...calm]);
   assert.deepEqual(when("collectrelease", all), [2, 24]);
   assert.deepEqual(when("release", all), [3, 15, 25, 37]);
 });
 
-test("who works a little now and then is not held by collections again and again", () => {
+test("limits the rate of collections under an intermittent load", () => {
   const all = done(Array.from({ length: 61 }, (_, second) => (second % 3 === 1 ? 0.2 : 0)));
   assert.deepEqual(when("collectrelease", all), [0, 15, 30, 45, 60]);
 });
 
-test("it is at once when the start is over by the first look", () => {
+test("collects at the first tick if startup has already finished", () => {
   assert.deepEqual(done([0, 0, 0]), ["collectrelease", "release", ""]);
 });
 
-test("a collection is no work after which another one would follow", () => {
+test("does not count a collection's own CPU time as load", () => {
   assert.deepEqual(done([0, 0.2, 0, 0]), ["collectrelease", "release", "", ""]);
 });
 
-test("after work that begins right after a collection there is another one", () => {
+test("collects again after a busy period that starts right after a collection", () => {
   const all = done([0, 1, 1, ...Array.from({ length: 20 }, () => 0)]);
   assert.deepEqual([when("collectrelease", all), when("release", all)[1]], [[0, 15], 16]);
 });
 
-test("memory is given back once more when nothing was done for some time after it, and not again", () => {
+test("releases memory one final time after staying idle", () => {
   const calm = Array.from({ length: 60 }, () => 0);
   const lastOf = (shares: readonly number[]): number => done(shares).lastIndexOf("release");
   assert.equal(lastOf(calm), 13);
@@ -62,7 +62,7 @@ test("memory is given back once more when nothing was done for some time after i
   assert.equal(done([...calm, ...calm]).filter((what) => what === "release").length, 2);
 });
 
-test("memory is given back about once a minute while work goes on", () => {
+test("releases memory about once a minute under continuous load", () => {
   const counts = done(Array.from({ length: 181 }, () => 1));
   assert.deepEqual(when("release", counts), [58, 118, 178]);
   assert.ok(counts.every((what) => what !== "collectrelease"));

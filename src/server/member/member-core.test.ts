@@ -74,7 +74,7 @@ async function alone(flags: readonly string[] = []): Promise<Rig> {
   return rig;
 }
 
-test("more than 5,000 entries that are committed and not applied are too many requests", async () => {
+test("rejects requests while more than 5,000 committed entries are unapplied", async () => {
   const rig = await alone();
   for (let callId = 1; callId <= 5001; callId++) {
     assert.equal(rig.core.requests.propose(putField, put, 0, put.length, callId, anonymous), null);
@@ -87,7 +87,7 @@ test("more than 5,000 entries that are committed and not applied are too many re
   assert.equal(rig.propose(6001), null);
 });
 
-test("--feature-gates=PriorityRequest=true: leases may be revoked when other requests are too many", async () => {
+test("--feature-gates=PriorityRequest=true: accepts lease revokes while other requests are rejected", async () => {
   const refusalOf = async (flags: readonly string[]): Promise<(string | undefined)[]> => {
     const rig = await alone(flags);
     for (let callId = 1; callId <= 5001; callId++)
@@ -104,7 +104,7 @@ test("--feature-gates=PriorityRequest=true: leases may be revoked when other req
   assert.deepEqual(await refusalOf(["--feature-gates=PriorityRequest=true"]), [tooMany, undefined]);
 });
 
-test("--initial-election-tick-advance: a member that is connected to others gives a leader two heartbeats", (t) => {
+test("--initial-election-tick-advance: fast-forwards the election timer to two ticks once peers are connected", (t) => {
   t.mock.timers.enable({ apis: ["setInterval"] });
   const ticksUntilVote = (flags: readonly string[]): number => {
     const rig = new Rig(3, flags);
@@ -125,7 +125,7 @@ test("--initial-election-tick-advance: a member that is connected to others give
   assert.equal(ticksUntilVote([]), usual - 8);
 });
 
-test("what waits for a slow disk is bounded: calls are not taken any more, and are again when it goes on", async () => {
+test("blocks calls when too much is waiting for a slow disk, and unblocks when the disk catches up", async () => {
   const rig = await alone();
   rig.isDiskQuick = false;
   const large = new Uint8Array(1 << 20);
@@ -135,7 +135,7 @@ test("what waits for a slow disk is bounded: calls are not taken any more, and a
   assert.equal(rig.core.requests.blocked, false);
 });
 
-test("a follower that catches up takes calls meanwhile", () => {
+test("a follower accepts calls while it catches up", () => {
   const rig = new Rig(3);
   rig.isDiskQuick = false;
   const data = new Uint8Array(65 << 20);
@@ -145,7 +145,7 @@ test("a follower that catches up takes calls meanwhile", () => {
   assert.equal(rig.core.requests.blocked, false);
 });
 
-test("a leader drops what others pass on to it when its apply stands still, and says so to its own clients", async () => {
+test("a leader whose apply thread has stalled drops proposals and rejects its own clients' requests", async () => {
   const rig = await alone();
   const large = new Uint8Array(1 << 20);
   let refused = 0;
@@ -153,7 +153,7 @@ test("a leader drops what others pass on to it when its apply stands still, and 
     rig.propose(callId, large);
     if (rig.failed.get(callId)?.message === "etcdserver: too many requests") refused++;
   }
-  assert.ok(refused > 30 && refused < 60, `${refused} refused`);
+  assert.ok(refused > 30 && refused < 60, `${refused} rejected`);
   await turn();
   rig.applied();
   await turn();
@@ -162,7 +162,7 @@ test("a leader drops what others pass on to it when its apply stands still, and 
   assert.equal(rig.failed.get(1000), undefined);
 });
 
-test("who hears no leader stands after --election-timeout, up to twice that, in ticks of --heartbeat-interval (§5.2)", () => {
+test("campaigns after one to two times --election-timeout without a leader, in ticks of --heartbeat-interval (§5.2)", () => {
   for (const [flags, ticksMin] of [
     [[], 10],
     [["--heartbeat-interval=50", "--election-timeout=1500"], 30],
@@ -178,7 +178,7 @@ test("who hears no leader stands after --election-timeout, up to twice that, in 
   }
 });
 
-test("without a leader, proposals and reads are held within a bound, then refused, and given up by etcd's limit of a request", () => {
+test("without a leader, holds proposals and reads up to a limit, rejects further ones, and times them out as etcd does", () => {
   const rig = new Rig(3);
   const large = new Uint8Array(1 << 20);
   rig.propose(7);
@@ -195,7 +195,7 @@ test("without a leader, proposals and reads are held within a bound, then refuse
   requests.readLinearizable(record, 0, record.length);
   assert.equal(rig.failed.get(9)?.message, "etcdserver: too many requests");
   rig.failed.clear();
-  assert.equal(requests.blocked, false, "what needs no leader is answered");
+  assert.equal(requests.blocked, false, "calls that need no leader are still served");
   rig.now += 6999;
   rig.core.tick();
   assert.equal(rig.failed.size, 0);
@@ -206,7 +206,7 @@ test("without a leader, proposals and reads are held within a bound, then refuse
   assert.equal(rig.propose(165), null);
 });
 
-test("what is held goes to the leader that comes, and its entries answer who waits", async () => {
+test("forwards held proposals to a new leader and matches the committed entries to their callers", async () => {
   const rig = new Rig(3);
   rig.propose(7);
   rig.receive({ type: MessageType.Heartbeat, commit: 0 });
@@ -218,7 +218,7 @@ test("what is held goes to the leader that comes, and its entries answer who wai
   assert.deepEqual(rig.handed.at(-1)!.callIds, [7]);
 });
 
-test("what a leader took along when its process ended is given up once the next one's entries show it", async () => {
+test("fails proposals lost with an exited leader once the next leader commits an entry", async () => {
   for (const hasEnded of [true, false]) {
     const rig = new Rig(3);
     rig.receive({ type: MessageType.Heartbeat, commit: 3 });
@@ -243,7 +243,7 @@ test("what a leader took along when its process ended is given up once the next 
   }
 });
 
-test("a leader that was deposed gives up what its successor does not have", async () => {
+test("a deposed leader fails the proposals that its successor does not have", async () => {
   const rig = new Rig(3);
   rig.core.raft.node.campaign();
   rig.core.raft.pump();
@@ -258,13 +258,13 @@ test("a leader that was deposed gives up what its successor does not have", asyn
   const entries = [EntryBatch.single({ term: 3, index: 4, type: EntryType.Normal, data: new Uint8Array() })];
   rig.receive({ type: MessageType.App, from: 3n, term: 3, index: 3, logTerm: 1, entries, commit: 3 });
   await turn();
-  assert.equal(rig.failed.size, 0, "nothing is known yet");
+  assert.equal(rig.failed.size, 0, "the outcome is not known yet");
   rig.receive({ type: MessageType.Heartbeat, from: 3n, term: 3, commit: 4 });
   await turn();
   assert.equal(rig.failed.get(7)?.message, "etcdserver: request timed out, possibly due to previous leader failure");
 });
 
-test("a read that came before there was a leader is asked of it as soon as there is one", () => {
+test("sends the ReadIndex for a waiting read as soon as a leader is known", () => {
   const rig = new Rig(3);
   const read = new JudgedCallWriter();
   read.appendCall(8, JudgedOp.Head, 0, 0, 0, 0);
@@ -277,7 +277,7 @@ test("a read that came before there was a leader is asked of it as soon as there
   );
 });
 
-test("--strict-reconfig-check: a member is not added to a cluster that is not healthy, unless that is turned off", () => {
+test("--strict-reconfig-check: rejects adding a member to an unhealthy cluster, unless disabled", () => {
   for (const [flags, refusal] of [
     [[], "etcdserver: unhealthy cluster"],
     [["--strict-reconfig-check=false"], undefined],
@@ -289,7 +289,7 @@ test("--strict-reconfig-check: a member is not added to a cluster that is not he
   }
 });
 
-test("entries that a new leader replaces do not count as under way for ever", async () => {
+test("entries overwritten by a new leader stop counting as unapplied bytes", async () => {
   const rig = new Rig(3);
   const data = new Uint8Array(8 << 20);
   for (let term = 2; term < 12; term++) {
@@ -300,7 +300,7 @@ test("entries that a new leader replaces do not count as under way for ever", as
   assert.equal(rig.core.requests.blocked, false);
 });
 
-test("proposals that come while leadership is handed over go to whoever leads next", async () => {
+test("passes proposals received during a leadership transfer to the next leader", async () => {
   const lead = async (): Promise<Rig> => {
     const rig = new Rig(3);
     rig.core.raft.node.campaign();
@@ -333,10 +333,10 @@ test("proposals that come while leadership is handed over go to whoever leads ne
     for (const from of [2n, 3n]) stayed.receive({ type: MessageType.HeartbeatResp, from });
     stayed.core.tick();
   }
-  assert.equal(stayed.core.raft.lastIndex, lastIndex + 1, "the transfer was given up");
+  assert.equal(stayed.core.raft.lastIndex, lastIndex + 1, "the transfer was aborted");
 });
 
-test("a follower whose disk hangs gathers nothing, whatever its leader says", () => {
+test("a follower with a hung disk accumulates no work from heartbeats and empty appends", () => {
   const rig = new Rig(3);
   rig.isDiskQuick = false;
   rig.receive({ type: MessageType.Heartbeat, commit: 0 });
@@ -353,7 +353,7 @@ test("a follower whose disk hangs gathers nothing, whatever its leader says", ()
   assert.equal(responses(), 1);
 });
 
-test("a follower whose disk stands still does not stand for election, and does once it goes on", () => {
+test("a follower does not campaign while its disk is stalled, and does once it recovers", () => {
   const rig = new Rig(3);
   rig.isDiskQuick = false;
   const entries = [EntryBatch.single({ term: 2, index: 4, type: EntryType.Normal, data: new Uint8Array(1) })];
@@ -370,7 +370,7 @@ test("a follower whose disk stands still does not stand for election, and does o
   assert.equal(stands(), true);
 });
 
-test("a member whose log has lost what it acknowledged ends, with etcd's words", () => {
+test("exits with etcd's message if acknowledged entries are missing from the WAL", () => {
   const rig = new Rig(3);
   assert.equal(rig.receive({ type: MessageType.Heartbeat, commit: 3 }), "ok");
   assert.deepEqual(rig.fatals, []);
@@ -387,7 +387,7 @@ function committed(rig: Rig): InternalRaftRequest[] {
   );
 }
 
-test("NOSPACE: what apply finds over the quota becomes this member's alarm, by way of the log", async () => {
+test("NOSPACE: proposes an alarm for this member when the apply thread reports that the quota is exceeded", async () => {
   const rig = await alone();
   rig.core.onApplyEvent({ type: "noSpace", callId: 7 });
   await turn();
@@ -396,13 +396,13 @@ test("NOSPACE: what apply finds over the quota becomes this member's alarm, by w
     alarms.map(({ action, memberID, alarm }) => [action, memberID, alarm]),
     [[1, 1n, 1]],
   );
-  assert.equal(rig.failed.get(7), undefined, "whoever hears of it finds the alarm on");
+  assert.equal(rig.failed.get(7), undefined, "the call must not fail before the alarm is active");
   rig.core.onApplyEvent({ type: "alarms", index: 9, alarms: [{ memberId: 1n, alarm: 1 }] });
   assert.deepEqual(rig.core.space.alarms, [{ memberId: 1n, alarm: 1 }]);
   assert.equal(rig.failed.get(7)?.message, "etcdserver: mvcc: database space exceeded");
 });
 
-test("auto-compaction: who leads proposes through the log what the options ask for", async () => {
+test("auto-compaction: the leader proposes compactions as configured", async () => {
   for (const [flags, revisions] of [
     [["--auto-compaction-mode=periodic", "--auto-compaction-retention=5m"], [10]],
     [["--auto-compaction-mode=revision", "--auto-compaction-retention=4"], [96]],
@@ -425,7 +425,7 @@ test("auto-compaction: who leads proposes through the log what the options ask f
   }
 });
 
-test("auto-compaction of a corrupt cluster: it is not asked", async () => {
+test("auto-compaction: proposes nothing while the cluster is corrupt", async () => {
   const rig = await alone(["--auto-compaction-mode=revision", "--auto-compaction-retention=4"]);
   rig.core.onApplyEvent({ type: "alarms", index: 9, alarms: [{ memberId: 2n, alarm: 2 }] });
   Object.assign(rig.progress, { revision: 100 });
@@ -440,7 +440,7 @@ test("auto-compaction of a corrupt cluster: it is not asked", async () => {
   );
 });
 
-test("calls over the quota are refused when the alarm is on, or when their time is over", async () => {
+test("rejects calls over the quota once the alarm is active or they time out", async () => {
   const rig = await alone(["--quota-backend-bytes=10000"]);
   rig.core.space.refuse(5);
   rig.core.tick();
@@ -451,13 +451,13 @@ test("calls over the quota are refused when the alarm is on, or when their time 
   rig.core.tick();
   assert.deepEqual([...rig.failed.keys()], [5], "5 s and two election timeouts");
   rig.core.onApplyEvent({ type: "alarms", index: 9, alarms: [{ memberId: 2n, alarm: 1 }] });
-  assert.deepEqual([...rig.failed.keys()], [5], "another member's");
+  assert.deepEqual([...rig.failed.keys()], [5], "the alarm belongs to another member");
   rig.core.onApplyEvent({ type: "alarms", index: 10, alarms: [{ memberId: 1n, alarm: 1 }] });
   rig.core.space.refuse(8);
   assert.deepEqual([...rig.failed.keys()], [5, 6, 8]);
 });
 
-test("a start hands apply only what comes behind the state it has, however much longer the log is", async () => {
+test("at startup, applies only the committed entries after the consistent index", async () => {
   const rig = new MemberRig(1);
   const data = new Uint8Array(8);
   for (let index = 2; index <= 9; index++)
@@ -472,7 +472,7 @@ test("a start hands apply only what comes behind the state it has, however much 
   assert.deepEqual(indexes, [6, 7, 8], "9 is not known to be committed");
 });
 
-test("a member is ready once its own proposal is applied, not by one of a former run that its log still has", async () => {
+test("becomes ready when its own publish proposal is applied, not on one replayed from a previous run", async () => {
   const { core, surroundings } = await alone();
   const isReady = (): Promise<boolean> =>
     Promise.race([core.ready.then(() => true), new Promise<boolean>((resolve) => setImmediate(resolve, false))]);
@@ -485,7 +485,7 @@ test("a member is ready once its own proposal is applied, not by one of a former
   assert.equal(await isReady(), true);
 });
 
-test("a learner that is promoted tells its surroundings, which see its vote then", () => {
+test("calls stateChanged after a promoted learner has become a voter", () => {
   const rig = new MemberRig(2);
   const { ready } = rig.state;
   const members = ready.members.map((member) => ({ ...member, isLearner: member.id === 1n }));

@@ -46,14 +46,14 @@ export class MemberRig {
       wal: options.wal ?? {
         append: (work) => this.appended(work),
         appendSnapshotMark: () => {},
-        appendInstall: () => assert.fail("nobody sends a snapshot"),
+        appendInstall: () => assert.fail("unexpected snapshot"),
         release: () => {},
       },
       apply: {
         blocked: false,
         progress: this.progress,
         entries: (batch, callIds) => void this.handed.push({ batch, callIds: [...callIds] }),
-        install: () => assert.fail("nobody sends a snapshot"),
+        install: () => assert.fail("unexpected snapshot"),
         caller: () => {},
         calls: (header, _records, length) => void this.reads.push({ header, length }),
       },
@@ -62,8 +62,8 @@ export class MemberRig {
       }),
       snapshots: {
         open: (_message, done) => done(new Error("there is no store")),
-        keep: () => assert.fail("nobody sends a snapshot"),
-        drop: () => assert.fail("nobody sends a snapshot"),
+        keep: () => assert.fail("unexpected snapshot"),
+        drop: () => assert.fail("unexpected snapshot"),
       },
       replies: { error: (callId, error) => void this.failed.set(callId, error), flush: () => {} },
       logger: silentLogger,

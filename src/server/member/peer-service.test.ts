@@ -8,7 +8,7 @@ import { PeerService } from "./peer-service.js";
 
 async function* noBytes(): AsyncGenerator<Uint8Array, void> {}
 
-test("the file of a snapshot that comes twice stays until the store holds it, and no longer", async () => {
+test("keeps the file of a snapshot received twice only until it is installed", async () => {
   const wal = { append: () => {}, appendSnapshotMark: () => {}, appendInstall: () => {}, release: () => {} };
   const rig = new MemberRig(3, { wal });
   const core = new MemberCore(rig.surroundings, rig.state);
@@ -18,7 +18,7 @@ test("the file of a snapshot that comes twice stays until the store holds it, an
     core,
     identity: rig.surroundings.identity,
     snapshots: {
-      open: () => assert.fail("nobody asks for one"),
+      open: () => assert.fail("unexpected snapshot request"),
       keep: () => Promise.resolve(),
       drop: (index) => Promise.resolve(void dropped.push(index)),
     },

@@ -10,7 +10,7 @@ function batchOf(firstIndex: number, sizes: readonly number[]): EntryBatch {
   return new EntryBatch({ term: 1, firstIndex, types: new Uint8Array(sizes.length), ends, bytes: new Uint8Array(end) });
 }
 
-test("bytes under way are those of the entries that are in the log and not with apply", () => {
+test("counts the bytes of entries that are in the Raft log but not yet passed to the apply thread", () => {
   const prng = new SeededPrng(11);
   const underWay = new EntriesUnderWay();
   /** Bytes of each entry, by index; those up to `handed` are with apply. */

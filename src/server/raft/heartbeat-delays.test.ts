@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { silentLogger, type Logger } from "../../platform/base/index.js";
 import { HeartbeatDelays } from "./heartbeat-delays.js";
 
-test("a leader's heartbeats are late after two intervals, and count for each follower", () => {
+test("counts a heartbeat as late after two intervals, once per follower", () => {
   const lines: Readonly<Record<string, unknown>>[] = [];
   const logger: Logger = { ...silentLogger, warn: (_message, fields = {}) => void lines.push(fields) };
   const delays = new HeartbeatDelays(100, logger);
@@ -12,7 +12,7 @@ test("a leader's heartbeats are late after two intervals, and count for each fol
   delays.sent(200, followers);
   delays.sent(1000, null);
   delays.sent(5000, followers);
-  assert.equal(delays.count, 0, "it led only then, or was in time");
+  assert.equal(delays.count, 0, "each heartbeat was on time or the first of a leadership");
   delays.sent(5201.5, followers);
   assert.equal(delays.count, 2);
   assert.deepEqual(lines[0], {

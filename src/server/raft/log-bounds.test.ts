@@ -91,7 +91,7 @@ class Leader extends MemberRig {
   acknowledge(from: bigint): void {
     const { node } = this.loop;
     for (let n = 0; ; n++) {
-      assert.ok(n < 1000, "appends without end");
+      assert.ok(n < 1000, "appends never stop");
       const appends = this.sent.filter(({ type, to }) => type === MessageType.App && to === from);
       this.sent.splice(0, Infinity, ...this.sent.filter((m) => !appends.includes(m)));
       if (appends.length === 0) return;
@@ -154,10 +154,10 @@ const followers: readonly [string, (leader: Leader, round: number) => void][] = 
       if (round % 40 === 39) leader.acknowledge(3n);
     },
   ],
-  ["are there, but for one that is gone", (leader) => leader.acknowledge(2n)],
+  ["keep up, except for one that is down", (leader) => leader.acknowledge(2n)],
 ];
 for (const [how, answer] of followers) {
-  test(`the log stays within its bounds while the followers ${how}`, async (t) => {
+  test(`the Raft log and WAL stay bounded while the followers ${how}`, async (t) => {
     const leader = await Leader.start(t);
     let entries = 0;
     for (let round = 0; round < rounds; round++) {
@@ -172,7 +172,7 @@ for (const [how, answer] of followers) {
     assert.ok(node.commitIndex > rounds * batchEntries);
     assert.equal(node.appliedIndex, node.commitIndex);
     assert.ok(entries <= entriesMax, `${entries} entries in memory, more than ${entriesMax}`);
-    assert.ok(entries > snapshotCount, "it is not cut at each turn");
-    assert.ok(bytesMax * 10 < rounds * batchEntries * entryBytes, "ten times as much was written");
+    assert.ok(entries > snapshotCount, "the Raft log is not truncated in every round");
+    assert.ok(bytesMax * 10 < rounds * batchEntries * entryBytes, "the test wrote at least ten times the bound");
   });
 }

@@ -6,7 +6,7 @@ import { Outstanding } from "./outstanding.js";
 const acknowledgement = (index: number): ReturnType<typeof message> =>
   message({ type: MessageType.AppResp, to: 2n, from: 1n, term: 3, index });
 
-test("responses are delivered once, in the order of the work, when that is done", () => {
+test("delivers each response once, in order, when its work completes", () => {
   const work = new Outstanding();
   assert.equal(work.oldestMs, null);
   work.holdUntil(1, [acknowledgement(10)], 5);
@@ -25,7 +25,7 @@ test("responses are delivered once, in the order of the work, when that is done"
   assert.deepEqual(told, [10, 11, 12, 13, 14]);
 });
 
-test("what waits for a disk that hangs is kept once, however often it is said", () => {
+test("does not accumulate duplicate responses while a disk hangs", () => {
   const work = new Outstanding();
   work.holdUntil(1, [acknowledgement(10)], 0);
   for (let i = 0; i < 1000; i++)

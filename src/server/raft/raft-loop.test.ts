@@ -77,10 +77,10 @@ function rig(isQuick = false) {
         entries: (batch, callIds, _term, startMs) => void applied.push({ batch, callIds: [...callIds], startMs }),
         install: (index) => void installed.push(index),
       },
-      snapshots: { send: () => assert.fail("nobody to send to"), neededIndex: () => Infinity, logCut: () => {} },
+      snapshots: { send: () => assert.fail("unexpected snapshot"), neededIndex: () => Infinity, logCut: () => {} },
       network: {
         send: (messages) => {
-          assert.ok(isQuick || messages.every(({ to }) => to === other), "nobody to send to");
+          assert.ok(isQuick || messages.every(({ to }) => to === other), "unexpected recipient");
           sent.push(...messages);
         },
       },
@@ -144,7 +144,7 @@ function lead(isQuick = false): ReturnType<typeof rig> {
   return member;
 }
 
-test("an entry reaches apply only once it is durable, with those who wait for it", () => {
+test("passes an entry and its call ID to the apply thread only once it is durable", () => {
   const member = lead();
   const before = member.applied.length;
   member.propose(11, 0, 12);
@@ -154,7 +154,7 @@ test("an entry reaches apply only once it is durable, with those who wait for it
   assert.equal(member.applied[before]!.startMs, proposedMs);
 });
 
-test("who leads, and a write of the log that takes over a second, are told of in etcd's words", () => {
+test("logs leader changes and WAL writes slower than a second with etcd's messages", () => {
   const member = lead();
   assert.deepEqual(member.lines, ["raft.node: 77 elected leader 77 at term 2 {}"]);
   member.propose(11);
@@ -180,7 +180,7 @@ test("proposals of several wake-ups wait for one sync and are applied in order",
   );
 });
 
-test("a request alone may be written at once, and is applied when that returns; several go to the log's thread", () => {
+test("writes a single request synchronously, and batches of several on the WAL thread", () => {
   const member = lead(true);
   const before = member.applied.length;
   const written = member.here.length;
@@ -199,7 +199,7 @@ test("a request alone may be written at once, and is applied when that returns; 
   assert.ok(member.loop.allDurable);
 });
 
-test("with a learner beside it, a leader never waits for its disk", () => {
+test("a leader with a learner never writes the WAL synchronously", () => {
   const member = lead(true);
   member.node.applyConfChange({ transition: 0, changes: [{ type: 3, nodeId: 0x88n }] }, member.node.lastIndex);
   const written = member.here.length;
@@ -207,7 +207,7 @@ test("with a learner beside it, a leader never waits for its disk", () => {
   assert.equal(member.here.length, written);
 });
 
-test("a commit index alone costs no append; the next one takes it along", () => {
+test("defers writing the commit index until the next append", () => {
   const member = lead();
   const before = member.appends.length;
   member.propose(1);
@@ -240,7 +240,7 @@ test("the leader's vote and term are durable before it leads (figure 2)", () => 
   assert.equal(member.node.lead, self);
 });
 
-test("a change of membership may follow another once that is in force, though entries behind it are not applied", () => {
+test("accepts a conf change once the previous one is applied, even if later entries are not", () => {
   const member = lead();
   const change = (): number => {
     const data = encodeRaftConfChange({ id: 1n, type: 1, nodeId: other });
@@ -256,13 +256,13 @@ test("a change of membership may follow another once that is in force, though en
   member.loop.confChangeApplied(index, (node) =>
     node.applyConfChange({ transition: 0, changes: [{ type: 1, nodeId: none }] }, index),
   );
-  assert.ok(member.node.appliedIndex < index, "the two puts have come with it");
+  assert.ok(member.node.appliedIndex < index, "the two puts are in the same unfinished apply batch");
   assert.equal(member.node.hasPendingConfChange, false);
   const next = change();
   assert.equal(member.appends.at(-1)!.batches.at(-1)!.typeOf(next), EntryType.ConfChange);
 });
 
-test("the log is cut behind what the backend has flushed; without others memory keeps none of it", () => {
+test("truncates the Raft log up to the flushed index, and retains no catch-up entries without peers", () => {
   const member = lead();
   for (let i = 0; i < 20; i++) {
     member.propose(1);
@@ -279,7 +279,7 @@ test("the log is cut behind what the backend has flushed; without others memory 
   assert.equal(member.node.firstIndex, 16);
 });
 
-test("the log is not cut within a batch that apply has not ended, though its beginning is flushed", () => {
+test("does not truncate the Raft log within a partly applied batch, even if its start is flushed", () => {
   const member = lead();
   member.propose(...new Array<number>(30).fill(0));
   member.sync();
@@ -294,7 +294,7 @@ test("the log is not cut within a batch that apply has not ended, though its beg
   );
 });
 
-test("a snapshot goes to apply, and is acknowledged, only once its mark is durable", () => {
+test("installs and acknowledges a snapshot only once its mark is durable", () => {
   const member = rig();
   member.loop.pump();
   member.loop.confChangeApplied(1, (node): ConfState =>
@@ -321,7 +321,7 @@ test("a snapshot goes to apply, and is acknowledged, only once its mark is durab
   assert.deepEqual(member.installed, [50], "once");
 });
 
-test("Raft's status as etcd writes it; a follower knows no progress", () => {
+test("formats Raft's status as etcd does, with empty progress on a follower", () => {
   const status: Status = {
     id: 0x8e9e05c52164694dn,
     hardState: { term: 2, vote: 0x8e9e05c52164694dn, commit: 4 },

@@ -53,7 +53,7 @@ class Rig extends MemberRig {
   async acknowledges(): Promise<Message[]> {
     const taken: Message[] = [];
     for (let n = 0; ; n++) {
-      assert.ok(n < 1000, "appends without end");
+      assert.ok(n < 1000, "appends never stop");
       const appends = this.takeAppends().filter(({ entries }) => entries.length > 0);
       if (appends.length === 0) return taken;
       taken.push(...appends);
@@ -114,7 +114,7 @@ class Sender extends Rig {
 /** Microtasks have been done. */
 const settled = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-test("--pre-vote: who stands asks first whether it would win, unless that is turned off (thesis §9.6)", async () => {
+test("--pre-vote: a campaign starts with a pre-vote unless disabled (thesis §9.6)", async () => {
   for (const [flags, type] of [
     [[], MessageType.PreVote],
     [["--pre-vote=false"], MessageType.Vote],
@@ -125,14 +125,14 @@ test("--pre-vote: who stands asks first whether it would win, unless that is tur
   }
 });
 
-test("a leader that hears nobody leads no longer after two election timeouts (thesis §6.2)", async () => {
+test("a leader steps down after two election timeouts without responses (thesis §6.2)", async () => {
   const rig = new Rig();
   await rig.leads();
   for (let i = 0; i < 20; i++) rig.core.tick();
   assert.equal(rig.core.isLeader, false);
 });
 
-test("an append to another member has 1 MiB of entries at most", async () => {
+test("limits an append to 1 MiB of entries", async () => {
   const rig = new Rig();
   await rig.leads();
   for (let i = 0; i < 40; i++) rig.propose(100_000);
@@ -142,10 +142,10 @@ test("an append to another member has 1 MiB of entries at most", async () => {
   const total = sizes.reduce((a, b) => a + b);
   assert.ok(total > 40 * 100_000, `${total} bytes sent`);
   assert.ok(Math.max(...sizes) <= 1 << 20, `${Math.max(...sizes)} bytes in one`);
-  assert.ok(appends.length <= 6, "no smaller than they must be");
+  assert.ok(appends.length <= 6, "appends are no smaller than necessary");
 });
 
-test("512 appends to one member wait for its answers at most", async () => {
+test("limits in-flight appends to 512 per follower", async () => {
   const rig = new Rig();
   await rig.leads();
   for (let i = 0; i < 600; i++) {
@@ -158,7 +158,7 @@ test("512 appends to one member wait for its answers at most", async () => {
   assert.equal(rig.takeAppends().length, 1);
 });
 
-test("a member that the transport cannot reach is probed, one append at a time, until it answers (§5.3)", async () => {
+test("probes an unreachable follower with one append at a time until it responds (§5.3)", async () => {
   const rig = new Rig();
   await rig.leads();
   const appendsOfThree = (): number => {
@@ -173,16 +173,16 @@ test("a member that the transport cannot reach is probed, one append at a time, 
   assert.equal(appendsOfThree(), 1);
 });
 
-test("the receiver of a snapshot that lacks few entries, but large ones, is not sent another one", async () => {
+test("does not send another snapshot to a receiver that lacks a few large entries", async () => {
   const rig = await Sender.start(10_000);
   await rig.write(rig.sentIndex);
   assert.equal(rig.node.firstIndex, rig.sentIndex + 1);
 });
 
-test("what memory keeps for the receiver of a snapshot goes once it has caught up, though nothing is written", async () => {
+test("drops the entries retained for a snapshot receiver once it has caught up, even without writes", async () => {
   const rig = await Sender.start(10_000);
   await rig.write();
-  assert.equal(rig.node.firstIndex, rig.sentIndex + 1, "it goes on from there");
+  assert.equal(rig.node.firstIndex, rig.sentIndex + 1, "the receiver resumes after the snapshot");
   rig.receive({ type: MessageType.AppResp, from: 3n, index: rig.node.lastIndex });
   rig.core.tick();
   assert.equal(rig.node.firstIndex, rig.node.lastIndex + 1);

@@ -93,7 +93,7 @@ export function applyConfChange(node: RawNode, event: Extract<ApplyEvent, { type
   const confState = node.applyConfChange(confChangeOf(event), event.index);
   const inForce = confStateText(confState);
   const stored = confStateText(event.confState);
-  if (!isOld && inForce !== stored) fail("Raft's configuration is not the stored one", { inForce, stored });
+  if (!isOld && inForce !== stored) fail("Raft's configuration differs from the stored one", { inForce, stored });
   return confState;
 }
 

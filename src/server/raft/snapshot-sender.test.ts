@@ -35,7 +35,7 @@ const log = { lastIndex: 100, indexBeforeNewest: () => 0 };
 
 const settled = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-test("Raft hears of what has become of a snapshot", () => {
+test("reports the outcome of each snapshot transfer to Raft", () => {
   const { sending, dropped, reports, send } = rig();
   send(2n);
   send(3n);
@@ -48,7 +48,7 @@ test("Raft hears of what has become of a snapshot", () => {
   assert.deepEqual(dropped, [2n, 3n]);
 });
 
-test("what a receiver needs next is kept until it has caught up, or has been silent for 30 s", () => {
+test("retains the entries that a receiver needs until it has caught up or been silent for 30 s", () => {
   const { sender, sending, send, pass } = rig();
   const needed = (match: number, recentActive = true): number => {
     const progress = [{ id: 2n, match, recentActive }] as unknown as readonly Progress[];
@@ -63,7 +63,7 @@ test("what a receiver needs next is kept until it has caught up, or has been sil
   pass(30_000);
   assert.equal(needed(0, false), 3);
   assert.equal(needed(50), 50);
-  assert.equal(needed(90), Infinity, "it lacks no more than others may");
+  assert.equal(needed(90), Infinity, "it is within the normal catch-up distance");
   assert.equal(needed(50), Infinity);
   send(2n);
   sending[1]!.done(null);
@@ -72,12 +72,12 @@ test("what a receiver needs next is kept until it has caught up, or has been sil
   assert.equal(needed(50, false), Infinity);
 });
 
-test("one that was never delivered keeps nothing, nor does one that the log has left behind", () => {
+test("retains nothing after a failed transfer, or once the Raft log is truncated past the receiver", () => {
   const { sender, sending, send } = rig();
   const progress = [{ id: 2n, match: 0, recentActive: true }] as unknown as readonly Progress[];
   const needed = (): number => sender.neededIndex({ ...log, status: () => ({ progress }) as Status });
   send(2n);
-  sending[0]!.done(new Error("no way"));
+  sending[0]!.done(new Error("transfer failed"));
   assert.equal(needed(), Infinity);
   send(2n);
   sender.logCut(3);
@@ -86,7 +86,7 @@ test("one that was never delivered keeps nothing, nor does one that the log has 
   assert.equal(needed(), Infinity);
 });
 
-test("beyond sixteen at a time a snapshot is dropped, and Raft is told once its Ready is done", async () => {
+test("drops a snapshot beyond 16 in flight, and reports that to Raft after the current Ready", async () => {
   const { sending, reports, send } = rig();
   for (let to = 1n; to <= 17n; to++) send(to);
   assert.equal(sending.length, 16);

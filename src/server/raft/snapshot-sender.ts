@@ -94,7 +94,7 @@ export class SnapshotSender {
       if (receiver.index >= index) continue;
       this.#receivers.delete(id);
       this.#options.logger.warn(
-        "cut the log before a follower has caught up with its snapshot; it will be sent another one",
+        "truncated the Raft log before a follower caught up from its snapshot; it will be sent another snapshot",
         { "remote-peer-id": memberIdText(id), "compact-index": index },
       );
     }
@@ -104,7 +104,7 @@ export class SnapshotSender {
   send(message: Message): void {
     const { snapshots, network, report, logger } = this.#options;
     if (this.#inFlight >= inFlightMax) {
-      logger.warn("dropped a snapshot: too many are under way", { to: memberIdText(message.to) });
+      logger.warn("dropped a snapshot: too many transfers in flight", { to: memberIdText(message.to) });
       // Raft is in the midst of its Ready.
       queueMicrotask(() => report(message.to, false));
       return;

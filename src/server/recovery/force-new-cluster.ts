@@ -61,8 +61,8 @@ function confStateAt(
 function changesToOne({ voters, learners }: ConfState, localId: bigint): readonly Uint8Array[] {
   if (!voters.includes(localId) && !learners.includes(localId)) {
     throw new DataDirError(
-      "this member was removed from its cluster, and its ID cannot come back: restore a snapshot of its database " +
-        "into a new data folder instead (docs/backup.md). Nothing was changed.",
+      "this member was removed from its cluster, and its ID cannot be reused: restore a snapshot of its database " +
+        "into a new data directory instead (docs/backup.md). Nothing was changed.",
     );
   }
   const others = [...voters, ...learners].filter((id) => id !== localId).toSorted((a, b) => (a < b ? -1 : 1));

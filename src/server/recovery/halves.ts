@@ -18,14 +18,14 @@ export function checkHalvesFit(
   }
   if (ready.consistentIndex > log.mark.index && ready.term !== log.termOf(ready.consistentIndex)) {
     throw new DataDirError(
-      `entry ${ready.consistentIndex} is of term ${log.termOf(ready.consistentIndex)} in the WAL in ${paths.walDir}, but of term ` +
+      `entry ${ready.consistentIndex} has term ${log.termOf(ready.consistentIndex)} in the WAL in ${paths.walDir}, but term ` +
         `${ready.term} in ${paths.dbPath}: they do not belong together (docs/recovery.md). Nothing was changed.`,
     );
   }
   if (ready.consistentIndex < log.mark.index) {
     throw new DataDirError(
       `the WAL in ${paths.walDir} begins after entry ${log.mark.index}, but ${paths.dbPath} holds entries only up to ` +
-        `${ready.consistentIndex}, and the snapshot ${snapshotPath(paths.snapDir, log.mark.index)} is not there: ` +
+        `${ready.consistentIndex}, and the snapshot ${snapshotPath(paths.snapDir, log.mark.index)} does not exist: ` +
         `they do not belong together (docs/recovery.md). Nothing was changed.`,
     );
   }

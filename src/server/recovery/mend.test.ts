@@ -26,17 +26,17 @@ const initialCluster = (members: readonly Member[]): string =>
   members.map(({ name, peerURLs }) => `${name}=${peerURLs.join()}`).join();
 const mark = (index: number, term: number) => ({ index, term, confState: emptyConfState });
 
-test("entries behind the state stay, since they may have been acknowledged; so does the vote", () => {
+test("keeps the vote and the entries after the snapshot, which may have been acknowledged", () => {
   for (const index of [10, 15, 20]) {
     const member = log();
     const taken = goOnFrom(member, mark(index, index === 10 ? 2 : 3));
-    assert.equal(taken.restart, null, `state at ${index}`);
+    assert.equal(taken.restart, null, `snapshot at ${index}`);
     assert.deepEqual([member.mark.index, member.lastIndex], [index, 20]);
     assert.deepEqual(member.hardState, { term: 4, vote: 7n, commit: Math.max(12, index) });
   }
 });
 
-test("a log without the state's last entry begins anew behind it, and the vote stays as long as the term does", () => {
+test("resets a WAL that lacks the snapshot's last entry, and keeps the vote unless the term advances", () => {
   const behind = log();
   assert.deepEqual(goOnFrom(behind, mark(30, 4)).restart, { term: 4, vote: 7n, commit: 30 });
   assert.deepEqual([behind.mark.index, behind.lastIndex], [30, 30]);
@@ -48,8 +48,8 @@ test("a log without the state's last entry begins anew behind it, and the vote s
   assert.equal(other.lastIndex, 15);
 });
 
-test("members that answer are asked for their state first: another one may be waiting for this one's", async (t) => {
-  const snapDir = mkdtempSync(join(tmpdir(), "etcd-ts-mend-"));
+test("tries responsive peers first, because an unresponsive one may be waiting for this member's snapshot", async (t) => {
+  const snapDir = mkdtempSync(join(tmpdir(), "etcd-ts-repair-"));
   t.after(() => rmSync(snapDir, { recursive: true }));
   const members = [1n, 2n, 3n].map((id): Member => {
     const [peerURLs, clientURLs] = [[`http://127.0.0.1:${id}`], ["http://127.0.0.1:9"]];
@@ -62,18 +62,18 @@ test("members that answer are asked for their state first: another one may be wa
   };
   const fetchStore: PeerNetwork["fetchStore"] = ({ id }) => {
     asked.push(id);
-    return Promise.reject(new Error("none today"));
+    return Promise.reject(new Error("snapshot unavailable"));
   };
   const mending = {
     config: makeConfig(new Map([["name", "m1"] as const, ["initial-cluster", initialCluster(members)] as const])),
     network: Object.assign(new NoNetwork(silentLogger), { ask, fetchStore }),
-    jobs: { checkSnapshot: () => assert.fail("there is none") },
+    jobs: { checkSnapshot: () => assert.fail("unexpected snapshot check") },
     logger: silentLogger,
     identity: { memberId: 1n, clusterId: 9n },
     snapDir,
   };
-  writeFileSync(join(snapDir, "mending.snap.db.tmp-4711"), "of an attempt that was killed");
-  await assert.rejects(takeState(mending, log()), /no other member has given its state/);
+  writeFileSync(join(snapDir, "mending.snap.db.tmp-4711"), "left by an interrupted attempt");
+  await assert.rejects(takeState(mending, log()), /no peer provided a snapshot/);
   assert.deepEqual(asked, [3n, 2n]);
   assert.deepEqual(readdirSync(snapDir), []);
 });

@@ -66,18 +66,18 @@ export async function takeState(mending: Mending, log: ReplayedLog): Promise<Tak
       const about = { "local-member-id": memberIdText(identity.memberId), "remote-peer-id": memberIdText(member.id) };
       try {
         const mark = await fetchState(mending, { member, url }, log.mark.index);
-        logger.info("took the state of another member", { ...about, "snapshot-index": mark.index });
+        logger.info("fetched a snapshot from a peer", { ...about, "snapshot-index": mark.index });
         return goOnFrom(log, mark);
       } catch (error) {
         const { message } = error as Error;
-        logger.warn("failed to take the state of another member", { ...about, endpoint: url, error: message });
+        logger.warn("failed to fetch a snapshot from a peer", { ...about, endpoint: url, error: message });
         failures.push(`${url}: ${message}`);
       }
     }
   }
   throw new BootstrapError(
-    `the database is damaged, and no other member has given its state (${failures.join("; ") || "none answers"}). ` +
-      "Nothing was changed; start this member again when others run, or replace it (docs/operation.md)",
+    `the database is corrupt, and no peer provided a snapshot (${failures.join("; ") || "no peer responded"}). ` +
+      "Nothing was changed; restart this member when its peers are running, or replace it (docs/operation.md)",
   );
 }
 
@@ -85,9 +85,9 @@ async function membersWithState({ config, identity, network }: Mending): Promise
   const cluster = await clusterOf(network, othersOf(config));
   if (cluster === null) return [];
   if (cluster.clusterId !== identity.clusterId)
-    throw new BootstrapError("the database is damaged, and --initial-cluster names members of another cluster");
+    throw new BootstrapError("the database is corrupt, and --initial-cluster lists members of another cluster");
   if (cluster.members.every(({ id }) => id !== identity.memberId))
-    throw new BootstrapError("the database is damaged, and the member has been permanently removed from the cluster");
+    throw new BootstrapError("the database is corrupt, and the member has been permanently removed from the cluster");
   const others = cluster.members.filter(({ id, isLearner }) => id !== identity.memberId && !isLearner);
   // One that is gone, or is being mended itself, would keep this member waiting for minutes: it is asked last.
   const answers = await Promise.all(others.map((member) => ask(network, member, { topic: "version" })));
@@ -115,7 +115,8 @@ async function fetchState(
     if (store === null) await copyDatabase(client, temporary);
     else await writeFlushed(temporary, store);
     const { index, term, confState } = readSnapshotPosition(temporary);
-    if (index < indexMin) throw new Error(`it stands at entry ${index} only, and the log here begins at ${indexMin}`);
+    if (index < indexMin)
+      throw new Error(`the peer's snapshot is at entry ${index}, but the local WAL starts at ${indexMin}`);
     await jobs.checkSnapshot(temporary, { index, term });
     await rename(temporary, snapshotPath(snapDir, index));
     await syncFolder(snapDir);

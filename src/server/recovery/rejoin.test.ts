@@ -19,15 +19,19 @@ const surroundings = { config: makeConfig(new Map()), logger: silentLogger, netw
 const unstarted = { name: "", clientURLs: [] };
 const self = member(1n, { clientURLs: [] });
 
-test("a founder that starts late founds; one that was added and waits to be started joins under its new ID", async () => {
+test("a late initial member bootstraps normally, and an added member that never started joins under its new ID", async () => {
   const ask = (...members: Member[]) => rejoin({ clusterId: 9n, members }, self, surroundings);
-  assert.equal(await ask(member(1n, { clientURLs: [] }), member(2n, { clientURLs: [] })), null, "nobody has started");
-  assert.equal(await ask(member(1n, { clientURLs: [] }), member(2n)), null, "it is a founder");
+  assert.equal(
+    await ask(member(1n, { clientURLs: [] }), member(2n, { clientURLs: [] })),
+    null,
+    "no member has started",
+  );
+  assert.equal(await ask(member(1n, { clientURLs: [] }), member(2n)), null, "it is an initial member");
   const added = member(7n, { ...unstarted, peerURLs: self.peerURLs, isLearner: true });
   assert.deepEqual(await ask(added, member(2n)), { founders: [], joined: [member(2n)], memberId: 7n, clusterId: 9n });
 });
 
-test("without somebody to ask for the change, it does not start", async () => {
+test("fails if there is no voter to request the membership change from", async () => {
   const other = member(2n, { clientURLs: ["http://127.0.0.1:1"], isLearner: true });
-  await assert.rejects(rejoin({ clusterId: 9n, members: [member(1n), other] }, self, surroundings), /cannot come back/);
+  await assert.rejects(rejoin({ clusterId: 9n, members: [member(1n), other] }, self, surroundings), /cannot rejoin/);
 });

@@ -51,7 +51,7 @@ export async function rejoin(
         async () => (await replaceAsMember(network, other, self)) ?? replaceAsClient(client, former, self),
       );
       const ids = { "former-member-id": former && memberIdText(former.id), "local-member-id": memberIdText(memberId) };
-      logger.warn("this member comes back as a new one, which learns first", ids);
+      logger.warn("rejoining the cluster as a learner with a new member ID", ids);
       return { founders: [], joined: others, memberId, clusterId };
     } catch (error) {
       failures.push(`${url}: ${(error as Error).message}`);
@@ -59,7 +59,7 @@ export async function rejoin(
       client.close();
     }
   }
-  throw new BootstrapError(`cannot come back as a new member: ${failures.join("; ")}`);
+  throw new BootstrapError(`cannot rejoin as a new member: ${failures.join("; ")}`);
 }
 
 /** Tries again while the cluster says that it is not healthy, which it does for a while after a member has ended. */
@@ -100,6 +100,6 @@ async function replaceAsClient(client: GrpcClient, former: Member | undefined, {
   }
   const addition = encodeMemberAddRequest({ peerURLs: [...peerURLs], isLearner: true });
   const { member } = decodeMemberAddResponse(await client.unary("/etcdserverpb.Cluster/MemberAdd", addition));
-  if (member === undefined) throw new Error("an answer without a member");
+  if (member === undefined) throw new Error("MemberAdd response has no member");
   return member.ID;
 }

@@ -97,7 +97,7 @@ export class ApplyClient implements MemberHashes {
     this.#worker.on("message", (message: FromApply | RebuildRequest | ProfileAnswer) => this.#onMessage(message));
     this.#worker.on("error", (error: Error) => hooks.fatal(error.message, error.stack ?? ""));
     this.#worker.on("exit", (code) => {
-      if (this.#stopped === null) hooks.fatal(`the apply thread ended with code ${code}`, "");
+      if (this.#stopped === null) hooks.fatal(`the apply thread exited with code ${code}`, "");
     });
     start(task);
   }

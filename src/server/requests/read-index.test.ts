@@ -34,7 +34,7 @@ function rig(timeoutMs = 7000, firstContext = 0) {
   return { queue, add, asked, released, timedOut };
 }
 
-test("reads that come while a ReadIndex is under way share the next one (thesis §6.4)", () => {
+test("reads that arrive while a ReadIndex is in flight share the next one (thesis §6.4)", () => {
   const { queue, add, asked, released } = rig();
   add(1);
   queue.flush(0);
@@ -51,7 +51,7 @@ test("reads that come while a ReadIndex is under way share the next one (thesis 
   ]);
 });
 
-test("beyond 64 MiB of waiting reads calls are refused, and the member's own barriers are not", () => {
+test("rejects calls, but not barriers, when more than 64 MiB of reads are waiting", () => {
   const { queue, add, released, timedOut } = rig();
   const large = callRecord(9, 0, new Uint8Array(65 << 20));
   queue.enqueue(large, 0, large.length);
@@ -63,7 +63,7 @@ test("beyond 64 MiB of waiting reads calls are refused, and the member's own bar
   assert.equal(released[0]!.calls.length, large.length / callHeaderBytes + 1);
 });
 
-test("an answer to an earlier request releases nothing", () => {
+test("ignores a response with a stale context", () => {
   const { queue, add, released } = rig();
   add(1);
   queue.flush(0);
@@ -72,7 +72,7 @@ test("an answer to an earlier request releases nothing", () => {
   assert.equal(queue.slowCount, 1);
 });
 
-test("without an answer it asks again with the same context, then gives the calls up", () => {
+test("resends an unanswered ReadIndex with the same context, then times the calls out", () => {
   const { queue, add, asked, released, timedOut } = rig(1200);
   add(4);
   queue.flush(0);
@@ -85,14 +85,14 @@ test("without an answer it asks again with the same context, then gives the call
   queue.tick(1200);
   assert.deepEqual(timedOut, [4]);
   assert.equal(queue.failedCount, 1);
-  assert.deepEqual(asked, [1, 1, 2], "those that came meanwhile get their turn");
+  assert.deepEqual(asked, [1, 1, 2], "reads that arrived in the meantime get the next ReadIndex");
   queue.confirmed(1, 9, 1201);
   assert.deepEqual(released, []);
   queue.confirmed(2, 9, 1202);
   assert.deepEqual(released, [{ index: 9, calls: [5] }]);
 });
 
-test("an answer to a former run's request is not taken for one to this run's", () => {
+test("ignores a response to a request from a previous run", () => {
   const former = rig();
   former.add(1);
   former.queue.flush(0);
@@ -105,7 +105,7 @@ test("an answer to a former run's request is not taken for one to this run's", (
   assert.deepEqual(released, [{ index: 9, calls: [2] }]);
 });
 
-test("who asks whether a quorum answers is told without apply, by a ReadIndex that begins after the question", () => {
+test("confirms leadership with a ReadIndex that starts after the request, without the apply thread", () => {
   const { queue, add, asked, released } = rig();
   const told: string[] = [];
   add(1);
@@ -116,13 +116,13 @@ test("who asks whether a quorum answers is told without apply, by a ReadIndex th
   assert.deepEqual([told, asked], [[], [1, 2]]);
   queue.confirmed(2, 11, 3);
   assert.deepEqual(told, ["a true"]);
-  assert.deepEqual(released, [{ index: 10, calls: [1] }], "nothing goes to apply");
+  assert.deepEqual(released, [{ index: 10, calls: [1] }], "confirmations are not sent to the apply thread");
   queue.confirm((isConfirmed) => told.push(`b ${isConfirmed}`));
   queue.flush(10);
   queue.confirm((isConfirmed) => told.push(`c ${isConfirmed}`));
   queue.tick(7010);
   assert.deepEqual(told, ["a true", "b false"]);
-  assert.deepEqual(asked, [1, 2, 3, 4], "the next question is asked at once");
+  assert.deepEqual(asked, [1, 2, 3, 4], "the next ReadIndex starts at once");
   queue.confirmed(4, 12, 7011);
   assert.deepEqual(told, ["a true", "b false", "c true"]);
 });

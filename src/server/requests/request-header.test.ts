@@ -9,7 +9,7 @@ import { RequestIdGenerator } from "./request-id.js";
 const limit = 1 << 20;
 const noAuth = (): Callers => new Callers({ caller: () => {} }, { isEnabled: false, revision: 1 });
 
-test("the ID of every proposal is found again, whatever stands before or behind the header", () => {
+test("finds the ID of every proposal, whichever fields precede or follow the header", () => {
   for (const member of [0x0001n, 0x00ffn, 0x1234n, 0xffffn]) {
     const ids = new RequestIdGenerator(member, 1_795_251_000_123);
     const builder = new ProposalBuilder(ids, noAuth(), limit);
@@ -26,7 +26,7 @@ test("the ID of every proposal is found again, whatever stands before or behind 
   }
 });
 
-test("an ID of another member, and what is not a request, are not ours", () => {
+test("returns -1 for another member's ID and for malformed requests", () => {
   const ids = new RequestIdGenerator(1n, 5);
   const builder = new ProposalBuilder(new RequestIdGenerator(2n, 5), noAuth(), limit);
   builder.addRequest(4, Uint8Array.of(1, 2, 3), 0, 3, 0, anonymous);
@@ -37,7 +37,7 @@ test("an ID of another member, and what is not a request, are not ours", () => {
   assert.equal(ownSequenceOf(Uint8Array.of(0x25, 1, 2, 3, 4), 0, 5, ids), -1);
 });
 
-test("a request over the limit is refused and uses no ID up", () => {
+test("rejects a request over the size limit without consuming an ID", () => {
   const message = new Uint8Array(200);
   const whole = new ProposalBuilder(new RequestIdGenerator(1n, 5), noAuth(), limit);
   assert.ok(whole.addRequest(4, message, 0, 100, 1, anonymous));
@@ -49,7 +49,7 @@ test("a request over the limit is refused and uses no ID up", () => {
   assert.equal(builder.take(), null);
 });
 
-test("the entry says who sent the request, however long the name", () => {
+test("records the caller in the entry for user names of any length", () => {
   const ids = new RequestIdGenerator(0xffffn, 1_795_251_000_123);
   for (const length of [1, 50, 120, 200, 5000]) {
     const callers = noAuth();

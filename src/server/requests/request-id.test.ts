@@ -12,7 +12,7 @@ function varintOf(value: bigint): number[] {
   return [...out, Number(value)];
 }
 
-test("an ID is member, time and counter, and counts up through all three parts", () => {
+test("an ID consists of member, time and counter, and the counter carries into the time", () => {
   const ids = new RequestIdGenerator(0x1234_abcdn, 0x12_3456_789a);
   const first = ids.next();
   assert.equal(ids.idOf(first), (0xabcdn << 48n) | (0x12_3456_789an << 8n) | 1n);
@@ -20,7 +20,7 @@ test("an ID is member, time and counter, and counts up through all three parts",
   assert.equal(ids.idOf(ids.next()), (0xabcdn << 48n) | (0x12_3456_789bn << 8n) | 1n);
 });
 
-test("the varint equals that of the whole 64-bit ID", () => {
+test("writeVarint matches the varint encoding of the full 64-bit ID", () => {
   const members = [0n, 1n, 0x7fn, 0x80n, 0xffn, 0x100n, 0x7fffn, 0x8000n, 0xffffn];
   const times = [0, 1, 2 ** 19, 2 ** 20, 2 ** 40 - 2, 1_790_000_000_000];
   for (const member of members) {
@@ -34,7 +34,7 @@ test("the varint equals that of the whole 64-bit ID", () => {
   }
 });
 
-test("IDs go on well above those of a former run, even after the clock was set back", () => {
+test("starts well above a previous run's IDs, even after the clock was set back", () => {
   const former = new RequestIdGenerator(1n, 5_000);
   for (let i = 0; i < 1000; i++) former.next();
   const last = former.next();
@@ -44,11 +44,11 @@ test("IDs go on well above those of a former run, even after the clock was set b
     return ids.next();
   });
   for (const start of starts) {
-    assert.ok(start > last + 1_000_000, "entries that only others hold have IDs above the last known one");
+    assert.ok(start > last + 1_000_000, "entries that only peers have can have IDs above the last known one");
   }
-  assert.ok(Math.abs(starts[0]! - starts[1]!) > 1_000_000, "two runs that know the same begin apart");
+  assert.ok(Math.abs(starts[0]! - starts[1]!) > 1_000_000, "two runs with the same known sequence start far apart");
   const later = new RequestIdGenerator(1n, 6_000);
   const begin = later.peek();
   later.startAbove(last, new SeededPrng(1));
-  assert.equal(later.next(), begin, "a clock that went on needs no help");
+  assert.equal(later.next(), begin, "the sequence is unchanged if the clock has advanced");
 });

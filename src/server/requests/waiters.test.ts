@@ -16,7 +16,7 @@ test("each proposal is resolved once, in any order", () => {
   assert.equal(waiters.open, 0);
 });
 
-test("what is overdue is given up once and resolves to nobody afterwards", () => {
+test("fails an overdue proposal once, after which it resolves to no call", () => {
   const waiters = new Waiters();
   waiters.registerGroup(1, Uint32Array.of(5, 0, 6), 3, 50);
   waiters.registerGroup(4, Uint32Array.of(7), 4, 60);
@@ -29,7 +29,7 @@ test("what is overdue is given up once and resolves to nobody afterwards", () =>
   assert.equal(waiters.resolve(4), 7);
 });
 
-test("what was proposed before a sequence is given up, and nothing behind it", () => {
+test("fails only the proposals before a given sequence", () => {
   const waiters = new Waiters();
   assert.equal(waiters.endSequence, 0);
   waiters.registerGroup(1, Uint32Array.of(5, 6), 3, 50);
@@ -40,7 +40,7 @@ test("what was proposed before a sequence is given up, and nothing behind it", (
   assert.deepEqual([given, waiters.open, waiters.resolve(9)], [[5, 6], 1, 7]);
 });
 
-test("many groups come and go", () => {
+test("registers and resolves many groups", () => {
   const waiters = new Waiters();
   let next = 1;
   let resolved = 1;

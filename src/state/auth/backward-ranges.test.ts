@@ -3,7 +3,7 @@ import { createHash } from "node:crypto";
 import { test } from "node:test";
 import { BackwardRanges } from "./backward-ranges.js";
 
-test("ranges that end before they begin are allowed where etcd's tree allows them", () => {
+test("allows the same backward ranges as etcd's interval tree", () => {
   // The answers of etcd's package adt to the same questions have this hash.
   const expected = "0b09cd717ce65631469b087f81d11d276e6b479452150b6f87a364993af9b0ab";
   let state = 7;

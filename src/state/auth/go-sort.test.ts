@@ -3,7 +3,7 @@ import { createHash } from "node:crypto";
 import { test } from "node:test";
 import { sortAsGo } from "./go-sort.js";
 
-test("equal items end in the order in which Go's sort.Sort leaves them", () => {
+test("leaves equal items in the same order as Go's sort.Sort", () => {
   // The same lists, sorted by a program in Go 1.26, have this hash.
   const expected = "15d5c227483282ace962974b8caa8fedbe72659edbca5ab494d61742e31a1882";
   let state = 7;

@@ -17,7 +17,7 @@ function asks(rights: Rights, access: Access, key: string, rangeEnd: string): bo
   return rights.allows(access, bytes, 0, key.length, key.length, bytes.length);
 }
 
-test("a range is allowed when the granted ones together hold each of its keys", () => {
+test("allows a range if the granted ranges together cover all of its keys", () => {
   const prng = new SeededPrng(5);
   const pick = (list: readonly string[]): string => list[prng.below(list.length)]!;
   for (let round = 0; round < 2000; round++) {
@@ -45,7 +45,7 @@ test("a range is allowed when the granted ones together hold each of its keys", 
   }
 });
 
-test("role root may do all, and an open end wants an open end", () => {
+test("the root role allows everything, and an open-ended range needs an open-ended permission", () => {
   assert.ok(asks(new Rights(true, []), Access.Write, "a", "\0"));
   const perm = (rangeEnd: string): Permission => ({
     permType: PermissionType.READWRITE,

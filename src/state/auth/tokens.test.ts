@@ -20,7 +20,7 @@ const file = (name: string, content: string): string => {
 };
 const open = (text: string) => openTokens(text, { ttlSeconds: 300, logger: silentLogger });
 
-test("a simple token lasts as long as it is used, and not beyond a new password", () => {
+test("a simple token stays valid while it is used, until the password changes", () => {
   let now = 0;
   const tokens = new SimpleTokens(10_000, () => now);
   tokens.loggedIn("alice", "abc.7");
@@ -51,7 +51,7 @@ const keyPairs = {
 };
 
 for (const method of ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA"]) {
-  test(`${method}: who has the public key reads tokens, and makes none`, () => {
+  test(`${method}: a member with only the public key verifies tokens but cannot issue them`, () => {
     const make = keyPairs[method as keyof typeof keyPairs] ?? keyPairs[method.slice(0, 2) as "RS" | "PS"];
     const { publicKey, privateKey } = make();
     const pub = file(`${method}.pub`, publicKey.export({ type: "spki", format: "pem" }) as string);
@@ -69,7 +69,7 @@ for (const method of ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES2
   });
 }
 
-test("HS256: header and claims are etcd's; a token ends, and one of another method is none", () => {
+test("HS256: matches etcd's header and claims, and rejects expired tokens and those of another method", () => {
   let now = 1_000_500;
   const make = (signMethod: string): JwtTokens =>
     new JwtTokens(
@@ -91,7 +91,7 @@ test("HS256: header and claims are etcd's; a token ends, and one of another meth
   assert.equal(tokens.find(token), null);
 });
 
-test("what --auth-token cannot mean is refused as by etcd", () => {
+test("rejects invalid --auth-token values as etcd does", () => {
   const wrong = [
     "other",
     "jwt",

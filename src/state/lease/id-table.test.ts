@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { SeededPrng } from "../../platform/base/index.js";
 import { hashOf, IdTable } from "./id-table.js";
 
-test("IDs that share a bucket under one basis spread under another", () => {
+test("IDs that collide under one seed are spread out under another", () => {
   const prng = new SeededPrng(1);
   const [known, other] = [prng.uint32(), prng.uint32()];
   const forms: readonly ((i: number) => [low: number, high: number])[] = [
@@ -25,7 +25,7 @@ test("IDs that share a bucket under one basis spread under another", () => {
   }
 });
 
-test("which slot an ID gets does not depend on the basis", () => {
+test("slot assignment does not depend on the hash seed", () => {
   const tables = [new IdTable(1), new IdTable(0x9e3779b9)];
   const prng = new SeededPrng(2);
   for (let step = 0; step < 10_000; step++) {

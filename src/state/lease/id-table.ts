@@ -84,7 +84,7 @@ export class IdTable {
   }
 
   remove(slot: number): void {
-    if (!this.isTaken(slot)) fail("lease: a slot is freed twice", { slot, count: this.#count });
+    if (!this.isTaken(slot)) fail("lease: slot freed twice", { slot, count: this.#count });
     this.#unlink(slot);
     this.#taken[slot] = 0;
     this.#nextFree[slot] = this.#firstFree;

@@ -27,7 +27,7 @@ class Time {
   }
 }
 
-test("leases end in the order of their time, and not before it", () => {
+test("leases expire in order, and not early", () => {
   const time = new Time();
   time.clock.promote(0);
   for (const ttl of [5, 3, 9, 3]) time.clock.granted(ttl * 10 + time.clock.count, 0, ttl, 0);
@@ -37,10 +37,10 @@ test("leases end in the order of their time, and not before it", () => {
   time.now += 2;
   assert.deepEqual(time.expired(), [31, 33]);
   time.now += 10_000;
-  assert.deepEqual(new Set(time.expired()), new Set([31, 33, 50, 92]), "those not revoked yet are asked for again");
+  assert.deepEqual(new Set(time.expired()), new Set([31, 33, 50, 92]), "unapplied revokes are retried");
 });
 
-test("a renewal starts the time anew; a revoked lease is unknown", () => {
+test("a renewal restarts the TTL, and a revoked lease is unknown", () => {
   const time = new Time();
   time.clock.promote(0);
   time.clock.granted(1, 7, 10, 0);
@@ -57,7 +57,7 @@ test("a renewal starts the time anew; a revoked lease is unknown", () => {
   assert.deepEqual(time.expired(), []);
 });
 
-test("a lease whose revoke is on its way cannot be renewed, one that is only overdue can", () => {
+test("renews an overdue lease, but not one whose revoke is in flight", () => {
   const time = new Time();
   time.clock.promote(0);
   time.clock.granted(1, 0, 2, 0);
@@ -69,7 +69,7 @@ test("a lease whose revoke is on its way cannot be renewed, one that is only ove
   assert.equal(time.clock.revoked(1, 0), true);
 });
 
-test("no more revokes are on their way than asked for; a retry needs no room", () => {
+test("limits the number of revokes in flight, but always allows retries", () => {
   const time = new Time();
   time.clock.promote(0);
   for (let i = 1; i <= 10; i++) time.clock.granted(i, 0, 2, 0);
@@ -84,7 +84,7 @@ test("no more revokes are on their way than asked for; a retry needs no room", (
   assert.deepEqual(new Set(time.expired(4)), new Set([1, 3, 4, 5]));
 });
 
-test("nothing ends without leadership; a new leader gives the full time again and what is asked on top", () => {
+test("no lease expires on a non-leader, and a new leader restarts each with its full TTL plus the extension", () => {
   const time = new Time();
   time.clock.granted(1, 0, 10, 0);
   time.clock.granted(2, 0, 10, 4);
@@ -94,7 +94,7 @@ test("nothing ends without leadership; a new leader gives the full time again an
   assert.equal(time.remaining(1, 0), Infinity);
   time.clock.promote(1000);
   assert.equal(time.remaining(1, 0), 11_000);
-  assert.equal(time.remaining(2, 0), 5_000, "what a checkpoint has left");
+  assert.equal(time.remaining(2, 0), 5_000, "the checkpointed remaining TTL");
   time.now += 5_001;
   assert.deepEqual(time.expired(), [2]);
   time.clock.demote();
@@ -105,7 +105,7 @@ test("nothing ends without leadership; a new leader gives the full time again an
   assert.equal(time.remaining(2, 0), 4_000);
 });
 
-test("a lease that a former leader has granted gets what is left of the time on top when it is heard of later", () => {
+test("a previous leader's grant that is applied after promotion gets the rest of the extension", () => {
   const time = new Time();
   time.clock.promote(1000);
   time.now += 300;
@@ -113,10 +113,10 @@ test("a lease that a former leader has granted gets what is left of the time on 
   assert.equal(time.remaining(1, 0), 10_700);
   time.now += 1000;
   time.clock.granted(2, 0, 10, 0, true);
-  assert.equal(time.remaining(2, 0), 10_000, "the former leader has stepped down");
+  assert.equal(time.remaining(2, 0), 10_000, "the previous leader has stepped down");
 });
 
-test("a renewal at a new leader does not shorten what the former leader may promise meanwhile", () => {
+test("a renewal on a new leader does not undercut what the previous leader may still promise", () => {
   const time = new Time();
   time.clock.granted(1, 0, 10, 0);
   time.clock.promote(1000);
@@ -125,13 +125,13 @@ test("a renewal at a new leader does not shorten what the former leader may prom
   assert.equal(time.clock.renew(1, 0), Renewal.Renewed);
   assert.equal(time.remaining(1, 0), 10_600);
   assert.equal(time.clock.renew(2, 0), Renewal.Renewed);
-  assert.equal(time.remaining(2, 0), 10_000, "the former leader does not know it");
+  assert.equal(time.remaining(2, 0), 10_000, "the previous leader does not know this lease");
   time.now += 700;
   assert.equal(time.clock.renew(1, 0), Renewal.Renewed);
-  assert.equal(time.remaining(1, 0), 10_000, "the former leader has stepped down");
+  assert.equal(time.remaining(1, 0), 10_000, "the previous leader has stepped down");
 });
 
-test("a new leader spreads the ends of many leases to three quarters of a thousand a second", () => {
+test("a new leader spreads the expiry of many leases to about 750 per second", () => {
   const time = new Time();
   for (let i = 1; i <= 5000; i++) time.clock.granted(i, 0, 10, 0);
   time.clock.promote(1000);
@@ -150,7 +150,7 @@ test("a new leader spreads the ends of many leases to three quarters of a thousa
   assert.ok(perSecond.filter((n) => n > 0).length >= 7, `${perSecond}`);
 });
 
-test("fewer than a thousand end together", () => {
+test("does not spread the expiry of fewer than 1,000 leases", () => {
   const time = new Time();
   for (let i = 1; i < 1000; i++) time.clock.granted(i, 0, 10, 0);
   time.clock.promote(0);
@@ -165,7 +165,7 @@ const checkpoints = (clock: LeaseClock, countMax = 1000): [number, number][] => 
   return due;
 };
 
-test("a lease longer than the interval has a checkpoint each interval, as long as more than that is left", () => {
+test("checkpoints a lease once per interval while more than an interval remains", () => {
   const time = new Time(300_000);
   time.clock.granted(1, 0, 1000, 0);
   time.clock.promote(0);
@@ -190,11 +190,11 @@ test("a lease longer than the interval has a checkpoint each interval, as long a
   assert.deepEqual(checkpoints(time.clock), [[1, 100]]);
   time.clock.checkpointed(1, 0, 100);
   time.now += 300_001;
-  assert.deepEqual(checkpoints(time.clock), [], "it has ended");
+  assert.deepEqual(checkpoints(time.clock), [], "the lease has expired");
   assert.deepEqual(time.expired(), [2, 3, 1]);
 });
 
-test("a checkpoint that was proposed and lost is proposed again; one of the whole time waits an interval", () => {
+test("retries a lost checkpoint, and postpones one for a lease with its full TTL by an interval", () => {
   const time = new Time(2000);
   time.clock.promote(0);
   time.clock.granted(1, 0, 100, 0);
@@ -213,7 +213,7 @@ test("a checkpoint that was proposed and lost is proposed again; one of the whol
   ]);
 });
 
-test("checkpoints are looked at so many at a time, and none is named without leadership or without the feature", () => {
+test("takes checkpoints in limited batches, and none on a non-leader or with the feature disabled", () => {
   const [time, off] = [new Time(10_000), new Time()];
   for (const { clock } of [time, off]) {
     for (let i = 1; i <= 2500; i++) clock.granted(i, 0, 100, 0);
@@ -232,15 +232,15 @@ test("checkpoints are looked at so many at a time, and none is named without lea
   assert.deepEqual(checkpoints(off.clock), []);
 });
 
-test("a renewal after a checkpoint, or while one is under way, waits for the log to hold the whole time again", () => {
+test("a renewal waits until an applied or in-flight checkpoint has been cleared", () => {
   const time = new Time(2000);
   time.clock.promote(0);
   time.clock.granted(1, 0, 100, 0);
   time.now += 2001;
   checkpoints(time.clock);
-  assert.equal(time.clock.renew(1, 0), Renewal.Checkpointed, "it may be in the log");
+  assert.equal(time.clock.renew(1, 0), Renewal.Checkpointed, "the checkpoint may already be in the Raft log");
   assert.equal(time.clock.beginClear(1, 0), true);
-  assert.equal(time.clock.beginClear(1, 0), false, "it is asked for");
+  assert.equal(time.clock.beginClear(1, 0), false, "the clear is already pending");
   time.clock.checkpointed(1, 0, 98);
   assert.equal(time.clock.renew(1, 0), Renewal.Checkpointed);
   assert.equal(time.clock.beginClear(1, 0), false);
@@ -248,7 +248,7 @@ test("a renewal after a checkpoint, or while one is under way, waits for the log
   const late: number[] = [];
   time.clock.takeLateClears(10, (low) => void late.push(low));
   time.clock.takeLateClears(10, (low) => void late.push(low));
-  assert.deepEqual(late, [1], "it may have been lost, once in three seconds");
+  assert.deepEqual(late, [1], "a possibly lost clear is retried once every three seconds");
   time.clock.checkpointed(1, 0, 0);
   assert.equal(time.clock.renew(1, 0), Renewal.Renewed);
   assert.equal(time.remaining(1, 0), 100_000);
@@ -256,7 +256,7 @@ test("a renewal after a checkpoint, or while one is under way, waits for the log
   time.clock.takeLateClears(10, () => assert.fail());
 });
 
-test("a new leader gives what a checkpoint has left, one that it hears of later, too", () => {
+test("a new leader uses the checkpointed TTL, even if the checkpoint is applied after promotion", () => {
   const time = new Time();
   time.clock.granted(1, 0, 100, 30);
   time.clock.granted(2, 0, 100, 30);
@@ -265,7 +265,7 @@ test("a new leader gives what a checkpoint has left, one that it hears of later,
   assert.equal(time.remaining(1, 0), 31_000);
   time.now += 500;
   time.clock.checkpointed(2, 0, 0, true);
-  assert.equal(time.remaining(2, 0), 100_500, "a former leader has renewed it");
+  assert.equal(time.remaining(2, 0), 100_500, "a previous leader renewed it");
   time.clock.checkpointed(3, 0, 20, true);
   assert.equal(time.remaining(3, 0), 20_500);
   // Without the feature, too: a renewal is for the whole time, and so is what the log holds.
@@ -273,10 +273,14 @@ test("a new leader gives what a checkpoint has left, one that it hears of later,
   assert.equal(time.clock.beginClear(1, 0), true);
   time.clock.checkpointed(1, 0, 0);
   assert.equal(time.clock.renew(1, 0), Renewal.Renewed);
-  assert.equal(time.remaining(1, 0), 100_500, "and its client may renew it at the former leader yet");
+  assert.equal(
+    time.remaining(1, 0),
+    100_500,
+    "the extension is kept, because the client may still renew on the previous leader",
+  );
 });
 
-test("an end that is asked for stays so, whatever checkpoints come; a lease's slot is free of the last one's", () => {
+test("checkpoints do not cancel a pending revoke, and a reused slot keeps no old state", () => {
   const time = new Time(2000);
   time.clock.promote(0);
   time.clock.granted(1, 0, 3, 0);
@@ -293,7 +297,7 @@ test("an end that is asked for stays so, whatever checkpoints come; a lease's sl
   assert.equal(time.clock.renew(2, 0), Renewal.Renewed);
 });
 
-test("random grants, renewals and revokes end as in a plain list", () => {
+test("random grants, renewals and revokes match a simple model", () => {
   const prng = new SeededPrng(Number(process.env["SEED"] ?? 99));
   const below = (n: number): number => prng.uint32() % n;
   const time = new Time();

@@ -52,7 +52,7 @@ function compare(table: LeaseTable, model: Model): void {
 /** Each dislikes keys of some lengths. */
 const askers = [13, 41, 5000].map((spurned) => ({ spurned }));
 
-test("grants, revokes and moves of keys do what a model of maps does", () => {
+test("grants, revokes and key reattachments match the model", () => {
   const seed = Number(process.env["SEED"] ?? 4711);
   const prng = new SeededPrng(seed);
   const below = (n: number): number => prng.uint32() % n;
@@ -95,7 +95,7 @@ test("grants, revokes and moves of keys do what a model of maps does", () => {
   compare(table, model);
 });
 
-test("many leases and keys: slots and items are given out again", () => {
+test("reuses slots and items across many leases and keys", () => {
   const table = new LeaseTable(new MemoryBackend(), ttlMin, 1);
   for (let round = 0; round < 3; round++) {
     for (let i = 1; i <= 5000; i++) {
@@ -113,7 +113,7 @@ test("many leases and keys: slots and items are given out again", () => {
   }
 });
 
-test("who has found all keys of a lease good is asked about new ones alone", () => {
+test("everyKey checks only newly attached keys when the same checker repeats a successful check", () => {
   const table = new LeaseTable(new MemoryBackend(), ttlMin, 1);
   table.grant(1, 0, 100);
   const attach = (key: string): void => table.keyPut(bytesOf(key), 0, key.length, 1, 0);
@@ -130,7 +130,7 @@ test("who has found all keys of a lease good is asked about new ones alone", () 
   assert.deepEqual([asked(one), asked(one), asked(other), asked(one)], ["de", "", "abde", "abde"]);
 });
 
-test("names of any length keep their bytes though the Buffer they came in is used again", () => {
+test("copies keys of any length, so that the source buffer can be reused", () => {
   const table = new LeaseTable(new MemoryBackend(), ttlMin, 1);
   table.grant(1, 0, 100);
   const lengths = [1, 8, 1024, 1025, 3000];
@@ -143,7 +143,7 @@ test("names of any length keep their bytes though the Buffer they came in is use
   );
 });
 
-test("what a grant is refused for", () => {
+test("rejects a grant with ID 0, an excessive TTL or an existing ID", () => {
   const table = new LeaseTable(new MemoryBackend(), ttlMin, 1);
   assert.equal(table.grant(0, 0, 10), ErrLeaseNotFound);
   assert.equal(table.grant(1, 0, 9_000_000_001), ErrLeaseTtlTooLarge);
@@ -153,7 +153,7 @@ test("what a grant is refused for", () => {
   assert.equal(table.ttlOf(0, 1), ttlMin);
 });
 
-test("a lease's record is etcd's, and is gone with the lease", () => {
+test("stores a lease in etcd's format and deletes the record with the lease", () => {
   const backend = new MemoryBackend();
   const table = new LeaseTable(backend, ttlMin, 1);
   table.grant(0x8899aabb, 0x11223344, 60);
@@ -171,7 +171,7 @@ test("a lease's record is etcd's, and is gone with the lease", () => {
   assert.equal(stored(), undefined);
 });
 
-test("leases come back from the backend; a TTL below today's minimum is raised; IDs may be negative", () => {
+test("reloads leases from the backend, including negative IDs, and raises TTLs below the current minimum", () => {
   const backend = new MemoryBackend();
   const before = new LeaseTable(backend, 1, 1);
   before.grant(5, 0, 1);
@@ -190,7 +190,7 @@ test("leases come back from the backend; a TTL below today's minimum is raised; 
   ]);
 });
 
-test("a checkpoint that is not stored counts until a restart, and is no part of the bucket", () => {
+test("an unpersisted checkpoint applies until a restart and is not part of the bucket", () => {
   const backend = new MemoryBackend();
   const table = new LeaseTable(backend, ttlMin, 1);
   const told = (of: LeaseTable): number[] => {
@@ -218,7 +218,7 @@ test("a checkpoint that is not stored counts until a restart, and is no part of 
   assert.deepEqual(told(table), [0]);
 });
 
-test("the observer hears of each change", () => {
+test("notifies the observer of each change", () => {
   const table = new LeaseTable(new MemoryBackend(), ttlMin, 1);
   const told: unknown[] = [];
   table.observer = {
@@ -237,14 +237,14 @@ test("the observer hears of each change", () => {
   ]);
 });
 
-test("the shortest TTL is one and a half election timeouts, in whole seconds", () => {
+test("the minimum TTL is 1.5 election timeouts, rounded up to whole seconds", () => {
   assert.equal(minimumTtl({ electionTimeout: 1000, heartbeatInterval: 100 }), 2);
   assert.equal(minimumTtl({ electionTimeout: 500, heartbeatInterval: 100 }), 1);
   assert.equal(minimumTtl({ electionTimeout: 1500, heartbeatInterval: 100 }), 3);
   assert.equal(minimumTtl({ electionTimeout: 50_000, heartbeatInterval: 10_000 }), 70);
 });
 
-test("the bucket's bytes are those of the backend, as of the call, in pieces", () => {
+test("bucketBytes returns the backend's contents as of the call, in chunks", () => {
   const backend = new MemoryBackend();
   const table = new LeaseTable(backend, 2, 1);
   for (let i = 0; i < 25_000; i++) table.grant((i * 0x9e3779b1) >>> 0, i % 3 === 0 ? 0x8000_0000 + i : i, 60);
@@ -257,14 +257,14 @@ test("the bucket's bytes are those of the backend, as of the call, in pieces", (
   again.grant(77, 77, 60);
   const bytes: Uint8Array[] = [];
   for (const piece of pieces) {
-    assert.ok(piece.length <= 100_000, "a piece is long");
+    assert.ok(piece.length <= 100_000, "chunk is too large");
     bytes.push(copyOf(piece));
   }
   assert.ok(Buffer.concat(bytes).equals(expected));
-  assert.ok(bytes.filter((piece) => piece.length === 0).length >= 10, "the sort does not pause");
+  assert.ok(bytes.filter((piece) => piece.length === 0).length >= 10, "the sort does not yield");
 });
 
-test("the keys of a lease come in order of name, with pauses", () => {
+test("sortedKeysOf returns the keys in order and yields between slices", () => {
   const table = new LeaseTable(new MemoryBackend(), 2, 1);
   table.grant(1, 0, 60);
   const names = Array.from({ length: 9000 }, (_, i) => `k${(i * 7919) % 9000}`);

@@ -161,7 +161,7 @@ export class MembershipStore implements Membership {
       this.#save({ ...member, name, clientURLs: [...clientURLs] });
       return true;
     }
-    if (!this.removed.has(id)) throw new MembershipError(`attributes of the unknown member ${memberIdText(id)}`);
+    if (!this.removed.has(id)) throw new MembershipError(`cannot set attributes of unknown member ${memberIdText(id)}`);
     this.#options.logger.warn("skipped attributes update of removed member", {
       ...this.#identity(),
       "updated-peer-id": memberIdText(id),
@@ -209,9 +209,9 @@ export class MembershipStore implements Membership {
   /** A server older than its cluster must not run. */
   #checked(versionText: string): Version {
     const version = parseVersion(versionText);
-    if (version === undefined) throw new MembershipError(`the cluster version ${versionText} is none`);
+    if (version === undefined) throw new MembershipError(`invalid cluster version ${versionText}`);
     const server = parseVersion(serverVersionText);
-    assert(server !== undefined, "the server's own version");
+    assert(server !== undefined, "invalid server version");
     if (compareMajorMinor(server, version) < 0) {
       throw new MembershipError(
         `invalid downgrade; server version ${serverVersionText} is lower than determined cluster version ${versionText}`,
@@ -233,10 +233,10 @@ export class MembershipStore implements Membership {
 
   #add(change: ConfChange): void {
     const { context, nodeId } = change;
-    if (context === null) throw new MembershipError("a member is added without a context");
+    if (context === null) throw new MembershipError("conf change that adds a member has no context");
     if (context.member.id !== nodeId) {
       throw new MembershipError(
-        `the entry adds ${memberIdText(nodeId)}, its context ${memberIdText(context.member.id)}`,
+        `conf change adds member ${memberIdText(nodeId)}, but its context names ${memberIdText(context.member.id)}`,
       );
     }
     const known = this.members.get(nodeId);
@@ -273,7 +273,9 @@ export class MembershipStore implements Membership {
   #update(change: ConfChange): void {
     const member = this.members.get(change.nodeId);
     if (member === undefined || change.context === null || change.context.member.id !== change.nodeId) {
-      throw new MembershipError(`the entry that updates ${memberIdText(change.nodeId)} is for another member`);
+      throw new MembershipError(
+        `conf change that updates member ${memberIdText(change.nodeId)} names an unknown or different member`,
+      );
     }
     this.#save({ ...member, peerURLs: change.context.member.peerURLs });
     this.#options.logger.info("updated member", {

@@ -24,7 +24,7 @@ import { ConfChangeType, emptyConfState } from "../../proto/index.js";
 
 const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString();
 
-test("IDs are etcd's", () => {
+test("computes the same member and cluster IDs as etcd", () => {
   // etcd's defaults: --initial-cluster default=http://localhost:2380, token etcd-cluster.
   const id = memberIdOf(["http://localhost:2380"], "etcd-cluster");
   assert.equal(memberIdText(id), "8e9e05c52164694d");
@@ -34,7 +34,7 @@ test("IDs are etcd's", () => {
   assert.equal(clusterIdOf([9n, 2n]), clusterIdOf([2n, 9n]));
 });
 
-test("a member's row keeps IDs beyond 2^53 and Go's spelling", () => {
+test("a member's JSON preserves IDs above 2^53 and uses Go's escaping", () => {
   const member: Member = {
     id: 0xffff_ffff_ffff_fffen,
     name: 'a"<b>&\u2028',
@@ -54,7 +54,7 @@ test("a member's row keeps IDs beyond 2^53 and Go's spelling", () => {
   );
 });
 
-test("contexts of changes are read and written", () => {
+test("formats and parses ConfChange contexts", () => {
   const promote = formatPromoteContext(0x8e9e05c52164694dn);
   assert.equal(text(promote), '{"id":10276657743932975437,"peerURLs":null,"isPromote":true}');
   const read = parseConfChangeContext(promote);
@@ -67,7 +67,7 @@ test("contexts of changes are read and written", () => {
   assert.throws(() => parseMember(Buffer.from('{"id":1,"peerURLs":"x"}')), MembershipFormatError);
 });
 
-test("ConfState is stored as etcd stores it", () => {
+test("encodes ConfState as etcd does", () => {
   const bytes = '{"voters":[3211106759432434375,6964764011992019403],"auto_leave":false}';
   const state = parseConfState(Buffer.from(bytes));
   assert.deepEqual(state.voters, [3211106759432434375n, 6964764011992019403n]);
@@ -76,7 +76,7 @@ test("ConfState is stored as etcd stores it", () => {
   assert.deepEqual(parseConfState(formatConfState(joint)), joint);
 });
 
-test("simple changes of a ConfState", () => {
+test("applies simple configuration changes to a ConfState", () => {
   let state = applyConfChange(emptyConfState, ConfChangeType.AddNode, 5n);
   state = applyConfChange(state, ConfChangeType.AddLearnerNode, 3n);
   assert.deepEqual([state.voters, state.learners], [[5n], [3n]]);
@@ -103,7 +103,7 @@ test("strict reconfiguration counts started voters against the new quorum", () =
   assert.equal(readyToPromote([...one, member(3n, ""), member(4n, ""), member(2n, "l", true)]), false);
 });
 
-test("the last voter stays, whoever asks for its removal: nothing could be decided after it", () => {
+test("rejects removal of the last voter", () => {
   const member = (id: bigint, isLearner: boolean): [bigint, Member] => [
     id,
     { id, name: "m", peerURLs: [], clientURLs: [], isLearner },

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parsePeerUrls } from "./peer-urls.js";
 
-test("peer URLs are taken as Go's parser takes them, and sorted", () => {
+test("accepts the peer URLs that Go's parser accepts, and sorts them", () => {
   assert.deepEqual(parsePeerUrls(["http://b:2", " HTTP://a:1 "]), ["http://a:1", "http://b:2"]);
   assert.deepEqual(parsePeerUrls(["https://[::1]:2380"]), ["https://[::1]:2380"]);
   assert.deepEqual(parsePeerUrls(["http://:2380"]), ["http://:2380"]);
@@ -13,7 +13,7 @@ test("peer URLs are taken as Go's parser takes them, and sorted", () => {
   assert.deepEqual(parsePeerUrls(["unixs:///tmp/x y"]), ["unixs:///tmp/x%20y"]);
 });
 
-test("other texts are refused", () => {
+test("rejects invalid peer URLs", () => {
   assert.equal(parsePeerUrls([]), null);
   const bad = [
     "",

@@ -8,7 +8,7 @@ function node(path: string, index: number, value: string): object {
   return { Path: path, CreatedIndex: index, ModifiedIndex: index, ExpireTime: never, Value: value, Children: null };
 }
 
-test("members, removed ones and the version lie where etcd's v2 store has them", () => {
+test("stores members, removed members and the version at etcd's v2store paths", () => {
   const voter = { id: 0x8e9en, name: "a<", peerURLs: ["http://a:1", "http://b:1"], clientURLs: ["http://a:2"] };
   const learner = { id: 0x77n, name: "", peerURLs: ["http://c:1"], clientURLs: [] };
   const bytes = formatV2Store({
@@ -43,7 +43,7 @@ test("members, removed ones and the version lie where etcd's v2 store has them",
   assert.deepEqual(cluster["version"], node("/0/version", 5, "3.7.0"));
 });
 
-test("a cluster that has none of it is an empty store", () => {
+test("formats an empty store when there are no members and no version", () => {
   const bytes = formatV2Store({ members: [], removed: [], clusterVersion: null });
   const { Root } = JSON.parse(Buffer.from(bytes).toString()) as { Root: { Children: Record<string, unknown> } };
   assert.deepEqual(Root.Children["0"], { ...node("/0", 0, ""), Children: {} });

@@ -18,8 +18,8 @@ export function checkAddressSpace(mapBytes: number, left = addressSpaceLeft()): 
   if (left >= mapBytes) return;
   const gib = (bytes: number): string => (bytes / 2 ** 30).toFixed(1);
   throw new Error(
-    `backend: cannot allocate memory: this process may address only ${gib(left)} GiB more, and the database is mapped ` +
-      `into ${gib(mapBytes)} GiB of address space, of which only what is read takes memory. Lift the limit ` +
-      "(ulimit -v unlimited; LimitAS=infinity in a unit of systemd)",
+    `backend: cannot allocate memory: this process has only ${gib(left)} GiB of address space left, but mapping the ` +
+      `database requires ${gib(mapBytes)} GiB (only pages that are read use memory). Raise the limit ` +
+      "(ulimit -v unlimited, or LimitAS=infinity in a systemd unit)",
   );
 }

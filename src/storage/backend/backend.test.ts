@@ -54,7 +54,7 @@ function scanAll(backend: Backend, from: ScanPosition, records: number, bytes: n
       return visited === enough;
     },
     visit(main: number, sub: number, tombstone: boolean, value: Uint8Array, start: number, end: number): void {
-      assert.ok(++visited <= Math.min(records, enough), "the scan goes on");
+      assert.ok(++visited <= Math.min(records, enough), "the scan did not stop at its limit");
       found.push(`${main}.${sub}${tombstone ? "t" : ""} ${Buffer.from(value.subarray(start, end)).toString("hex")}`);
     },
   };
@@ -108,7 +108,7 @@ function randomEntry(backends: readonly Backend[], prng: SeededPrng, lastMain: n
 }
 
 for (const transactionChangesMax of [1, 40, 1000]) {
-  test(`LMDB answers as the twin in memory does, by transactions of ${transactionChangesMax} (seed ${seed})`, async (t) => {
+  test(`LMDB agrees with the in-memory backend, with ${transactionChangesMax} changes per transaction (seed ${seed})`, async (t) => {
     const folder = temporaryFolder(t);
     const prng = new SeededPrng(seed + transactionChangesMax);
     let lmdb = openIn(folder, { transactionChangesMax, batchIntervalMs: 5 });
@@ -175,7 +175,7 @@ test("values larger than lmdb's buffer are read from memory, from the file and b
   await backend.close();
 });
 
-test("a file that is foreign, of another version or cut short is refused by name", async (t) => {
+test("rejects a foreign, wrong-version or truncated file and names it in the error", async (t) => {
   const folder = temporaryFolder(t);
   const path = join(folder, "member", "lmdb");
   const backend = openIn(folder);
@@ -189,11 +189,15 @@ test("a file that is foreign, of another version or cut short is refused by name
   for (const damaged of [Buffer.alloc(16384, 7), Buffer.alloc(0), version, sound.subarray(0, 12_000)]) {
     writeFileSync(path, damaged);
     assert.throws(() => openIn(folder), /lmdb cannot be opened: it is/);
-    assert.deepEqual(readFileSync(path), damaged, "what was refused must stay as it was");
+    assert.deepEqual(readFileSync(path), damaged, "a rejected file must not be modified");
   }
   for (let length = 16_384; length < sound.length; length += 40_960) {
     writeFileSync(path, sound.subarray(0, length));
-    assert.throws(() => scanAll(openIn(folder), { main: 0, sub: 0 }, 10, 10_000), /MDB_|cut short/, `${length} bytes`);
+    assert.throws(
+      () => scanAll(openIn(folder), { main: 0, sub: 0 }, 10, 10_000),
+      /MDB_|cut short|truncated/,
+      `${length} bytes`,
+    );
     for (const file of ["lmdb", "lmdb-lock"]) rmSync(join(folder, "member", file), { force: true });
   }
   writeFileSync(path, sound);
@@ -202,7 +206,7 @@ test("a file that is foreign, of another version or cut short is refused by name
   await again.close();
 });
 
-test("an environment that was being made when the process ended is made anew", async (t) => {
+test("recreates an environment whose creation was interrupted", async (t) => {
   const folder = temporaryFolder(t);
   mkdirSync(join(folder, "member"));
   writeFileSync(join(folder, "member", "lmdb.making"), "half");
@@ -212,7 +216,7 @@ test("an environment that was being made when the process ended is made anew", a
   assert.ok(!existsSync(join(folder, "member", "lmdb.making")));
 });
 
-test("the interval commits without a call, and the report tells of it", async (t) => {
+test("commits after the batch interval and calls onCommit", async (t) => {
   let onCommit: LmdbBackendOptions["onCommit"];
   const reported = new Promise<number>((resolve) => (onCommit = (report) => resolve(report.flushedIndex)));
   const backend = openIn(temporaryFolder(t), { batchIntervalMs: 10, onCommit: onCommit! });
@@ -225,7 +229,7 @@ test("the interval commits without a call, and the report tells of it", async (t
   await backend.close();
 });
 
-test("the overlay has a bound, and room comes with the commit", async (t) => {
+test("the overlay is bounded, and a commit frees capacity", async (t) => {
   const backend = openIn(temporaryFolder(t), { overlayBytesMax: 4 << 20, batchIntervalMs: 60_000 });
   let index = 0;
   while (!backend.isFull) {
@@ -238,12 +242,12 @@ test("the overlay has a bound, and room comes with the commit", async (t) => {
   await backend.close();
 });
 
-test("a record below the last one is refused, also by LMDB itself", async (t) => {
+test("both the backend and LMDB reject a record below the last revision", async (t) => {
   const folder = temporaryFolder(t);
   const fatal: Error[] = [];
   const backend = openIn(folder, { onFatal: (error) => fatal.push(error) });
   writeRecord(backend, 5, 0, false, Uint8Array.of(1));
-  assert.throws(() => writeRecord(backend, 4, 0, false, Uint8Array.of(1)), /not above the last one/);
+  assert.throws(() => writeRecord(backend, 4, 0, false, Uint8Array.of(1)), /not greater than the previous one/);
   backend.endEntry(1, 1);
   await backend.flush();
   // Somebody else writes a later record behind the backend's back.
@@ -281,7 +285,7 @@ test("sizes grow with what is stored and count used pages", async (t) => {
   await backend.close();
 });
 
-test("the twin in memory restarts as of its last flush", async () => {
+test("the in-memory backend restarts from its last flush", async () => {
   const backend = new MemoryBackend({ flushAtOnce: false });
   writeRecord(backend, 2, 0, false, Uint8Array.of(1));
   backend.put(Bucket.Lease, Uint8Array.of(1), Uint8Array.of(1));

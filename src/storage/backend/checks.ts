@@ -25,14 +25,14 @@ export const checksumsModulus = 2 ** 48;
 
 /** What is stored is not what was written: the member must end, and answer nothing from it. */
 export class StoreDamagedError extends Error {
-  override readonly name = "StoreDamagedError";
+  override readonly name = "StoreCorruptError";
 }
 
 /** An entry is not what was written. */
 export function damagedEntry(bucket: string, entry: string): StoreDamagedError {
   return new StoreDamagedError(
-    `backend: ${entry} of the bucket "${bucket}" fails its checksum: the disk or the memory of this machine has ` +
-      "changed it. Nothing was changed; replace this member, or restore a snapshot",
+    `backend: ${entry} of the bucket "${bucket}" fails its checksum: it was corrupted by this machine's disk or ` +
+      "memory. Nothing was changed; replace this member, or restore a snapshot",
   );
 }
 

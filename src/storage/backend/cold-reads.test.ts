@@ -19,10 +19,10 @@ function counts(): { readonly bytes: number; readonly waits: number } {
   return { bytes, waits };
 }
 
-test("a get reads its own pages, and a scan waits for few", async (t) => {
+test("a get reads only its own pages, and a scan causes few major page faults", async (t) => {
   const folder = mkdtempSync(join(tmpdir(), "etcd-ts-cold-"));
   t.after(() => rmSync(folder, { recursive: true }));
-  if (statfsSync(folder).type !== ext4) return t.skip("other file systems have no disk, or a cache of their own");
+  if (statfsSync(folder).type !== ext4) return t.skip("other file systems have no disk or use their own cache");
   const dbPath = join(folder, "db");
   const backend = LmdbBackend.open({ ...lmdbBackendDefaults, dbPath, onFatal: (error) => assert.fail(error) });
   for (let main = 1; main <= records; main++) {
@@ -44,6 +44,6 @@ test("a get reads its own pages, and a scan waits for few", async (t) => {
   const position = { main: 0, sub: 0 };
   while (backend.scanRecords(position, { records: 250, bytes: 256 << 10 }, { visit: () => {} }));
   const waits = counts().waits - got.waits;
-  assert.ok(waits < records / 20, `${waits} pages were waited for`);
+  assert.ok(waits < records / 20, `${waits} major page faults`);
   await backend.close();
 });

@@ -45,7 +45,7 @@ async function changeChecks(
 
 const dictionaryKey = Buffer.from("dictionary 0001");
 
-test("a dictionary is made of what is written, and the option can change at any start", async (t) => {
+test("trains a dictionary from written records, and the option can change at any restart", async (t) => {
   const dbPath = dbPathOf(t);
   let backend = openIn(dbPath, true);
   let index = await writeUntilCompressed(backend, dbPath);
@@ -71,7 +71,7 @@ test("a dictionary is made of what is written, and the option can change at any 
     }
     await backend.flush();
     const bytes = backend.sizes().inUse - before;
-    assert.equal(bytes < plainBytes / 2, compresses, `${bytes} bytes, of ${plainBytes} plain`);
+    assert.equal(bytes < plainBytes / 2, compresses, `${bytes} bytes, compared with ${plainBytes} uncompressed`);
   }
   const view = emptyRecordView();
   for (const [main, value] of written) {
@@ -92,7 +92,7 @@ test("a dictionary is made of what is written, and the option can change at any 
   await backend.close();
 });
 
-test("no dictionary is stored while the environment is copied, whose copy numbers its own", async (t) => {
+test("stores no new dictionary during defragmentation, because the copy numbers its own", async (t) => {
   const dbPath = dbPathOf(t);
   let endCopy: (error: Error) => void = () => {};
   const copying = new Promise<void>((_, reject) => (endCopy = reject));
@@ -135,7 +135,7 @@ test("no dictionary is stored while the environment is copied, whose copy number
   await backend.close();
 });
 
-test("a dictionary that is damaged or gone is missed at the next start", async (t) => {
+test("detects a corrupt or missing dictionary at the next start", async (t) => {
   const dbPath = dbPathOf(t);
   await prepareCompressed(dbPath);
   const backend = openIn(dbPath, true);

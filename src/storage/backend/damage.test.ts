@@ -102,7 +102,7 @@ async function contentsOf(dbPath: string): Promise<string[]> {
   return found;
 }
 
-test("a file with flipped bits is refused, or holds what was written", async (t) => {
+test("a file with flipped bits is either rejected or reads back as written", async (t) => {
   t.diagnostic(`seed ${seed}`);
   const prng = new SeededPrng(seed);
   for (const compresses of [false, true]) await flipBits(t, prng, compresses);
@@ -132,16 +132,16 @@ async function flipBits(t: TestContext, prng: SeededPrng, compresses: boolean): 
     } catch (error) {
       if (error instanceof assert.AssertionError) throw error;
       assert.match((error as Error).message, /cannot be opened: .*Nothing was changed/s, where);
-      assert.ok(readFileSync(dbPath).equals(before), "the refused file was changed");
+      assert.ok(readFileSync(dbPath).equals(before), "the rejected file was modified");
       refused++;
     }
     rmSync(dbPath, { recursive: true });
   }
-  t.diagnostic(`${refused} of ${rounds} refused`);
-  assert.ok(refused > rounds / 5, `only ${refused} were refused`);
+  t.diagnostic(`${refused} of ${rounds} rejected`);
+  assert.ok(refused > rounds / 5, `only ${refused} were rejected`);
 }
 
-test("a record that rots while it is in use ends what reads it, and is not sent on", async (t) => {
+test("reading a record that was corrupted while the store is open throws instead of returning it", async (t) => {
   const dbPath = join(temporaryFolder(t), "db");
   const backend = openIn(dbPath);
   for (let index = 1; index <= 50; index++) {
@@ -170,7 +170,7 @@ test("a record that rots while it is in use ends what reads it, and is not sent 
   await backend.close();
 });
 
-test("an environment of another layout is refused by name", async (t) => {
+test("rejects an environment with an unknown layout", async (t) => {
   const dbPath = join(temporaryFolder(t), "db");
   await openIn(dbPath).close();
   const root = open({ path: dbPath, noSubdir: true, maxDbs: 30, encoding: "binary", keyEncoding: "binary" });
@@ -180,7 +180,7 @@ test("an environment of another layout is refused by name", async (t) => {
   assert.throws(() => openIn(dbPath), /its layout is not known to this version/);
 });
 
-test("entries that are gone as a whole are missed", async (t) => {
+test("detects entries that are missing entirely", async (t) => {
   const dbPath = join(temporaryFolder(t), "db");
   const backend = openIn(dbPath);
   backend.put(Bucket.Alarm, Buffer.from("one"), Buffer.from("1"));
@@ -194,7 +194,7 @@ test("entries that are gone as a whole are missed", async (t) => {
   assert.throws(() => openIn(dbPath), /bucket "alarm" has 1 entries .* written were 2/);
 });
 
-test("the twin in memory notices what has rotted, and what is written anew is sound", async () => {
+test("the in-memory backend detects corruption, and overwriting an entry repairs it", async () => {
   const backend = new MemoryBackend();
   writeRecord(backend, 1, 0, Buffer.from("record"));
   backend.put(Bucket.Alarm, Buffer.from("a"), Buffer.from("1"));

@@ -78,7 +78,7 @@ function child(kind: string, folder: string, trace: readonly string[] = []): Chi
 function assertWhole(folder: string, flushed: number): Promise<void> {
   const backend = openIn(folder);
   const index = backend.consistentIndex;
-  assert.ok(index >= flushed, `entry ${flushed} was flushed, but ${index} is found`);
+  assert.ok(index >= flushed, `entry ${flushed} was flushed, but the consistent index is ${index}`);
   assert.equal(backend.term, 1 + (index >> 10));
   assert.equal(Buffer.from(backend.get(Bucket.Lease, Uint8Array.of(1))!).toString(), String(index));
   const view = emptyRecordView();
@@ -88,7 +88,7 @@ function assertWhole(folder: string, flushed: number): Promise<void> {
     assert.equal(view.bytes[view.start], n & 255);
     assert.ok(backend.readRecord(n + 1, 1, true, view), `tombstone of entry ${n} at ${index}`);
   }
-  assert.ok(!backend.readRecord(index + 2, 0, false, view), "a record of an entry that is not there");
+  assert.ok(!backend.readRecord(index + 2, 0, false, view), "found a record beyond the consistent index");
   return backend.close();
 }
 
@@ -126,8 +126,11 @@ async function flushedFollowsSync(folder: string): Promise<void> {
   for (let n = 1; n <= 10; n++) {
     const between = events.slice(events.indexOf(`begin ${n}`) + 1, events.indexOf(`flushed ${n}`));
     const synced = between.indexOf("synced");
-    assert.ok(synced >= 0, `no fdatasync before entry ${n} was called flushed: ${between.join(", ")}`);
-    assert.ok(between.indexOf("meta", synced) > synced, `the flushed meta page of ${n} was not written after it`);
+    assert.ok(synced >= 0, `no fdatasync before entry ${n} was reported as flushed: ${between.join(", ")}`);
+    assert.ok(
+      between.indexOf("meta", synced) > synced,
+      `the flushed meta page of entry ${n} was not written after the fdatasync`,
+    );
   }
 }
 
@@ -159,20 +162,18 @@ if (role === "writeForEver") await writeForEver();
 else if (role === "writeMarked") await writeMarked();
 else {
   const skip = hasStrace ? false : "strace is not installed";
-  test("kill -9 leaves whole entries and nothing flushed is lost", inFolder(killedLeavesWholeEntries));
-  extendedTest("flushed comes after fdatasync and the meta page", { skip }, inFolder(flushedFollowsSync));
+  test("kill -9 leaves whole entries and loses nothing that was flushed", inFolder(killedLeavesWholeEntries));
+  extendedTest("reports a flush only after fdatasync and the meta page write", { skip }, inFolder(flushedFollowsSync));
   extendedTest(
-    "a flush that fails is fatal",
+    "a failed flush is fatal",
     { skip },
     inFolder((folder) => failedCallIsFatal(folder, "fdatasync:error=EIO:when=4+", /EIO/)),
   );
   // 1 is also what lmdb calls back with when a transaction is visible.
   extendedTest(
-    "a file that may not be written any more is fatal, and named",
+    "a file that is no longer writable is fatal, and the error explains why",
     { skip },
-    inFolder((folder) =>
-      failedCallIsFatal(folder, "writev:error=EPERM:when=7+", /EPERM: .*may not be written any more/),
-    ),
+    inFolder((folder) => failedCallIsFatal(folder, "writev:error=EPERM:when=7+", /EPERM: .*is no longer writable/)),
   );
   // Ten commits: pages by lseek and writev, then the meta page and the flushed meta page by pwrite64.
   for (const inject of [

@@ -73,7 +73,7 @@ async function elsewhere(way: string): Promise<void> {
   const { instance } = await WebAssembly.instantiate(trap);
   const read = instance.exports["f"] as () => number;
   assert.throws(read, WebAssembly.RuntimeError);
-  process.stdout.write("damaged\n");
+  process.stdout.write("corrupted\n");
   if (way === "SIGABRT") process.abort();
   else process.kill(process.pid, way);
 }
@@ -96,7 +96,7 @@ async function run(dbPath: string, way: string): Promise<void> {
   if (way === "cut") cut(fd);
   else rot(fd, statSync(dbPath).size / pageBytes);
   closeSync(fd);
-  process.stdout.write("damaged\n");
+  process.stdout.write("corrupted\n");
   process.stdout.write(`read ${readAll(backend)}\n`);
 }
 

@@ -7,8 +7,8 @@ import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { fileURLToPath } from "node:url";
 
-const program = fileURLToPath(new URL("fault-end.test-support.js", import.meta.url));
-const skip = platform() === "linux" ? false : "faults are named on Linux alone";
+const program = fileURLToPath(new URL("crash-handler.test-support.js", import.meta.url));
+const skip = platform() === "linux" ? false : "the crash handler is only available on Linux";
 
 function run(t: TestContext, ...args: string[]): { code: number | null; signal: string | null; stderr: string } {
   const folder = mkdtempSync(join(tmpdir(), "etcd-ts-fault-"));
@@ -18,7 +18,7 @@ function run(t: TestContext, ...args: string[]): { code: number | null; signal: 
     timeout: 600_000,
     killSignal: "SIGKILL",
   });
-  assert.match(stdout, /^damaged$/m, stderr);
+  assert.match(stdout, /^corrupted$/m, stderr);
   return { code: status, signal, stderr };
 }
 
@@ -29,7 +29,7 @@ function fatalLine(stderr: string): { level: string; msg: string; error: string;
   return JSON.parse(line) as ReturnType<typeof fatalLine>;
 }
 
-test("a page that the disk cannot give is named, and the process ends with 1", { skip }, (t) => {
+test("reports an unreadable page and exits with status 1", { skip }, (t) => {
   const { code, stderr } = run(t, "cut");
   assert.equal(code, 1);
   const { msg, error, ts, caller } = fatalLine(stderr);
@@ -39,16 +39,16 @@ test("a page that the disk cannot give is named, and the process ends with 1", {
   assert.match(caller, /^\S+\/\S+:\d+$/);
 });
 
-test("a page that LMDB gives up on ends the process with 1 and what to do", { skip }, (t) => {
+test("exits with status 1 and advice when LMDB aborts on a corrupt page", { skip }, (t) => {
   const { code, stderr } = run(t, "rot");
   assert.equal(code, 1, stderr);
   assert.match(fatalLine(stderr).error, /^a page of it is not what LMDB expects \(SIGABRT\): .*Start again/);
 });
 
 for (const name of ["SIGABRT", "SIGBUS", "SIGSEGV"]) {
-  test(`${name} of others ends the process as ever, and V8's own traps are its own`, { skip }, (t) => {
+  test(`an unrelated ${name} still kills the process, and V8 still handles its own traps`, { skip }, (t) => {
     const { signal, stderr } = run(t, name);
     assert.equal(signal, name, stderr);
-    assert.doesNotMatch(stderr, /"fatal"/, "nobody's address is named for a signal that was sent");
+    assert.doesNotMatch(stderr, /"fatal"/, "a signal sent with kill must not be reported as a database error");
   });
 }

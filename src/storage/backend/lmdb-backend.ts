@@ -41,7 +41,7 @@ const poolBytesMax = 16 << 20;
 
 function checkSmallKey(bucket: SmallBucket, { length }: Uint8Array): void {
   if (length === 0 || length > keyBytesMax) {
-    fail("backend: a key of a small bucket is empty or too long", { bucket, length });
+    fail("backend: key in a small bucket is empty or too long", { bucket, length });
   }
 }
 
@@ -166,13 +166,13 @@ export class LmdbBackend implements Backend {
   }
 
   putApart(bucket: SmallBucket, key: Uint8Array, value: Uint8Array): void {
-    assert(!this.#entryOpen, "backend: a change that is no entry's within an entry");
+    assert(!this.#entryOpen, "backend: change must be made between entries");
     this.#writeSmall(bucket, key, value);
     this.#apartNumber = this.#queue.currentNumber;
   }
 
   deleteRecord(main: number, sub: number, tombstone: boolean): void {
-    assert(!this.#entryOpen, "backend: a change that is no entry's within an entry");
+    assert(!this.#entryOpen, "backend: change must be made between entries");
     this.#digests.add(Bucket.Key, -1, this.#stores.recordChecksum(this.#revisionOf(main, sub, tombstone)));
     this.#queue.current().addRecordDelete(this.#keyDbi, main, sub, tombstone);
     this.#apartNumber = this.#queue.currentNumber;
@@ -221,7 +221,7 @@ export class LmdbBackend implements Backend {
     const lastMain = this.#lastMain;
     const lastSub = this.#lastSub;
     if (main < lastMain || (main === lastMain && sub <= lastSub)) {
-      fail("backend: a record's revision is not above the last one", { main, sub, lastMain, lastSub });
+      fail("backend: record revision is not greater than the previous one", { main, sub, lastMain, lastSub });
     }
     this.#lastMain = main;
     this.#lastSub = sub;
@@ -242,7 +242,7 @@ export class LmdbBackend implements Backend {
   }
 
   recordsDigest(): RecordsDigest {
-    assert(!this.#entryOpen, "backend: the records' digest within an entry");
+    assert(!this.#entryOpen, "backend: records digest requested during an entry");
     // Those of the segment that is being filled are counted when it ends.
     this.commit();
     return this.#digests.of(Bucket.Key);
@@ -278,9 +278,9 @@ export class LmdbBackend implements Backend {
 
   endEntry(index: number, term: number, confState?: Uint8Array): void {
     if (index <= this.#consistentIndex) {
-      fail("backend: the consistent index does not grow", { index, consistentIndex: this.#consistentIndex });
+      fail("backend: consistent index did not increase", { index, consistentIndex: this.#consistentIndex });
     }
-    if (term < this.#term) fail("backend: the term goes back", { term, lastTerm: this.#term, index });
+    if (term < this.#term) fail("backend: term decreased", { term, lastTerm: this.#term, index });
     if (confState !== undefined) this.#writeSmall("meta", metaKey.confState, confState);
     this.#consistentIndex = index;
     this.#term = term;
@@ -389,8 +389,8 @@ export class LmdbBackend implements Backend {
   }
 
   finishInstall(fresh: Backend, adopt: () => void): Promise<void> {
-    assert(!this.#entryOpen, "backend: a snapshot within an entry");
-    assert(fresh instanceof LmdbBackend, "backend: not one of its own kind");
+    assert(!this.#entryOpen, "backend: snapshot installed during an entry");
+    assert(fresh instanceof LmdbBackend, "backend: snapshot backend is of a different type");
     return this.#rebuilding.replace(() => {
       this.#takeOver(fresh);
       adopt();
@@ -404,11 +404,15 @@ export class LmdbBackend implements Backend {
     // Instructions that wait for their transaction name the buckets by number.
     for (const bucket of buckets) {
       const [dbi, formerDbi] = [stores.dbiOf(bucket), former.dbiOf(bucket)];
-      if (dbi !== formerDbi) fail("backend: a bucket has another number when rebuilt", { bucket, dbi, formerDbi });
+      if (dbi !== formerDbi)
+        fail("backend: a bucket's database number changed in the rebuild", { bucket, dbi, formerDbi });
     }
     const { checksDbi } = stores;
     if (checksDbi !== former.checksDbi) {
-      fail("backend: the checks have another number when rebuilt", { checksDbi, formerDbi: former.checksDbi });
+      fail("backend: the number of the checks database changed in the rebuild", {
+        checksDbi,
+        formerDbi: former.checksDbi,
+      });
     }
     this.#stores = stores;
     // The digests go on: they are of what waits for its transaction, too.

@@ -126,7 +126,7 @@ export class LmdbCommitter {
     for (let i = 0; i < segments; i++) {
       const segment = this.#queue.at(i);
       if (!segment.appendsSucceeded()) {
-        this.#fail("LMDB refused a record because a later revision is stored already");
+        this.#fail("LMDB rejected a record because a later revision is already stored");
         return;
       }
       changes += segment.changes;

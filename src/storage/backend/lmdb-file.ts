@@ -71,13 +71,13 @@ function faultOf(path: string, fd: number): string | undefined {
   if (meta.getUint32(magicAt, true) !== magic || (meta.getUint16(pageFlagsAt, true) & metaPageFlag) === 0) {
     return "it is not an LMDB file";
   }
-  if ((meta.getUint32(versionAt, true) & 0xffff) !== version) return "it is of another version of LMDB";
+  if ((meta.getUint32(versionAt, true) & 0xffff) !== version) return "it is from an incompatible LMDB version";
   const pageSize = meta.getUint32(pageSizeAt, true);
   if (pageSize < pageSizeMin || pageSize > pageSizeMax) return `its page size is ${pageSize}`;
   // The flushed meta page, at which the file will open, is in the first page's second half.
   const flushed = readMeta(fd, pageSize >> 1);
   const pages = [1n, pageOf(flushed, freeRootAt), pageOf(flushed, mainRootAt)];
-  if (pages.some((page) => page >= size / pageSize)) return `it is cut short, to ${size} bytes`;
+  if (pages.some((page) => page >= size / pageSize)) return `it is truncated to ${size} bytes`;
   const whole = (Number(flushed.getBigUint64(lastPageAt, true)) + 1) * pageSize;
   const fault = environmentFault(path);
   if (fault !== null) return fault;

@@ -81,7 +81,7 @@ function findAddon(): LmdbAddon {
   const main = createRequire(import.meta.url).resolve("lmdb");
   const { version } = createRequire(main)("../package.json") as { version: string };
   if (version !== lmdbVersion) {
-    throw new Error(`backend: lmdb ${version} is installed, but the backend is written for ${lmdbVersion} exactly`);
+    throw new Error(`backend: lmdb ${version} is installed, but exactly version ${lmdbVersion} is required`);
   }
   // Exported, but not declared.
   return (lmdb as unknown as { nativeAddon: LmdbAddon }).nativeAddon;
@@ -96,8 +96,8 @@ export function addressOf(buffer: ArrayBuffer): number {
 
 const lmdbErrors: Readonly<Record<number, string>> = {
   [-30799]: "MDB_KEYEXIST",
-  [-30797]: "MDB_PAGE_NOTFOUND: the file is damaged",
-  [-30796]: "MDB_CORRUPTED: the file is damaged",
+  [-30797]: "MDB_PAGE_NOTFOUND: the file is corrupt",
+  [-30796]: "MDB_CORRUPTED: the file is corrupt",
   [-30795]: "MDB_PANIC: the meta page could not be written (the disk failed or is full)",
   [-30793]: "MDB_INVALID: not an LMDB file",
   [-30792]: "MDB_MAP_FULL: the map is full",
@@ -106,13 +106,13 @@ const lmdbErrors: Readonly<Record<number, string>> = {
 };
 
 /** What to do about the system's errors that a person can do something about. */
-const whenFull = "make room and start again, what was acknowledged is kept";
+const whenFull = "free up disk space and restart; acknowledged writes are preserved";
 const whenForbidden =
-  "the database may not be written any more. Look for chattr +i, a mount that has become read-only or a security " +
-  "module, and start again; what was acknowledged is kept";
+  "the database is no longer writable. Check for chattr +i, a mount that has become read-only or a security " +
+  "module, then restart; acknowledged writes are preserved";
 const advice: Readonly<Record<string, string>> = {
   ENOSPC: `no space left on the device; ${whenFull}`,
-  EDQUOT: `the quota of this user or folder is used up; ${whenFull}`,
+  EDQUOT: `the disk quota of this user or directory is exceeded; ${whenFull}`,
   EIO: `the device failed, or is full; if it is full, ${whenFull}`,
   EPERM: whenForbidden,
   EACCES: whenForbidden,

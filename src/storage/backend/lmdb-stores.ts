@@ -303,7 +303,7 @@ export class LmdbStores {
     const { decoder, key, reader } = this;
     if (decoder.main === main && decoder.sub === sub) return decoder.checksum;
     const stored = key.getBinaryFast(revision);
-    assert(stored !== undefined, "backend: a record to remove is not there");
+    assert(stored !== undefined, "backend: record to delete does not exist");
     reader.read(main, sub, tombstone, stored, key.lastSize);
     return reader.checksum;
   }

@@ -175,23 +175,23 @@ export class MemoryBackend implements Backend {
   }
 
   #putSmall(bucket: SmallBucket, key: Uint8Array, value: Uint8Array): void {
-    if (key.length === 0) fail("backend: a key of a small bucket is empty", { bucket });
+    if (key.length === 0) fail("backend: key in a small bucket is empty", { bucket });
     const text = latin1Of(key);
     this.#damagedSmall.get(bucket)!.delete(text);
     this.#small.get(bucket)!.set(text, { key: copyOf(key), value: copyOf(value) });
   }
 
   putApart(bucket: SmallBucket, key: Uint8Array, value: Uint8Array): void {
-    assert(!this.#entryOpen, "backend: a change that is no entry's within an entry");
+    assert(!this.#entryOpen, "backend: change must be made between entries");
     this.#removals++;
     this.#putSmall(bucket, key, value);
   }
 
   deleteRecord(main: number, sub: number, tombstone: boolean): void {
-    assert(!this.#entryOpen, "backend: a change that is no entry's within an entry");
+    assert(!this.#entryOpen, "backend: change must be made between entries");
     const record = this.#records[this.#search(main, sub)];
     if (record?.main !== main || record.sub !== sub || record.tombstone !== tombstone || record.removal !== 0) {
-      fail("backend: a record to remove is not there", { main, sub, tombstone });
+      fail("backend: record to delete does not exist", { main, sub, tombstone });
     }
     record.removal = ++this.#removals;
     this.#bytes -= record.bytes.length + recordOverheadBytes;
@@ -234,7 +234,7 @@ export class MemoryBackend implements Backend {
     const sub = this.#recordSub;
     const last = this.#records.at(-1);
     if (last !== undefined && (main < last.main || (main === last.main && sub <= last.sub))) {
-      fail("backend: a record's revision is not above the last one", {
+      fail("backend: record revision is not greater than the previous one", {
         main,
         sub,
         lastMain: last.main,
@@ -291,9 +291,9 @@ export class MemoryBackend implements Backend {
 
   endEntry(index: number, term: number, confState?: Uint8Array): void {
     if (index <= this.#consistentIndex) {
-      fail("backend: the consistent index does not grow", { index, consistentIndex: this.#consistentIndex });
+      fail("backend: consistent index did not increase", { index, consistentIndex: this.#consistentIndex });
     }
-    if (term < this.#term) fail("backend: the term goes back", { term, lastTerm: this.#term, index });
+    if (term < this.#term) fail("backend: term decreased", { term, lastTerm: this.#term, index });
     this.#consistentIndex = index;
     this.#term = term;
     this.#putSmall("meta", metaKey.consistentIndex, encodeUint64(index));
@@ -344,13 +344,13 @@ export class MemoryBackend implements Backend {
   }
 
   async beginInstall(file: string): Promise<Backend> {
-    assert(this.#openSnapshot !== undefined, "backend: a snapshot without a disk");
+    assert(this.#openSnapshot !== undefined, "backend: cannot install a snapshot without openSnapshot");
     return this.#openSnapshot(file).crashed();
   }
 
   async finishInstall(fresh: Backend, adopt: () => void): Promise<void> {
-    assert(!this.#entryOpen, "backend: a snapshot within an entry");
-    assert(fresh instanceof MemoryBackend, "backend: not one of its own kind");
+    assert(!this.#entryOpen, "backend: snapshot installed during an entry");
+    assert(fresh instanceof MemoryBackend, "backend: snapshot backend is of a different type");
     this.#records = fresh.#records;
     this.#small = fresh.#small;
     this.#damagedSmall = fresh.#damagedSmall;

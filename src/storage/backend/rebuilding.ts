@@ -60,7 +60,7 @@ export class Rebuilding {
   /** Puts what was built in place; `swap` goes over to it. */
   replace(swap: () => void): Promise<void> {
     const rebuild = this.#rebuild;
-    assert(rebuild !== null, "backend: nothing was built");
+    assert(rebuild !== null, "backend: no rebuilt environment to install");
     return this.#run(async () => {
       try {
         await this.#halted(() => rebuild.replace(), swap);
@@ -79,8 +79,8 @@ export class Rebuilding {
 
   #start(bytesInUse: number): Rebuild {
     const { dbPath, quotaBytes, compresses, startRebuild } = this.#options;
-    assert(startRebuild !== undefined, "backend: opened without a way to rebuild it");
-    assert(this.#rebuild === null, "backend: a second rebuild at a time");
+    assert(startRebuild !== undefined, "backend: cannot rebuild without the startRebuild option");
+    assert(this.#rebuild === null, "backend: a rebuild is already in progress");
     this.#rebuild = startRebuild({ dbPath, quotaBytes, bytesInUse, compresses });
     return this.#rebuild;
   }

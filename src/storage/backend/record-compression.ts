@@ -38,7 +38,7 @@ export class RecordCompression {
   #use(dictionary: Dictionary | null): void {
     this.#number = Math.max(this.#number, dictionary?.number ?? 0);
     const isOne = this.#packer.setDictionary(dictionary?.bytes ?? new Uint8Array(0), dictionary?.number ?? 0);
-    assert(isOne, "backend: a dictionary that is none");
+    assert(isOne, "backend: invalid compression dictionary");
   }
 
   /** Stores no new dictionary until `release`. */

@@ -51,7 +51,7 @@ export class RevisionKeyReader {
     const length = end - start;
     const tombstone = length === tombstoneKeyBytes && bytes[start + 17] === tombstoneMark;
     if ((length !== revisionKeyBytes && !tombstone) || bytes[start + 8] !== separator) {
-      throw new RevisionKeyError(`backend: a key of the key bucket is not a revision (${length} bytes)`);
+      throw new RevisionKeyError(`backend: invalid revision key in the key bucket (${length} bytes)`);
     }
     this.main = readUint64(bytes, start);
     this.sub = readUint64(bytes, start + 9);

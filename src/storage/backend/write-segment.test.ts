@@ -4,7 +4,7 @@ import { BlockPool } from "./blocks.js";
 import { checksumsModulus } from "./checks.js";
 import { WriteSegment } from "./write-segment.js";
 
-test("the checksums of an entry with any number of records add up to what is stored", () => {
+test("the checksum sum of an entry with very many records stays exact", () => {
   const records = 200_000;
   const whole = new WriteSegment(new BlockPool(0, () => 8));
   const split = new WriteSegment(new BlockPool(0, () => 8));
@@ -14,6 +14,6 @@ test("the checksums of an entry with any number of records add up to what is sto
     // Few enough for their plain sum to be exact, and small.
     if (sub % 1000 === 999) sum += split.stamp();
   }
-  assert.ok(sum > checksumsModulus, "the plain sum is beyond what is stored");
+  assert.ok(sum > checksumsModulus, "the unreduced sum must exceed the modulus");
   assert.equal(whole.stamp(), sum % checksumsModulus);
 });

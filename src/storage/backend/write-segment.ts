@@ -250,9 +250,9 @@ export class WriteSegment {
     const i = this.#records++;
     if (sub === 0) this.#noteMain(main, i);
     const { lastMain } = this;
-    if (main !== lastMain) fail("backend: a record's main revision is not the next one", { main, sub, lastMain });
+    if (main !== lastMain) fail("backend: record's main revision is not consecutive", { main, sub, lastMain });
     const nextSub = i - this.#firstRecords[main - this.firstMain]!;
-    if (sub !== nextSub) fail("backend: a record's sub revision is not the next one", { main, sub, nextSub });
+    if (sub !== nextSub) fail("backend: record's sub revision is not consecutive", { main, sub, nextSub });
     if (i === this.#recordEnds.length) this.#growRecords();
     this.#recordBlocks[i] = this.#values.length - 1;
     this.#recordStarts[i] = start;
@@ -264,7 +264,7 @@ export class WriteSegment {
   #noteMain(main: number, record: number): void {
     const { lastMain } = this;
     if (record !== 0 && main !== lastMain + 1) {
-      fail("backend: a record's main revision is not the next one", { main, lastMain });
+      fail("backend: record's main revision is not consecutive", { main, lastMain });
     }
     const i = main - this.firstMain;
     if (i === this.#firstRecords.length) this.#firstRecords = grown(this.#firstRecords, newTable);
@@ -324,7 +324,7 @@ export class WriteSegment {
   /** Ends the instructions; all have been stamped. */
   end(): void {
     if (this.#stampedPuts !== this.#puts) {
-      fail("backend: an entry is without its checksum", { stamped: this.#stampedPuts, puts: this.#puts });
+      fail("backend: segment ended with a put that has no checksum", { stamped: this.#stampedPuts, puts: this.#puts });
     }
     this.#instructionBlock.words[this.#word] = Instruction.End;
   }

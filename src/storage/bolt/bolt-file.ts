@@ -77,7 +77,10 @@ export class BoltFile {
     this.meta = newestMeta(source);
     const { highWater, pageBytes, root } = this.meta;
     if (highWater * pageBytes > source.size) {
-      throw new BoltError("short", `the file has ${source.size} bytes, but ${highWater} pages of ${pageBytes}`);
+      throw new BoltError(
+        "short",
+        `the file has ${source.size} bytes, too few for ${highWater} pages of ${pageBytes} bytes`,
+      );
     }
     this.#checkPointer(root, 1);
   }
@@ -90,7 +93,7 @@ export class BoltFile {
   /** The buckets by name, in order. */
   *buckets(): Generator<{ readonly name: Uint8Array; readonly header: BucketHeader }> {
     for (const { key, value, isBucket } of this.entriesBelow(this.meta.root)) {
-      if (!isBucket) throw new BoltError("bucket", "the root holds an entry that is no bucket");
+      if (!isBucket) throw new BoltError("bucket", "the root bucket contains an entry that is not a bucket");
       yield { name: key, header: readBucketHeader(value) };
     }
   }
@@ -117,7 +120,7 @@ export class BoltFile {
   *#leaves(id: number, level: number, budget: { pages: number }): Generator<TreePage> {
     const { page, header } = this.page(id);
     budget.pages -= 1 + header.overflow;
-    if (budget.pages < 0 || level === levelsMax) throw new BoltError("pointer", "pages of a tree lead to each other");
+    if (budget.pages < 0 || level === levelsMax) throw new BoltError("pointer", "the pages of a tree form a cycle");
     if (page.isLeaf) yield page;
     else for (let i = 0; i < page.count; i++) yield* this.#leaves(page.child(i), level + 1, budget);
   }
@@ -133,7 +136,7 @@ export class BoltFile {
   header(id: number): PageHeader {
     this.#checkPointer(id, 1);
     const header = readPageHeader(this.#read(id * this.meta.pageBytes, pageHeaderBytes));
-    if (header.id !== id) throw new BoltError("page", `page ${id} says that it is page ${header.id}`);
+    if (header.id !== id) throw new BoltError("page", `page ${id} identifies itself as page ${header.id}`);
     this.#checkPointer(id, 1 + header.overflow);
     return header;
   }
@@ -160,7 +163,10 @@ export class BoltFile {
 
   #checkPointer(id: number, pages: number): void {
     if (id < 2 || id + pages > this.meta.highWater) {
-      throw new BoltError("pointer", `${pages} pages from ${id} on are not among the file's ${this.meta.highWater}`);
+      throw new BoltError(
+        "pointer",
+        `${pages} pages starting at page ${id} are out of bounds: the file has ${this.meta.highWater} pages`,
+      );
     }
   }
 }
@@ -176,8 +182,8 @@ export function readBucketHeader(value: Uint8Array): BucketHeader {
 
 /** The page within a bucket's value. */
 export function inlinePage(bytes: Uint8Array): TreePage {
-  const page = new TreePage(bytes, readPageHeader(bytes), "a page within a bucket's value");
-  if (!page.isLeaf) throw new BoltError("bucket", "a page within a bucket's value is no leaf");
+  const page = new TreePage(bytes, readPageHeader(bytes), "an inline page");
+  if (!page.isLeaf) throw new BoltError("bucket", "an inline page is not a leaf");
   return page;
 }
 
@@ -196,7 +202,7 @@ function newestMeta(source: ByteSource): Meta {
   const first = metaAt(source, 0);
   const second = first === undefined ? secondMeta(source) : metaAt(source, first.pageBytes);
   const newest = first !== undefined && (second === undefined || first.txid > second.txid) ? first : second;
-  if (newest === undefined) throw new BoltError("meta", "the file has no sound meta page");
+  if (newest === undefined) throw new BoltError("meta", "the file has no valid meta page");
   return newest;
 }
 
@@ -219,7 +225,7 @@ function metaAt(source: ByteSource, at: number): Meta | undefined {
 function readWhole(fd: number, at: number, into: Uint8Array): void {
   for (let done = 0; done < into.length;) {
     const count = readSync(fd, into, done, into.length - done, at + done);
-    if (count === 0) throw new BoltError("short", "the file became shorter while it was read");
+    if (count === 0) throw new BoltError("short", "the file was truncated while it was being read");
     done += count;
   }
 }

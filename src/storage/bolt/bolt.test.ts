@@ -26,7 +26,7 @@ const databaseIn = (manner: Manner, ofSeed = seed): Database => [
 
 const open = (bytes: Uint8Array): BoltFile => new BoltFile(bytesSource(bytes));
 
-describe("what is written is read again, and is sound", () => {
+describe("written files read back unchanged and pass the check", () => {
   for (const [name, manner] of Object.entries(manners)) {
     for (const freeList of [false, true]) {
       test(`${name}, ${freeList ? "with" : "without"} a free list (seed ${seed})`, () => {
@@ -41,7 +41,7 @@ describe("what is written is read again, and is sound", () => {
     }
   }
 
-  test("a file without buckets, and one of many", () => {
+  test("files with zero, one and many buckets", () => {
     for (const count of [0, 1, 1000]) {
       const database: Database = Array.from({ length: count }, (_, i) => [`bucket ${1000 + i}`, []]);
       const file = open(fileOf(database));
@@ -50,7 +50,7 @@ describe("what is written is read again, and is sound", () => {
     }
   });
 
-  test("every number of entries around the ends of pages", () => {
+  test("every entry count across page boundaries", () => {
     const entries = randomEntries(new SeededPrng(seed), { entries: 300, keyBytesMax: 900, valueBytesMax: 4 });
     for (let count = 0; count < entries.length; count++) {
       const database: Database = [["a", entries.slice(0, count)]];
@@ -61,7 +61,7 @@ describe("what is written is read again, and is sound", () => {
   });
 });
 
-test("a branch has two children at least: bbolt panics below a lone one", () => {
+test("every branch has at least two children, because bbolt panics otherwise", () => {
   for (const manner of Object.values(manners)) {
     const bytes = fileOf(databaseIn(manner));
     const file = open(bytes);
@@ -73,20 +73,20 @@ test("a branch has two children at least: bbolt panics below a lone one", () => 
   }
 });
 
-test("pages are nine tenths full", () => {
+test("pages are about 90% full", () => {
   const entries = randomEntries(new SeededPrng(seed), manners["short values"]!);
   const content = entries.reduce((sum, [key, value]) => sum + key.length + value.length + 16, 0);
   const filled = content / fileOf([["key", entries]]).length;
   assert.ok(filled > 0.85 && filled < 0.92, `${filled} of the file is content`);
 });
 
-test("two values of a little more than a page share three pages", () => {
+test("two values slightly larger than a page share three pages", () => {
   const entries = Array.from({ length: 1000 }, (_, i) => [Buffer.from(String(i + 1000)), Buffer.alloc(4096)] as const);
   const pages = fileOf([["key", entries]]).length / pageBytes;
   assert.ok(pages >= 1500 && pages < 1520, `${pages} pages`);
 });
 
-describe("damage is found", () => {
+describe("detects corruption", () => {
   const database = databaseIn({ entries: 3000, keyBytesMax: 20, valueBytesMax: 300 });
   const whole = fileOf(database, { freeList: true, txid: 5n });
 
@@ -111,9 +111,9 @@ describe("damage is found", () => {
 
   const cases: Readonly<Record<string, readonly [string, (bytes: Buffer, view: DataView) => void]>> = {
     "both meta pages": ["meta", (bytes) => bytes.fill(0, 0, 2 * pageBytes)],
-    "a root outside": ["pointer", (bytes) => withMeta(bytes, { root: 1e9 })],
-    "a root in the metas": ["pointer", (bytes) => withMeta(bytes, { root: 1 })],
-    "a page that says it is another": ["page", (_, view) => view.setUint32(firstLeaf, 77, true)],
+    "a root beyond the end of the file": ["pointer", (bytes) => withMeta(bytes, { root: 1e9 })],
+    "a root that is a meta page": ["pointer", (bytes) => withMeta(bytes, { root: 1 })],
+    "a page with the wrong ID": ["page", (_, view) => view.setUint32(firstLeaf, 77, true)],
     flags: ["page", (_, view) => view.setUint16(firstLeaf + 8, PageFlag.Meta, true)],
     "more elements than fit": ["page", (_, view) => view.setUint16(firstLeaf + 10, 60_000, true)],
     "an overflow beyond the file": ["pointer", (_, view) => view.setUint32(firstLeaf + 12, 1 << 30, true)],
@@ -126,13 +126,13 @@ describe("damage is found", () => {
     test(name, () => assert.equal(faultOf(changed(change)), fault));
   }
 
-  test("a file cut short, at any length", () => {
+  test("a file truncated at any length", () => {
     for (let length = 0; length < whole.length; length += 1789) {
       assert.match(faultOf(whole.subarray(0, length)), /^(meta|short)$/);
     }
   });
 
-  test("one meta page lost: the other one counts", () => {
+  test("falls back to the other meta page if one is corrupt", () => {
     for (const at of [0, pageBytes]) {
       const file = open(changed((bytes) => bytes.fill(0xff, at, at + pageBytes)));
       assert.equal(file.meta.txid, at === 0 ? 4n : 5n);
@@ -140,7 +140,7 @@ describe("damage is found", () => {
     }
   });
 
-  test("a branch that leads to itself ends", () => {
+  test("terminates on a branch that points to itself", () => {
     const file = open(whole);
     const { root } = file.bucket("a")!;
     assert.equal(file.page(root).page.isLeaf, false);
@@ -162,7 +162,7 @@ describe("damage is found", () => {
   });
 });
 
-test(`no file makes the reader fail otherwise, or go on for ever (seed ${seed})`, () => {
+test(`the reader always terminates, and throws only BoltError, on randomly corrupted files (seed ${seed})`, () => {
   const prng = new SeededPrng(seed);
   const whole = fileOf(databaseIn({ entries: 300, keyBytesMax: 20, valueBytesMax: 400 }), { freeList: true });
   const interesting = [0, 1, 2, 0x7f, 0x80, 0xff];

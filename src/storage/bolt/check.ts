@@ -103,7 +103,7 @@ class Checker {
     this.#guard(() => {
       const { page, header } = this.#file.page(id);
       if (!this.#mark(id, 1 + header.overflow)) return;
-      if (level === levelsMax) throw new BoltError("pointer", `page ${id} lies below ${level} others`);
+      if (level === levelsMax) throw new BoltError("pointer", `page ${id} is nested ${level} levels deep`);
       this.#keys(page, keys, `page ${id}`);
       if (page.isLeaf) this.#nested(page, depth);
       else this.#children(page, keys, level, depth);
@@ -123,7 +123,7 @@ class Checker {
       const key = page.key(i);
       if (page.isLeaf) page.value(i);
       if (last !== undefined && compareKeys(last, key) >= 0)
-        this.#find("order", `key ${i} of ${name} is not above the last`);
+        this.#find("order", `key ${i} of ${name} is not greater than the previous key`);
       else if (lo !== undefined && compareKeys(key, lo) < 0)
         this.#find("order", `key ${i} of ${name} is below its range`);
       else if (hi !== undefined && compareKeys(key, hi) >= 0)
@@ -143,7 +143,7 @@ class Checker {
         const { root, inline } = readBucketHeader(page.value(i));
         if (inline === undefined) return this.#tree(root, allKeys, 0, depth + 1);
         const leaf = inlinePage(inline);
-        this.#keys(leaf, allKeys, "a page within a bucket's value");
+        this.#keys(leaf, allKeys, "an inline page");
         this.#nested(leaf, depth + 1);
       });
     }

@@ -157,11 +157,11 @@ export function* writeBuckets(
   root.finish();
   const { rootPage } = root;
   if (rootPage !== layout.rootPage) {
-    fail("bolt: the root is not where the sizing pass has found it", { rootPage, found: layout.rootPage });
+    fail("bolt: root page differs from the sizing pass", { rootPage, found: layout.rootPage });
   }
   const fileBytes = output.nextPage * pageBytes;
   if (fileBytes !== layout.fileBytes) {
-    fail("bolt: the file is not as long as the sizing pass has found it", { fileBytes, found: layout.fileBytes });
+    fail("bolt: file size differs from the sizing pass", { fileBytes, found: layout.fileBytes });
   }
 }
 

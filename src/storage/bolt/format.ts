@@ -91,7 +91,7 @@ export function readMeta(page: Uint8Array): Meta | undefined {
 /** A page number at `at`; beyond 2^53 it is none. */
 export function readPageNumber(view: DataView, at: number): number {
   const value = view.getUint32(at + 4, true) * 0x1_0000_0000 + view.getUint32(at, true);
-  if (!Number.isSafeInteger(value)) throw new BoltError("pointer", `${value} is no page's number`);
+  if (!Number.isSafeInteger(value)) throw new BoltError("pointer", `invalid page number ${value}`);
   return value;
 }
 

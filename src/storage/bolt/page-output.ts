@@ -37,7 +37,7 @@ export class PageOutput {
 
   /** Forgets the first `count` bytes. */
   drop(count: number): void {
-    if (count > this.length) fail("bolt: more is dropped than was written", { count, length: this.length });
+    if (count > this.length) fail("bolt: cannot drop more bytes than were written", { count, length: this.length });
     this.bytes.copyWithin(0, count, this.length);
     this.length -= count;
     if (this.length === 0 && this.bytes.length > 16 * bufferBytesMin) this.bytes = new Uint8Array(bufferBytesMin);

@@ -44,7 +44,7 @@ export class TreePage {
       throw new BoltError("page", `${name} is too short for ${count} elements`);
     }
     this.isLeaf = flags === PageFlag.Leaf;
-    if (!this.isLeaf && count === 0) throw new BoltError("page", `${name}, a branch, has no child`);
+    if (!this.isLeaf && count === 0) throw new BoltError("page", `${name} is a branch without children`);
     this.count = count;
     this.#bytes = bytes;
     this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
@@ -82,7 +82,7 @@ export class TreePage {
 
   #slice(start: number, length: number, i: number): Uint8Array {
     if (start < pageHeaderBytes + this.count * elementBytes || start + length > this.#bytes.length) {
-      throw new BoltError("page", `element ${i} of ${this.#name} lies outside of it`);
+      throw new BoltError("page", `element ${i} of ${this.#name} is out of bounds`);
     }
     return this.#bytes.subarray(start, start + length);
   }

@@ -39,7 +39,7 @@ const contentOf = (batches: Iterable<EntryBatch>): unknown =>
     ]),
   );
 
-test("what was written is read, entries from any place on", (t) => {
+test("reads back what was written, with entries from any index", (t) => {
   const { folder } = written(t);
   const { mark, hardState, memberId, clusterId } = content;
   const head = { memberId, clusterId, hardState, snapshots: [mark], lastIndex: 15, torn: null };
@@ -49,7 +49,7 @@ test("what was written is read, entries from any place on", (t) => {
   assert.throws(() => contentOf(entriesBehind(folder, 8)), /entries 9 to 10 are missing/);
 });
 
-test("an entry that comes again replaces those from there on (§5.3)", (t) => {
+test("a rewritten entry replaces all entries from its index on (§5.3)", (t) => {
   const { folder } = written(t, { ...content, batches: [...content.batches, entries(4, 12, [1])] });
   assert.deepEqual(
     [...entriesBehind(folder, 10)].map(({ term, firstIndex, lastIndex }) => [term, firstIndex, lastIndex]),
@@ -64,12 +64,12 @@ test("an entry that comes again replaces those from there on (§5.3)", (t) => {
   assert.deepEqual([...entriesBehind(folder, 12)], []);
 });
 
-test("a snapshot beyond what is committed does not count yet", (t) => {
+test("ignores a snapshot beyond the commit index", (t) => {
   const { folder } = written(t, { ...content, hardState: { term: 4, vote: 0n, commit: 9 } });
   assert.deepEqual(readEtcdLog(folder).snapshots, []);
 });
 
-test("a torn end is left out; all other damage is refused with its place", (t) => {
+test("skips a torn tail, and reports any other corruption with its location", (t) => {
   const { folder, segment } = written(t);
   const bytes = readFileSync(segment);
   const damaged = (from: number, to: number, value: number): void => {
@@ -85,16 +85,16 @@ test("a torn end is left out; all other damage is refused with its place", (t) =
   assert.deepEqual(readEtcdLog(folder).torn, torn);
 
   damaged(long + 100, long + 101, 1);
-  const place = new RegExp(`${segment}: the record at byte ${torn.offset} is damaged: its checksum`);
+  const place = new RegExp(`${segment}: the record at byte ${torn.offset} is corrupt: its checksum`);
   assert.throws(() => readEtcdLog(folder), place);
   damaged(long + 100, long + 1500, 0);
   // As the last segment it would count as torn.
   renameSync(segment, join(folder, `${"0".repeat(16)}-${"0".repeat(16)}.wal`));
   writeFileSync(join(folder, `${"1".padStart(16, "0")}-${"0".repeat(16)}.wal`), bytes);
-  assert.throws(() => readEtcdLog(folder), /0000\.wal: the record at byte \d+ is damaged/);
+  assert.throws(() => readEtcdLog(folder), /0000\.wal: the record at byte \d+ is corrupt/);
   renameSync(
     join(folder, `${"1".padStart(16, "0")}-${"0".repeat(16)}.wal`),
     join(folder, `${"2".padStart(16, "0")}-${"0".repeat(16)}.wal`),
   );
-  assert.throws(() => readEtcdLog(folder), /the segment before it is missing/);
+  assert.throws(() => readEtcdLog(folder), /the preceding segment is missing/);
 });

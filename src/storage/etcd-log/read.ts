@@ -36,14 +36,14 @@ export function readEtcdLog(folder: string): EtcdLogHead {
   for (const { type, data } of reader.records()) {
     if (type === RecordType.Metadata) {
       if (metadata !== null && Buffer.compare(metadata, data) !== 0)
-        throw new EtcdLogError(`${folder}: segments are of different members`);
+        throw new EtcdLogError(`${folder}: the segments belong to different members`);
       metadata = data;
     } else if (type === RecordType.State) hardState = hardStateOf(data);
     else if (type === RecordType.Snapshot) snapshots.push(markOf(data));
     else if (type === RecordType.Entry) lastEntry = decodeRaftEntry(data).Index ?? 0;
-    else throw new EtcdLogError(`${folder}: a record is of the unknown type ${type}`);
+    else throw new EtcdLogError(`${folder}: unknown record type ${type}`);
   }
-  if (metadata === null) throw new EtcdLogError(`${folder}: no segment says whose log it is`);
+  if (metadata === null) throw new EtcdLogError(`${folder}: no segment contains a metadata record`);
   const { NodeID: memberId, ClusterID: clusterId } = decodeMetadata(metadata);
   const counting = snapshots.filter(({ index }) => index <= hardState.commit);
   const lastIndex = Math.max(lastEntry, counting.at(-1)?.index ?? 0);

@@ -55,7 +55,9 @@ export class SegmentReader {
     for (let i = 1; i < this.#names.length; i++) {
       const [before, name] = [this.#names[i - 1]!, this.#names[i]!];
       if (sequenceOf(name) !== sequenceOf(before) + 1n)
-        throw new EtcdLogError(`${join(folder, name)}: the segment before it is missing; ${before} is there`);
+        throw new EtcdLogError(
+          `${join(folder, name)}: the preceding segment is missing; the last one found is ${before}`,
+        );
     }
   }
 
@@ -75,10 +77,10 @@ export class SegmentReader {
       const end = start + (high & 0xff_ffff) * two32 + low;
       const padding = high >>> 31 === 1 ? (high >>> 24) & 7 : 0;
       const isWhole = end + padding <= bytes.length;
-      const record = isWhole ? this.#read(bytes, start, end) : "it is longer than its segment";
+      const record = isWhole ? this.#read(bytes, start, end) : "it extends past the end of the segment";
       if (typeof record === "string") {
         if (!isLast || (isWhole && !hasEmptySector(bytes, start, end + padding)))
-          throw new EtcdLogError(`${join(this.#folder, name)}: the record at byte ${at} is damaged: ${record}`);
+          throw new EtcdLogError(`${join(this.#folder, name)}: the record at byte ${at} is corrupt: ${record}`);
         this.torn = { segment: name, offset: at };
         return;
       }
@@ -99,7 +101,7 @@ export class SegmentReader {
     const { type = 0, crc = 0, data = noBytes } = record;
     if (type === RecordType.Crc) {
       // The first segment that is left goes on from one that is gone.
-      if (this.#crc !== 0 && crc !== this.#crc) return "it does not belong to the segment before";
+      if (this.#crc !== 0 && crc !== this.#crc) return "its checksum does not continue from the previous segment";
       this.#crc = crc;
       return { type, data };
     }

@@ -189,7 +189,7 @@ for (const kind of ["memory", "LMDB"]) {
   });
 }
 
-test(`a crash at any step of a compaction: it is resumed and ends the same (seed ${seed})`, async () => {
+test(`a compaction resumes after a crash at any step, with the same result (seed ${seed})`, async () => {
   for (let crashAt = 0; crashAt < 30; crashAt++) {
     const backend = new MemoryBackend({ flushAtOnce: false });
     const pair = await Pair.open(backend, new SeededPrng(seed + crashAt));
@@ -225,7 +225,7 @@ test(`a crash at any step of a compaction: it is resumed and ends the same (seed
   }
 });
 
-test("what cannot be compacted, and what is written to meta", async () => {
+test("rejects invalid compaction revisions, and records progress in the meta bucket", async () => {
   const backend = new MemoryBackend();
   const pair = await Pair.open(backend, new SeededPrng(seed));
   assert.equal(pair.store.compact(-1), RevisionStatus.Compacted);
@@ -259,7 +259,7 @@ test("what cannot be compacted, and what is written to meta", async () => {
   );
 });
 
-test("a compaction to revision 0 that a restart has cut short never was; one that has finished is not repeated", async () => {
+test("an interrupted compaction to revision 0 is forgotten on restart; a finished one is not repeated", async () => {
   const backend = new MemoryBackend();
   const pair = await Pair.open(backend, new SeededPrng(seed));
   pair.write();
@@ -275,7 +275,7 @@ test("a compaction to revision 0 that a restart has cut short never was; one tha
   assert.deepEqual([done.store.compactRevision, done.store.compact(0)], [0, RevisionStatus.Compacted]);
 });
 
-test("index and records are gone through in slices of at most 1,000", async () => {
+test("processes the index and the records in slices of at most 1,000", async () => {
   const backend = new MemoryBackend();
   const store = await openStore(backend);
   const keys = 5000;
@@ -298,7 +298,7 @@ test("index and records are gone through in slices of at most 1,000", async () =
   assert.ok(recordSlices >= (2 * keys) / 1000, `${recordSlices} slices of the records`);
 });
 
-test("ten hashes are kept, those of the highest revisions, in order", () => {
+test("keeps the hashes of the ten highest revisions, in order", () => {
   const hashes = new CompactionHashes();
   for (const revision of [7, 90, 20, 30, 40, 50, 60, 70, 80, 10, 5, 100]) {
     hashes.store({ hash: revision, compactRevision: 1, revision });
@@ -310,7 +310,7 @@ test("ten hashes are kept, those of the highest revisions, in order", () => {
   assert.deepEqual([hashes.find(10)?.hash, hashes.find(7)], [10, undefined]);
 });
 
-test("a HashKV under way when a compaction is scheduled begins anew", async () => {
+test("a HashKV in progress restarts when a compaction is scheduled", async () => {
   const pair = await Pair.open(new MemoryBackend(), new SeededPrng(seed + 1));
   while (pair.slow.revision < 2500) pair.write();
   const hashed = pair.store.hashKv(0);
@@ -324,7 +324,7 @@ test("a HashKV under way when a compaction is scheduled begins anew", async () =
   assert.equal((await old).status, RevisionStatus.Compacted);
 });
 
-test("Hash is of all buckets, without the keys of meta that differ between members", async () => {
+test("Hash covers all buckets, except the meta keys that differ between members", async () => {
   const backend = new MemoryBackend();
   const pair = await Pair.open(backend, new SeededPrng(seed + 2));
   for (let n = 0; n < 10; n++) pair.write();
@@ -346,7 +346,7 @@ test("Hash is of all buckets, without the keys of meta that differ between membe
   assert.notEqual(await pair.store.hash(), crc32cByTable(0, Buffer.concat(parts)));
 });
 
-test("Hash takes leases from their table in pieces, as of the call, and pauses between", async () => {
+test("Hash reads leases from the lease table in chunks, and yields between them", async () => {
   const backend = new MemoryBackend();
   backend.put(Bucket.Lease, Buffer.from("12345678"), Buffer.from("lease"));
   backend.endEntry(1, 1);

@@ -63,7 +63,7 @@ export class Compaction implements RecordVisitor {
 
   /** One slice of the records; a chunk ends with `chunkMax` of them. */
   stepRecords(chunkMax: number): CompactionStep {
-    assert(this.#indexDone, "mvcc: a compaction removes records before it knows which are kept");
+    assert(this.#indexDone, "mvcc: compaction must finish the index before deleting records");
     const { revision, previousRevision } = this.scheduled;
     this.#hasher ??= new KeyHasher(this.#crc32c, {
       compactRevision: previousRevision,

@@ -33,7 +33,7 @@ const faultsOf = (changes: readonly Change[], compacted = 0): Promise<readonly s
   return historyFaults({ backend: { get, scanRecords }, yield: () => Promise.resolve(), leases });
 };
 
-test("a history without a gap has no fault, also behind a compaction", async () => {
+test("finds no problems in a history without gaps, also after a compaction", async () => {
   const changes: Change[] = [
     { main: 2, key: "a", version: 1, lease: 10n },
     { main: 3, key: "a", version: 2, created: 2 },
@@ -45,14 +45,17 @@ test("a history without a gap has no fault, also behind a compaction", async () 
   assert.deepEqual(await faultsOf(changes.slice(1), 3), []);
 });
 
-test("what is missing or does not follow is named", async () => {
+test("reports missing revisions and inconsistent records", async () => {
   const first = { main: 2, key: "a", version: 1 };
   const faults: readonly [Change, RegExp][] = [
-    [{ main: 4, key: "a", version: 2, created: 2 }, /revision 4\.0 comes after 2\.0: some are missing/],
+    [{ main: 4, key: "a", version: 2, created: 2 }, /revision 4\.0 comes after 2\.0: revisions are missing/],
     [{ main: 3, sub: 1, key: "b", version: 1 }, /revision 3\.1 comes after 2\.0/],
     [{ main: 3, key: "a", version: 3, created: 2 }, /at revision 3\.0 the key "a" is version 3 .*should be version 2/],
-    [{ main: 3, key: "b" }, /the key "b" is deleted, but was not there/],
-    [{ main: 3, key: "b", version: 1, lease: 11n }, /the key "b" belongs to the lease 000000000000000b, which is not/],
+    [{ main: 3, key: "b" }, /the key "b" is deleted, but did not exist/],
+    [
+      { main: 3, key: "b", version: 1, lease: 11n },
+      /the key "b" belongs to the lease 000000000000000b, which does not/,
+    ],
   ];
   for (const [change, says] of faults) {
     const found = await faultsOf([first, change]);

@@ -57,7 +57,8 @@ class HistoryChecker implements RecordVisitor {
   /** No revision is left out. */
   #checkPlace(main: number, sub: number): void {
     const isNext = sub === 0 ? main === this.#main + 1 : main === this.#main && sub === this.#sub + 1;
-    if (!isNext) this.faults.push(`revision ${main}.${sub} comes after ${this.#main}.${this.#sub}: some are missing`);
+    if (!isNext)
+      this.faults.push(`revision ${main}.${sub} comes after ${this.#main}.${this.#sub}: revisions are missing`);
     this.#main = main;
     this.#sub = sub;
   }
@@ -65,20 +66,20 @@ class HistoryChecker implements RecordVisitor {
   #tombstone(main: number, sub: number): void {
     const { bytes, keyStart, keyEnd } = this.#record;
     if (main > this.#compactRevision && !this.#index.get(bytes, keyStart, keyEnd, Infinity))
-      this.#fault(main, sub, "is deleted, but was not there");
+      this.#fault(main, sub, "is deleted, but did not exist");
     this.#index.restoreTombstone(bytes, keyStart, keyEnd, main, sub);
     if (this.#leases.size > 0) this.#leases.delete(this.#key());
   }
 
   #put(main: number, sub: number): void {
     const { bytes, keyStart, keyEnd, createRevision, modRevision, version, leaseLow, leaseHigh } = this.#record;
-    if (modRevision !== main) this.#fault(main, sub, `says that it was modified at ${modRevision}`);
+    if (modRevision !== main) this.#fault(main, sub, `has the wrong mod revision ${modRevision}`);
     this.#index.restorePut(bytes, keyStart, keyEnd, createRevision, main, sub, version);
     this.#index.get(bytes, keyStart, keyEnd, Infinity);
     const { createMain, version: expected } = this.#index;
     if (createRevision !== createMain || version !== expected) {
-      const found = `version ${version} since revision ${createRevision}`;
-      this.#fault(main, sub, `is ${found}, but should be version ${expected} since ${createMain}`);
+      const found = `version ${version} with create revision ${createRevision}`;
+      this.#fault(main, sub, `is ${found}, but should be version ${expected} with create revision ${createMain}`);
     }
     if (leaseLow !== 0 || leaseHigh !== 0) this.#leases.set(this.#key(), hex(leaseHigh) + hex(leaseLow));
     else if (this.#leases.size > 0) this.#leases.delete(this.#key());
@@ -88,7 +89,7 @@ class HistoryChecker implements RecordVisitor {
     for (const [key, lease] of this.#leases) {
       if (known.has(lease)) continue;
       const text = JSON.stringify(Buffer.from(key, "latin1").toString());
-      this.faults.push(`the key ${text} belongs to the lease ${lease}, which is not there: it never expires`);
+      this.faults.push(`the key ${text} belongs to the lease ${lease}, which does not exist, so the key never expires`);
     }
   }
 

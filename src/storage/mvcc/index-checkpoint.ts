@@ -156,9 +156,9 @@ export class IndexCheckpoint implements Subject {
     const head = new Float64Array(headBytes / 8);
     readSync(fd, head, 0, headBytes, null);
     const [version, revision, consistentIndex, count, sum, bytes] = head as unknown as HeadNumbers;
-    if (head[headNumbers] !== crcOfHead(head, crc32c)) throw new CheckpointError("its head is damaged");
-    if (version !== formatVersion) throw new CheckpointError(`it is of version ${version}`);
-    if (fstatSync(fd).size !== bytes) throw new CheckpointError("it is cut short");
+    if (head[headNumbers] !== crcOfHead(head, crc32c)) throw new CheckpointError("its header is corrupt");
+    if (version !== formatVersion) throw new CheckpointError(`it has unsupported format version ${version}`);
+    if (fstatSync(fd).size !== bytes) throw new CheckpointError("it is truncated");
     this.path = path;
     this.revision = revision;
     this.consistentIndex = consistentIndex;
@@ -198,12 +198,12 @@ export class IndexCheckpoint implements Subject {
       this.#read(new Uint8Array(head.buffer));
       const length = head[0]!;
       const crc = head[1]!;
-      if (length > this.#left) throw new CheckpointError("it is damaged");
+      if (length > this.#left) throw new CheckpointError("it is corrupt");
       if (length > this.#buffer.length) this.#buffer = new Uint8Array(length);
       const piece = this.#buffer.subarray(0, length);
       this.#read(piece);
       this.#crc = this.#crc32c(this.#crc, piece);
-      if (this.#crc !== crc) throw new CheckpointError("it is damaged");
+      if (this.#crc !== crc) throw new CheckpointError("it is corrupt");
       if (length === 0) return;
       yield piece;
     }
@@ -213,7 +213,7 @@ export class IndexCheckpoint implements Subject {
     this.#left -= into.length;
     for (let at = 0; at < into.length;) {
       const read = readSync(this.#fd, into, at, into.length - at, null);
-      if (read === 0) throw new CheckpointError("it is damaged");
+      if (read === 0) throw new CheckpointError("it is corrupt");
       at += read;
     }
   }

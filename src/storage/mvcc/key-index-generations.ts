@@ -333,7 +333,7 @@ export class GenerationTable {
     if (main > newest) return;
     const newestSub = this.#words[id >>> chunkShift]![(id & chunkMask) * recordWords + modSubAt]! & subMask;
     if (main !== newest || sub <= newestSub) {
-      fail("a key's revision does not grow", { main, sub, newest, newestSub });
+      fail("a key's revision did not increase", { main, sub, newest, newestSub });
     }
   }
 

@@ -136,7 +136,7 @@ function lives(index: KeyIndex): void {
   put(index, "foo", 12);
 }
 
-test("get finds the revision, creation and version of each time", () => {
+test("get returns the mod revision, create revision and version at each revision", () => {
   const index = new KeyIndex();
   lives(index);
   const expected: [at: number, found: [main: number, sub: number, create: number, version: number] | undefined][] = [
@@ -161,7 +161,7 @@ test("get finds the revision, creation and version of each time", () => {
   assert.equal(get(index, "foo\0", Infinity), undefined);
 });
 
-test("put and tombstone tell what they replaced", () => {
+test("put and tombstone report the revision that they replaced", () => {
   const index = new KeyIndex();
   put(index, "a", 2);
   assert.deepEqual([index.createMain, index.version, index.previousMain, index.previousSub], [2, 1, 0, 0]);
@@ -173,8 +173,8 @@ test("put and tombstone tell what they replaced", () => {
   assert.equal(tombstone(index, "b", 5), false);
   put(index, "a", 6);
   assert.deepEqual([index.createMain, index.version, index.previousMain, index.previousSub], [6, 1, 0, 0]);
-  assert.throws(() => put(index, "a", 6), /does not grow/);
-  assert.throws(() => tombstone(index, "a", 5), /does not grow/);
+  assert.throws(() => put(index, "a", 6), /did not increase/);
+  assert.throws(() => tombstone(index, "a", 5), /did not increase/);
   assert.deepEqual([index.keys, index.liveKeys], [1, 1]);
 });
 
@@ -252,7 +252,7 @@ test("revisions up to 2^53 − 1 and subs up to 2^31 − 1", () => {
   assert.ok(!scan.available.has(1, 0));
 });
 
-test("values of more than 4 GiB together", () => {
+test("tracks a total value size above 4 GiB", () => {
   const index = new KeyIndex();
   const gib3 = 3 * 2 ** 30;
   for (const [i, key] of ["a", "b", "c"].entries()) put(index, key, 2 + i, 0, gib3);
@@ -262,7 +262,7 @@ test("values of more than 4 GiB together", () => {
   assert.deepEqual([liveBytes(index, "", "\0"), liveBytes(index, "", "c")], [gib3 + 3, 2]);
 });
 
-test("a revision set filled to its bound, and opened again from its arrays", () => {
+test("a revision set can be filled to capacity and rebuilt from its arrays", () => {
   const random = prng(seed);
   const set = new RevisionSet(5000);
   while (set.prepare(700));
@@ -283,7 +283,7 @@ test("a revision set filled to its bound, and opened again from its arrays", () 
   assert.equal(new RevisionSet(0).has(1, 0), false);
 });
 
-test("a single key and ranges with odd ends", () => {
+test("single keys, and ranges with unusual ends", () => {
   const index = new KeyIndex();
   for (const key of ["\0", "a", "a\0", "a\xff", "b", "\xff", "\xff\xff"]) put(index, key, 2);
   const names = (key: string, end: string): string[] => range(index, key, end, Infinity).map((found) => found.key);
@@ -324,7 +324,7 @@ test("very long keys, also longer than a chunk of the arena", () => {
   assert.ok(index.memoryBytes < 64 << 20, "released keys are not reused");
 });
 
-test("a key of very many revisions and generations", () => {
+test("a key with very many revisions and generations", () => {
   const index = new KeyIndex();
   const model = new ModelIndex();
   const random = prng(seed);
@@ -378,7 +378,7 @@ function randomTxn(index: KeyIndex, model: ModelIndex, main: number, random: (be
   }
 }
 
-test("any sequence of operations equals the model's", () => {
+test("matches the model for random sequences of operations", () => {
   for (let round = 0; round < 12; round++) {
     const random = prng(seed + round);
     const index = new KeyIndex();
@@ -405,7 +405,7 @@ test("any sequence of operations equals the model's", () => {
   }
 });
 
-test("an index restored from the records equals the one they came from", () => {
+test("an index restored from records equals the original", () => {
   const random = prng(seed);
   const index = new KeyIndex();
   const model = new ModelIndex();
@@ -428,7 +428,7 @@ test("an index restored from the records equals the one they came from", () => {
   }
 });
 
-test("an image taken while keys come, go and are put again is that of its revision, and leads to an equal index", () => {
+test("an image taken during concurrent writes reflects its revision, and loads into an equal index", () => {
   const random = prng(seed + 3);
   const index = new KeyIndex();
   const bytes = (pieces: Iterable<Uint8Array>): Buffer => {
@@ -471,7 +471,7 @@ test("an image taken while keys come, go and are put again is that of its revisi
   assert.equal(get(loaded, "hot/1", main)?.modMain, main);
 });
 
-test("an index that comes from an image knows how much lives", () => {
+test("an index loaded from an image has correct live key and byte counts", () => {
   const random = prng(seed + 4);
   const index = new KeyIndex();
   const model = new ModelIndex();
@@ -483,7 +483,7 @@ test("an index that comes from an image knows how much lives", () => {
   same(loaded, model, [600]);
 });
 
-test("a paused cursor goes on while keys come, go and are compacted", () => {
+test("a paused cursor resumes correctly after puts, deletes and compaction", () => {
   for (let round = 0; round < 20; round++) {
     const random = prng(seed + 1000 + round);
     const index = new KeyIndex();
@@ -516,7 +516,7 @@ test("a paused cursor goes on while keys come, go and are compacted", () => {
   }
 });
 
-test("a cursor that was not paused refuses to go on after keys were added", () => {
+test("a cursor that was not paused throws after keys are added", () => {
   const index = new KeyIndex();
   put(index, "a", 2);
   put(index, "c", 3);
@@ -560,11 +560,11 @@ test("a deep tree grows, shrinks to nothing and grows again", () => {
       for (const name of alive) assert.ok(get(index, name, main));
     }
     if (round === 0) bytesMax = index.memoryBytes;
-    assert.ok(index.memoryBytes <= bytesMax, "memory grows though all keys went");
+    assert.ok(index.memoryBytes <= bytesMax, "memory grew although all keys were removed");
   }
 });
 
-test("a count does not walk, also a little while ago; long ago it does", () => {
+test("counts without visiting keys at current and recent revisions, but visits them at old ones", () => {
   const index = new KeyIndex();
   const name = (i: number): string => `key${String(i).padStart(6, "0")}`;
   const keys = 20_000;

@@ -109,7 +109,7 @@ export class KeyValueReader {
     this.createRevision = this.modRevision = this.version = this.leaseLow = this.leaseHigh = 0;
     let at = start;
     while (at < end) at = this.#field(at);
-    if (at !== end) throw new Error("mvcc: a stored record is cut short");
+    if (at !== end) throw new Error("mvcc: a stored record is truncated");
   }
 
   readView(view: RecordView): void {

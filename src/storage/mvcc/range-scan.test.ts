@@ -77,7 +77,7 @@ class Rig {
 const countOf = (keys: Iterable<string>, { from, end }: Page): number =>
   [...keys].filter((key) => key >= from && (end === "\0" || key < end)).length;
 
-test("the pages of lists at one revision have their counts without a walk, however much changes between them", async () => {
+test("pages at one revision get their counts without a full scan, however much changes between them", async () => {
   const rig = await Rig.open();
   const limit = 100;
   const lists = ["b", "c", "\0", "\0"].flatMap((end) => {
@@ -92,7 +92,7 @@ test("the pages of lists at one revision have their counts without a walk, howev
       const { count, last, visited } = rig.read(list);
       assert.equal(count, countOf(list.keys, list));
       // Three in ten of all keys lived then.
-      assert.ok(count > 5 * limit && visited < 5 * limit, `${visited} keys of ${count} were looked at`);
+      assert.ok(count > 5 * limit && visited < 5 * limit, `visited ${visited} keys for a count of ${count}`);
       list.from = `${last}\0`;
       for (const other of [{ from: last }, { from: `${last}\0\0` }, { end: "b/5" }]) {
         assert.equal(rig.read({ ...list, ...other }).count, countOf(list.keys, { ...list, ...other }));
@@ -101,7 +101,7 @@ test("the pages of lists at one revision have their counts without a walk, howev
   }
 });
 
-test("what a transaction has counted before its end is not the count of its revision", async () => {
+test("a count made inside a transaction is not cached for its revision", async () => {
   const rig = await Rig.open();
   const page = { from: "a", end: "\0", limit: 10, revision: 0 };
   rig.txn(() => {

@@ -108,10 +108,10 @@ export class RangeScan {
 
   /** Reads one slice; true when the range is done. */
   next(sink: RangeSink, limits: SliceLimits): boolean {
-    assert(this.#phase !== Phase.Done, "mvcc: a range that is done is read on");
+    assert(this.#phase !== Phase.Done, "mvcc: next called on a finished range scan");
     const { compactRevision } = this.#revisions;
     if (this.#revision < compactRevision) {
-      fail("mvcc: a range is read on below the compact revision", { revision: this.#revision, compactRevision });
+      fail("mvcc: range scan resumed below the compaction revision", { revision: this.#revision, compactRevision });
     }
     let keys = limits.keys;
     this.#visitedBefore = this.#cursor.visited;

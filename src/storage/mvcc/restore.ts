@@ -66,14 +66,15 @@ export async function restoreFrom(
   options: MvccStoreOptions,
 ): Promise<number> {
   const { backend, keyLeases, yield: yieldNow } = options;
-  if (backend.consistentIndex < checkpoint.consistentIndex) throw new CheckpointError("the database is older");
+  if (backend.consistentIndex < checkpoint.consistentIndex)
+    throw new CheckpointError("the database is older than the checkpoint");
   index.adopt(checkpoint.index);
   if (keyLeases !== undefined) await checkpoint.attach(keyLeases, yieldNow);
   const { revision, records } = checkpoint;
   const { count, sum, lastMain } = await addRecords(index, options, revision);
   const all = backend.recordsDigest?.();
   if (all?.count !== records.count + count || all.sum !== (records.sum + sum) % checksumsModulus)
-    throw new CheckpointError("the database holds other records: another one, or one that was compacted since");
+    throw new CheckpointError("the database holds other records: it was replaced or compacted since the checkpoint");
   return lastMain;
 }
 

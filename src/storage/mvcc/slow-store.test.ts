@@ -162,7 +162,7 @@ test("the table computes CRC-32C", () => {
   assert.equal(crc32cByTable(0, Buffer.from("key")), 1084519789);
 });
 
-test("a record is marshalled as Go does (reference: rev 8.0 of foo)", () => {
+test("marshals a record as Go does (reference: rev 8.0 of foo)", () => {
   const record = { key: "foo", main: 8, sub: 0, tombstone: false, create: 6, version: 3, value: "baz", lease: 0n };
   assert.equal(marshal(record).toString("hex"), "0a03666f6f10061808200" + "32a0362617a");
 });

@@ -257,7 +257,7 @@ test(`a crash restarts at the flushed entry's revision, and its entries can be a
   }
 });
 
-test("revisions: an empty store, futures, compactions finished and interrupted", async () => {
+test("revisions of an empty store, and after finished and interrupted compactions", async () => {
   const backend = new MemoryBackend();
   const empty = await openStore(backend);
   assert.deepEqual([empty.currentRevision, empty.compactRevision, empty.pendingCompactions.length], [1, -1, 0]);
@@ -295,7 +295,7 @@ test(`hashes with a compaction scheduled at any revision (seed ${seed})`, async 
   }
 });
 
-test("hashes: of nothing, of a negative revision, and those that compactions left", async () => {
+test("hashes of an empty store, of a negative revision, and cached from compactions", async () => {
   const pair = await Pair.open(new MemoryBackend(), new SeededPrng(seed + 4));
   assert.equal((await pair.store.hashKv(0)).hash, 1084519789);
   for (let i = 0; i < 12; i++) pair.writeEntry();
@@ -309,7 +309,7 @@ test("hashes: of nothing, of a negative revision, and those that compactions lef
   assert.equal((await pair.store.hashKv(2)).hash, pair.slow.hash(2, -1));
 });
 
-test("a delete of a range in slices is the delete of the range", async () => {
+test("deleting a range in slices equals deleting it at once", async () => {
   const pair = await Pair.open(new MemoryBackend(), new SeededPrng(seed + 5));
   for (let i = 0; i < 40; i++) pair.writeEntry();
   const alive = pair.slow.at(Infinity, "b", "e").length;
@@ -363,7 +363,7 @@ function putZ(store: MvccStore, value: string): void {
   putAlone(store, () => store.put(bytes, 0, 1, bytes, 1, 2, 0, 0));
 }
 
-test("hashes are those of a real etcd for one history", async () => {
+test("hashes match those of a real etcd for the same history", async () => {
   const backend = new MemoryBackend();
   let store = await openStore(backend);
   etcdHistory(store);

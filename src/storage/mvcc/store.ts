@@ -109,7 +109,7 @@ export class MvccStore implements Revisions {
    * it. Ranges under way go on, unless what they read is compacted there; compactions and hashes begin anew.
    */
   adopt(other: MvccStore): void {
-    assert(!this.#inTxn, "mvcc: a snapshot within a write transaction");
+    assert(!this.#inTxn, "mvcc: snapshot installed during a write transaction");
     this.#index.adopt(other.#index);
     this.#currentRevision = other.#currentRevision;
     this.#compactRevision = other.#compactRevision;
@@ -164,7 +164,7 @@ export class MvccStore implements Revisions {
 
   /** Begins a write transaction; only one is open at a time. */
   begin(): void {
-    assert(!this.#inTxn, "mvcc: a write transaction is open already");
+    assert(!this.#inTxn, "mvcc: a write transaction is already open");
     this.#inTxn = true;
     this.#changes.revision = this.#currentRevision + 1;
     this.#changes.count = 0;
@@ -262,7 +262,7 @@ export class MvccStore implements Revisions {
     const at = backend.beginRecord(revision, sub, true, end - start + keyValueOverheadMax);
     backend.endRecord(writeKeyOnly(backend.recordBlock, at, bytes, start, end));
     const deleted = this.#index.tombstone(bytes, start, end, revision, sub);
-    assert(deleted, "mvcc: a key to delete is not alive");
+    assert(deleted, "mvcc: key to delete does not exist");
     this.#options.keyLeases?.keyDeleted(bytes, start, end);
     this.valueListener?.valueChanged(bytes, start, end, this.#index.replacedBytes, -1);
     this.#changed(true);
@@ -310,7 +310,7 @@ export class MvccStore implements Revisions {
     const first = this.#compactions[0];
     if (compaction.scheduled !== first) {
       const { revision } = compaction.scheduled;
-      fail("mvcc: a compaction ends that is not the first", { revision, first: first?.revision });
+      fail("mvcc: compactions finished out of order", { revision, first: first?.revision });
     }
     const hash = compaction.finish();
     this.#compactions.shift();

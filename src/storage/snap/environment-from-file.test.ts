@@ -43,7 +43,7 @@ function put(backend: Backend, main: number, length: number): void {
   backend.endEntry(main, 1);
 }
 
-test("a copied file is an environment that LMDB goes on with, whatever the records' lengths", async (t) => {
+test("LMDB can keep writing to a copied environment, with records of any length", async (t) => {
   const folder = mkdtempSync(join(tmpdir(), "etcd-ts-copy-"));
   t.after(() => rmSync(folder, { recursive: true, force: true }));
   const prng = new SeededPrng(seed);

@@ -80,7 +80,7 @@ test("compressed records", async (t) => {
   await backend.close();
 });
 
-test("a commit after the pin leaves the records to native code", async (t) => {
+test("native code can still read the pinned records after a later commit", async (t) => {
   const dbPath = join(folderOf(t), "db");
   const backend = LmdbBackend.open({ dbPath, ...lmdbBackendDefaults, onFatal: (error) => assert.fail(error) });
   const commit = (main: number): Promise<void> => {

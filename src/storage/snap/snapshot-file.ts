@@ -112,14 +112,14 @@ function checkEntry(bucket: SmallBucket, key: Uint8Array, value: Uint8Array): vo
     throw new SnapshotFileError(`the bucket ${bucket} has a key of ${key.length} bytes`);
   }
   const fault = faultOf(bucket, key, value);
-  if (fault !== undefined) throw new SnapshotFileError(`an entry of the bucket ${bucket} is damaged: ${fault}`);
+  if (fault !== undefined) throw new SnapshotFileError(`an entry of the bucket ${bucket} is corrupt: ${fault}`);
 }
 
 /** What is wrong with an entry, as far as its form goes: once Raft counts on the snapshot, it must be readable. */
 function faultOf(bucket: SmallBucket, key: Uint8Array, value: Uint8Array): string | undefined {
   switch (bucket) {
     case Bucket.Lease:
-      return key.length === 8 ? validate(LeaseDescriptor, value, 0, value.length) : "no lease ID";
+      return key.length === 8 ? validate(LeaseDescriptor, value, 0, value.length) : "the key is not a lease ID";
     case Bucket.Alarm:
       return validate(AlarmMemberDescriptor, key, 0, key.length);
     case Bucket.Members:
@@ -134,7 +134,7 @@ function faultOf(bucket: SmallBucket, key: Uint8Array, value: Uint8Array): strin
 function jsonFault(value: Uint8Array): string | undefined {
   try {
     const parsed: unknown = JSON.parse(Buffer.from(value).toString());
-    return typeof parsed === "object" && parsed !== null ? undefined : "no JSON object";
+    return typeof parsed === "object" && parsed !== null ? undefined : "not a JSON object";
   } catch (error) {
     return (error as Error).message;
   }
@@ -145,7 +145,7 @@ export function* entriesOf(file: BoltFile, bucket: Bucket): Generator<BoltEntry>
   const header = file.bucket(bucket);
   if (header === undefined) return;
   for (const entry of file.entries(header)) {
-    if (entry.isBucket) throw new SnapshotFileError(`the bucket ${bucket} holds another bucket`);
+    if (entry.isBucket) throw new SnapshotFileError(`the bucket ${bucket} contains a nested bucket`);
     yield entry;
   }
 }
@@ -162,8 +162,10 @@ export function* soundEntriesOf(file: BoltFile, bucket: Bucket): Generator<BoltE
   let last: Uint8Array = noKey;
   for (const entry of file.entries(header)) {
     if (compareKeys(last, entry.key) >= 0)
-      throw new SnapshotFileError(`the bucket ${bucket} has ${keyText(entry.key)} behind ${keyText(last)}`);
-    if (entry.isBucket) throw new SnapshotFileError(`the bucket ${bucket} holds another bucket`);
+      throw new SnapshotFileError(
+        `the bucket ${bucket} is out of order: ${keyText(entry.key)} comes after ${keyText(last)}`,
+      );
+    if (entry.isBucket) throw new SnapshotFileError(`the bucket ${bucket} contains a nested bucket`);
     checkEntry(bucket, entry.key, entry.value);
     last = entry.key;
     yield entry;

@@ -41,7 +41,7 @@ export class RecordWriter {
 
   entries(batch: EntryBatch): void {
     const { ends, types, bytes, firstIndex } = batch;
-    if (firstIndex <= 0) fail("wal: entries without a place in the log", { firstIndex, term: batch.term });
+    if (firstIndex <= 0) fail("wal: entries have no log index", { firstIndex, term: batch.term });
     const at = this.#begin(entriesHeadBytes + ends.length * 5 + bytes.length, Kind.Entries, 0, firstIndex);
     this.#u64(at, batch.term);
     this.#view.setUint32(at + 8, ends.length, true);
@@ -114,7 +114,7 @@ export function readEntries(chunk: Uint8Array, visit: (batch: EntryBatch) => voi
   const view = new DataView(chunk.buffer, chunk.byteOffset, chunk.byteLength);
   for (let start = 0; start < chunk.length; start += view.getUint32(start + 4, true)) {
     const kind = view.getUint8(start + 8);
-    if (kind !== Kind.Entries) fail("wal: replay gave another record than entries", { kind, start });
+    if (kind !== Kind.Entries) fail("wal: unexpected record kind during replay", { kind, start });
     const at = start + headerBytes;
     const count = view.getUint32(at + 8, true);
     const size = view.getUint32(at + 12, true);

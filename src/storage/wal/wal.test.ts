@@ -73,7 +73,7 @@ class Session {
   }
 
   #reached(token: number): void {
-    assert.ok(token > this.durable, "durable token went back, or was told twice");
+    assert.ok(token > this.durable, "the durable token decreased or was reported twice");
     this.durable = token;
     this.calls++;
     this.#release(token);
@@ -98,7 +98,7 @@ class Log {
 
   entriesRecord(batch: EntryBatch): void {
     for (let index = batch.firstIndex; index <= batch.lastIndex; index++) {
-      assert.ok(!this.entries.has(index), `entry ${index} was told twice`);
+      assert.ok(!this.entries.has(index), `entry ${index} was replayed twice`);
       const data = Buffer.from(batch.dataOf(index)).toString("base64");
       this.entries.set(index, { term: batch.term, type: batch.typeOf(index), data });
     }
@@ -147,7 +147,7 @@ async function appendEach(session: Session, from: number, to: number, text = "x"
 const segments = (): string[] => readdirSync(dir).filter((name) => name.endsWith(".seg"));
 
 describe("wal", () => {
-  test("what is appended is replayed, with marks, over several runs", async () => {
+  test("replays appended entries and snapshot marks across restarts", async () => {
     const prng = new SeededPrng(8);
     const bytes = (length: number): Uint8Array => Uint8Array.from({ length }, () => prng.below(256));
     const batches = [
@@ -186,7 +186,7 @@ describe("wal", () => {
     await third.wal.close();
   });
 
-  test("what is written at once is durable then, is told of by nothing else, and is replayed", async () => {
+  test("a synchronous append is durable on return, skips onDurable, and is replayed", async () => {
     const session = await Session.create();
     let atOnce = 0;
     for (let index = 1; index <= 300; index++) {
@@ -195,7 +195,7 @@ describe("wal", () => {
       else await session.until(index);
     }
     await session.wal.close();
-    assert.ok(session.calls <= 300 - atOnce, `${session.calls} calls, ${atOnce} at once`);
+    assert.ok(session.calls <= 300 - atOnce, `${session.calls} calls, ${atOnce} synchronous appends`);
     const reopened = await Session.open();
     assert.equal((await Log.of(reopened.wal)).entries.size, 300);
     await reopened.wal.close();
@@ -227,7 +227,7 @@ describe("wal", () => {
     );
   });
 
-  test("an installed snapshot voids what lies before it", async () => {
+  test("an installed snapshot discards the entries before it", async () => {
     const session = await Session.create();
     session.wal.append({ batches: [batchOf(1, 1, [Buffer.from("a"), Buffer.from("b")])], hardState: null, token: 1 });
     session.wal.appendInstall({ index: 50, term: 9, confState }, { term: 9, vote: 0n, commit: 50 }, 2);
@@ -238,7 +238,7 @@ describe("wal", () => {
     assert.equal(log.mark?.index, 50);
   });
 
-  test("many appends in one turn are told durable by few calls", async () => {
+  test("reports many appends in one tick with few onDurable calls", async () => {
     const session = await Session.create();
     for (let index = 1; index <= 2000; index++) {
       session.wal.append({ batches: [oneEntry(index, "value")], hardState: null, token: index });
@@ -263,7 +263,7 @@ describe("wal", () => {
     assert.equal(session.durable, 300);
   });
 
-  test("released segments go, and the log still replays", async () => {
+  test("removes released segments, and the WAL still replays", async () => {
     const session = await Session.create();
     await appendEach(session, 1, 60);
     const before = segments().length;
@@ -276,7 +276,7 @@ describe("wal", () => {
     assert.deepEqual([...log.entries.keys()], [56, 57, 58, 59, 60]);
   });
 
-  test("damage is refused with segment and offset, and nothing is deleted", async () => {
+  test("rejects corruption with its segment and offset, and deletes nothing", async () => {
     const session = await Session.create();
     await appendEach(session, 1, 12);
     await session.wal.close();
@@ -295,7 +295,7 @@ describe("wal", () => {
     assert.deepEqual(segments(), before);
   });
 
-  test("a torn last batch is cut and told", async () => {
+  test("truncates and reports a torn last batch", async () => {
     const session = await Session.create();
     await appendEach(session, 1, 3);
     await session.wal.close();
@@ -314,7 +314,7 @@ describe("wal", () => {
     assert.equal((await Log.of((await reopened()).wal)).entries.size, 3);
   });
 
-  test("a folder without a log, a second log, a log in use", async () => {
+  test("fails if the WAL is absent, already exists or is locked", async () => {
     const session = new Session();
     assert.equal(Wal.exists(dir), false);
     assert.equal(Wal.exists(join(dir, "none")), false);
@@ -331,7 +331,7 @@ describe("wal", () => {
     await (await Session.create()).wal.close();
   });
 
-  test("what no member may write stops the log, once, and nothing after it is acknowledged", async () => {
+  test("an invalid append is fatal once, and nothing after it is acknowledged", async () => {
     const session = await Session.create();
     await appendEach(session, 1, 1);
     session.wal.append({ batches: [oneEntry(7, "gap")], hardState: null, token: 2 });
@@ -345,7 +345,7 @@ describe("wal", () => {
     assert.equal(session.fatal.length, 1);
   });
 
-  test("buffered writing keeps the log, too", async () => {
+  test("buffered I/O also preserves the entries", async () => {
     const session = await Session.create({ direct: false });
     await appendEach(session, 1, 10);
     await session.wal.close();
@@ -363,7 +363,7 @@ describe("wal", () => {
     await session.wal.close();
   });
 
-  test("an entry larger than a segment, and thousands of ends", async () => {
+  test("an entry larger than a segment, and a batch of thousands of entries", async () => {
     const session = await Session.create();
     const large = new Uint8Array(5 << 20).map((_, i) => i * 7);
     const many = batchOf(
@@ -398,7 +398,7 @@ async function reopened(): Promise<Session> {
   return session;
 }
 
-test("crc32c has the known check value and goes on from a part", () => {
+test("crc32c gives the standard check value and can be computed incrementally", () => {
   const bytes = Buffer.from("123456789");
   assert.equal(crc32c(0, bytes), 0xe3069283);
   assert.equal(crc32c(crc32c(0, bytes.subarray(0, 4)), bytes.subarray(4)), 0xe3069283);

@@ -145,7 +145,7 @@ export class Wal {
 
   /** Gives the log to `visitor`, reading piece by piece on another thread. Throws WalError. */
   async replay(visitor: ReplayVisitor): Promise<void> {
-    assert(!this.#ready, "wal: replay comes once, right after open");
+    assert(!this.#ready, "wal: replay must be called once, right after open");
     const { mark, hardState } = this.#recovered;
     if (mark !== undefined) visitor.snapshotMark({ ...mark, confState: confStateOf(mark.confState) });
     if (hardState !== undefined) visitor.hardStateRecord(hardState);
@@ -201,8 +201,8 @@ export class Wal {
   }
 
   #checkToken(token: number): void {
-    assert(this.#ready, "wal: append before the log was replayed");
-    if (token < this.#lastToken) fail("wal: token went back", { token, lastToken: this.#lastToken });
+    assert(this.#ready, "wal: append before the WAL was replayed");
+    if (token < this.#lastToken) fail("wal: token decreased", { token, lastToken: this.#lastToken });
     this.#lastToken = token;
   }
 

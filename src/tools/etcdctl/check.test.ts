@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { limitText } from "./check.js";
 
-test("the limit is named by what takes most of a write's time", () => {
+test("names the component that accounts for most of the write latency", () => {
   const result = { putsPerSecond: 0, slowestS: 0, meanS: 0.01, deviationS: 0, errors: new Map(), ownCpu: 0.1 };
   const flushes = (count: number, seconds: number): Map<string, number> =>
     new Map([
@@ -13,7 +13,7 @@ test("the limit is named by what takes most of a write's time", () => {
   const quick = flushes(200, 50.1);
   assert.match(limitText({ ...result, ownCpu: 0.95 }, before, quick, 0.008), /^etcdctl itself/);
   assert.match(limitText(result, before, quick, 0.008), /^the network: 8\.0ms of 10\.0ms/);
-  assert.match(limitText(result, before, flushes(200, 50.8), 0.001), /^the disk: a flush of the log takes 8\.0ms/);
-  assert.match(limitText(result, before, quick, 0.001), /^the CPU: neither the disk \(1\.0ms a flush\)/);
+  assert.match(limitText(result, before, flushes(200, 50.8), 0.001), /^the disk: a WAL fsync takes 8\.0ms/);
+  assert.match(limitText(result, before, quick, 0.001), /^the CPU: neither the disk \(1\.0ms per fsync\)/);
   assert.match(limitText(result, undefined, undefined, 0.001), /^unknown/);
 });

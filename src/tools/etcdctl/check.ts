@@ -123,14 +123,14 @@ export function limitText(
 ): string {
   const { meanS, ownCpu } = result;
   const ms = (seconds: number): string => `${(seconds * 1000).toFixed(1)}ms`;
-  if (ownCpu > 0.9) return "etcdctl itself: it had no processor time left, so the cluster may bear more";
-  if (tripS > meanS / 2) return `the network: ${ms(tripS)} of ${ms(meanS)} a write go by on the way there and back`;
+  if (ownCpu > 0.9) return "etcdctl itself: it ran out of CPU, so the cluster may sustain more";
+  if (tripS > meanS / 2) return `the network: ${ms(tripS)} of ${ms(meanS)} per write is round-trip time`;
   const grown = (name: string): number => (after?.get(name) ?? 0) - (before?.get(name) ?? 0);
   const flushes = grown("etcd_disk_wal_fsync_duration_seconds_count");
   const flushS = flushes > 0 ? grown("etcd_disk_wal_fsync_duration_seconds_sum") / flushes : 0;
-  if (flushS > meanS / 3) return `the disk: a flush of the log takes ${ms(flushS)}, a write ${ms(meanS)}`;
+  if (flushS > meanS / 3) return `the disk: a WAL fsync takes ${ms(flushS)} of ${ms(meanS)} per write`;
   if (after === undefined) return "unknown: the member's metrics could not be read";
-  return `the CPU: neither the disk (${ms(flushS)} a flush) nor the network (${ms(tripS)}) takes most of ${ms(meanS)}`;
+  return `the CPU: neither the disk (${ms(flushS)} per fsync) nor the network (${ms(tripS)}) accounts for most of ${ms(meanS)} per write`;
 }
 
 /** The time to a member and back, without a disk or a quorum in it. */
@@ -181,7 +181,7 @@ const perfCommand = command({
       print(`FAIL: Cleanup failed during key deletion: ERROR(${clientText(error)})\n`);
     }
     const isGood = showVerdict(result, rate);
-    printError(`Most of a write's time goes to ${limitText(result, before, after, tripS)}.\n`);
+    printError(`The write bottleneck is ${limitText(result, before, after, tripS)}.\n`);
     print(isGood ? "PASS\n" : "FAIL\n");
     if (!isGood) throw new CommandError(ExitCode.Error);
   },
@@ -242,7 +242,7 @@ const datascaleCommand = command({
     if (signal.aborted) throw new CommandError(ExitCode.Interrupted, "interrupted");
     printErrors(result);
     if (result.errors.size > 0) throw new CommandError(ExitCode.Error);
-    printError(`Most of a write's time goes to ${limitText(result, before, after, tripS)}.\n`);
+    printError(`The write bottleneck is ${limitText(result, before, after, tripS)}.\n`);
     const grown = (memoryOf(after) - memoryOf(before)) / (1 << 20);
     print(`PASS: Approximate system memory used : ${grown.toFixed(2)} MB.\n`);
   },

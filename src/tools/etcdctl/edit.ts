@@ -58,7 +58,7 @@ export const editCommand = command({
   run: async (call) => {
     const [name] = call.args;
     if (name === undefined || call.args.length !== 1)
-      throw new CommandError(ExitCode.BadArgs, "edit needs one argument as key");
+      throw new CommandError(ExitCode.BadArgs, "edit requires exactly one key");
     const session = await Session.of(call);
     const client = await session.connect();
     const key = bytesOf(name);

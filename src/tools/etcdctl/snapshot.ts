@@ -59,7 +59,7 @@ async function receive(client: EtcdClient, file: number, deadline: number): Prom
   }
   log("info", "completed snapshot read; closing", { logger: "client" });
   if (bytes % 512 !== digestBytes) throw new Error(`sha256 checksum not found [bytes: ${bytes}]`);
-  if (!hash.digest().equals(last)) throw new Error("the snapshot's sha256 checksum does not fit what was received");
+  if (!hash.digest().equals(last)) throw new Error("the snapshot's sha256 checksum does not match the received data");
   return { bytes, version };
 }
 

@@ -31,7 +31,7 @@ const changeMethod = "/tenantspb.Tenants/Change";
 const listMethod = "/tenantspb.Tenants/List";
 
 function needs(args: readonly string[], count: number, what: string): void {
-  if (args.length !== count) throw new CommandError(ExitCode.BadArgs, `this command needs ${what}`);
+  if (args.length !== count) throw new CommandError(ExitCode.BadArgs, `this command requires ${what}`);
 }
 
 /** Applies a change and prints `done`. */
@@ -134,14 +134,17 @@ function rated(name: string, isUser: boolean): { user: string } | { prefix: Uint
 }
 
 const rateSetCommand = command({
-  use: "set <prefix or user> <requests a second> [options]",
+  use: "set <prefix or user> <requests per second> [options]",
   short: "Sets the rate limit of a prefix or user, which applies per member",
   flags: rateFlags,
   run: async (call) => {
-    needs(call.args, 2, "a prefix or user, and how many requests a second");
+    needs(call.args, 2, "a prefix or user, and the number of requests per second");
     const [name = "", perSecond = ""] = call.args;
     if (!/^[1-9]\d{0,8}$/.test(perSecond))
-      throw new CommandError(ExitCode.BadArgs, `${JSON.stringify(perSecond)} is no number of requests a second`);
+      throw new CommandError(
+        ExitCode.BadArgs,
+        `invalid rate ${JSON.stringify(perSecond)}: expected a positive number of requests per second`,
+      );
     const rate = { ...rated(name, call.flags["for-user"]), perSecond: Number(perSecond) };
     await change(call, { rate }, false, `Rate of ${name} set`);
   },
@@ -162,12 +165,12 @@ const rateListCommand = command({
   use: "list",
   short: "Lists the rate limits that were set with this command",
   run: (call) =>
-    list(call, ["of", "name", "rate"], ({ settings }) =>
+    list(call, ["type", "name", "rate"], ({ settings }) =>
       settings
         .flatMap(({ rate }) => rate ?? [])
         .map(({ user, prefix, perSecond }) => {
           const [of, name] = user === "" ? ["prefix", quoteBytes(prefix)] : ["user", user];
-          return [of, name, `${perSecond} a second`];
+          return [of, name, `${perSecond} per second`];
         }),
     ),
 });
@@ -200,7 +203,7 @@ const anonymousCommand = command({
   short: "Grants a role to unauthenticated clients; without a name, revokes it",
   isExtension: true,
   run: async (call) => {
-    if (call.args.length > 1) needs(call.args, 1, "one role at most");
+    if (call.args.length > 1) needs(call.args, 1, "at most one role");
     const [role] = call.args;
     const done = `Callers without credentials have ${role === undefined ? "no role" : `role ${role}`}`;
     await change(call, { anonymous: { role: role ?? "" } }, role === undefined, done);

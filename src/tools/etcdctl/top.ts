@@ -198,7 +198,7 @@ class Prefixes {
     const busiest = [...this.#counts].sort(([, a], [, b]) => b - a).slice(0, prefixesShown);
     this.#counts = new Map();
     const rows = busiest.map(([prefix, count]) => [printable(prefix), (count / seconds).toFixed(1)]);
-    return rows.length === 0 ? "no key was changed\n" : columnsText(["prefix", "changes/s"], rows, width);
+    return rows.length === 0 ? "no keys changed\n" : columnsText(["prefix", "changes/s"], rows, width);
   }
 }
 

@@ -126,7 +126,7 @@ export async function buildState(
     });
   mkdirSync(directory, { recursive: true, mode: 0o700 });
   const builder = new BackupStateBuilder(directory);
-  const progress = new Progress("applying the log", (entries) => `${entries} entries`);
+  const progress = new Progress("applying Raft entries", (entries) => `${entries} entries`);
   const onUnusable = (file: string, { message }: Error): void =>
     log("warn", "cannot use a backup file; looking for another", { file, error: message });
   try {

@@ -37,7 +37,7 @@ class Report {
       const failure = failureOf(error);
       if (!(failure instanceof CommandError)) throw failure;
       this.#faults++;
-      this.#line(name, "damaged", failure.message);
+      this.#line(name, "corrupt", failure.message);
       return null;
     }
   }
@@ -51,8 +51,8 @@ class Report {
     if (this.#faults === 0) return;
     throw new CommandError(
       ExitCode.Error,
-      "this member must not go on with these files. Look at the disk first. One of a cluster is replaced: member remove, " +
-        "then member add with an empty data folder. One that is alone is restored from a snapshot (docs/disk.md)",
+      "do not start this member with these files. Check the disk first. In a cluster, replace the member: run member remove, " +
+        "then member add with an empty data directory. Restore a single member from a snapshot (docs/disk.md)",
     );
   }
 }
@@ -83,9 +83,9 @@ async function checkOwn(folders: DataFolders, report: Report): Promise<void> {
   const held = holdMember(folders);
   try {
     const { paths } = held;
-    const log = await report.part("log", async () => {
+    const log = await report.part("wal", async () => {
       const { log: found, cut } = await readMemberLog(held);
-      const torn = cut === null ? "" : `; a torn write at byte ${cut.offset} of ${cut.segment} was cut off`;
+      const torn = cut === null ? "" : `; a torn write at byte ${cut.offset} of ${cut.segment} was truncated`;
       return { text: `${paths.walDir}: ${logText(found.mark.index, found.lastIndex, found.hardState)}${torn}`, found };
     });
     const database = await report.part("database", async () => {
@@ -109,18 +109,18 @@ async function checkEtcd(member: MemberPaths, report: Report, timeoutMs: number)
   if (etcdSegments(walDir).length === 0) refuseIncomplete(member);
   const lock = await holdDatabase(path, timeoutMs);
   try {
-    await report.part("log", () => {
+    await report.part("wal", () => {
       const head = readEtcdLog(walDir);
       const mark = head.snapshots.at(-1)?.index ?? 0;
       for (const _ of entriesBehind(walDir, mark));
       const { torn, lastIndex, hardState } = head;
-      const cut = torn === null ? "" : `; a torn write at byte ${torn.offset} of ${torn.segment} does not count`;
+      const cut = torn === null ? "" : `; a torn write at byte ${torn.offset} of ${torn.segment} was ignored`;
       return Promise.resolve({ text: `${walDir}: ${logText(mark, lastIndex, hardState)}${cut}`, found: null });
     });
     const database = await report.part("database", () => {
       const file = openDatabase(path);
       const faults = checkBolt(file).map(({ message }) => message);
-      if (faults.length > 0) throw damaged([`${path}: ${faults.length} faults`, ...faults]);
+      if (faults.length > 0) throw damaged([`${path}: ${faults.length} errors`, ...faults]);
       const found = readBolt(path, file);
       const { consistentIndex, term } = positionOf(found);
       return Promise.resolve({ text: `${path}: up to entry ${consistentIndex} of term ${term}`, found });
@@ -136,7 +136,7 @@ function logText(
   lastIndex: number,
   hardState: { readonly term: number; readonly commit: number } | null,
 ): string {
-  const entries = lastIndex > mark ? `entries ${mark + 1} to ${lastIndex}` : `no entries behind ${mark}`;
+  const entries = lastIndex > mark ? `entries ${mark + 1} to ${lastIndex}` : `no entries after ${mark}`;
   return `${entries}, term ${hardState?.term ?? 0}, committed up to ${hardState?.commit ?? 0}`;
 }
 
@@ -164,7 +164,7 @@ async function checkHistory(database: StoredDatabase | null, report: Report): Pr
     if (history === null) return;
     await report.part("hashkv", async () => {
       const { hash, revision } = await history.hashKv(0);
-      const compare = `other members must have the same: etcdctl endpoint hashkv --rev ${revision}`;
+      const compare = `all members must report the same hash: etcdctl endpoint hashkv --rev ${revision}`;
       return { text: `${hash} at revision ${revision}; ${compare}`, found: null };
     });
   } finally {

@@ -32,7 +32,7 @@ export const convertCommand = command({
   run: async ({ flags, set }) => {
     const format = flags.to;
     if (format !== "etcd-ts" && format !== "etcd")
-      throw new CommandError(ExitCode.BadArgs, `--to is etcd-ts or etcd, not ${JSON.stringify(format)}`);
+      throw new CommandError(ExitCode.BadArgs, `--to must be etcd-ts or etcd, not ${JSON.stringify(format)}`);
     // An unset shell variable must not turn a copy into a conversion in place.
     if (flags["output-dir"] === "" && (set.isChanged("output-dir") || flags["output-wal-dir"] !== ""))
       throw new CommandError(ExitCode.BadArgs, "--output-dir is empty: name a directory, or omit both output flags");

@@ -160,7 +160,7 @@ const restoreCommand = command({
       if (Object.keys(target).length > 0)
         throw new CommandError(
           ExitCode.BadArgs,
-          `${path} holds one state: --to-revision, --to-time and --history are for a backup`,
+          `${path} is a single snapshot: --to-revision, --to-time and --history apply only to a continuous backup`,
         );
     }
     const progress = new Progress("restoring the database");

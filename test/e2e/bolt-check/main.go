@@ -13,7 +13,7 @@ import (
 func main() {
 	failed := false
 	for _, path := range os.Args[1:] {
-		if err := judge(path); err != nil {
+		if err := validate(path); err != nil {
 			fmt.Printf("%s: %v\n", path, err)
 			failed = true
 		}
@@ -23,7 +23,7 @@ func main() {
 	}
 }
 
-func judge(path string) error {
+func validate(path string) error {
 	if err := check(path); err != nil {
 		return err
 	}
@@ -86,7 +86,7 @@ func compareSize(path string) error {
 	}
 	return other.View(func(theirs *bolt.Tx) error {
 		if allowed := theirs.Size() + theirs.Size()/100 + 16384; tx.Size() > allowed {
-			return fmt.Errorf("%d bytes, %d by bbolt", tx.Size(), theirs.Size())
+			return fmt.Errorf("%d bytes, but only %d when written by bbolt", tx.Size(), theirs.Size())
 		}
 		return nil
 	})
@@ -94,7 +94,7 @@ func compareSize(path string) error {
 
 // defrag copies all buckets in order, in transactions of so many keys as etcd's.
 func defrag(from *bolt.Tx, to *bolt.DB) error {
-	const keysATransaction = 10_000
+	const keysPerTransaction = 10_000
 	tx, err := to.Begin(true)
 	if err != nil {
 		return err
@@ -108,7 +108,7 @@ func defrag(from *bolt.Tx, to *bolt.DB) error {
 		}
 		into.FillPercent = 0.9
 		return b.ForEach(func(k, v []byte) error {
-			if n++; n%keysATransaction == 0 {
+			if n++; n%keysPerTransaction == 0 {
 				if err := tx.Commit(); err != nil {
 					return err
 				}
@@ -136,7 +136,7 @@ func rewrite(path string) error {
 	defer db.Close()
 	for round := 0; round < 3; round++ {
 		err := db.Update(func(tx *bolt.Tx) error {
-			return tx.ForEach(func(name []byte, b *bolt.Bucket) error { return thin(b, round) })
+			return tx.ForEach(func(name []byte, b *bolt.Bucket) error { return replaceKeys(b, round) })
 		})
 		if err != nil {
 			return err
@@ -145,7 +145,7 @@ func rewrite(path string) error {
 	return nil
 }
 
-func thin(b *bolt.Bucket, round int) error {
+func replaceKeys(b *bolt.Bucket, round int) error {
 	var gone [][]byte
 	n := 0
 	err := b.ForEach(func(k, v []byte) error {

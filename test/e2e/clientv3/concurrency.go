@@ -50,7 +50,7 @@ func mutexes(ctx context.Context, client *clientv3.Client) {
 				return
 			}
 			if holders++; holders != 1 {
-				fmt.Println("two hold the lock")
+				fmt.Println("two sessions hold the lock")
 			}
 			order <- i
 			holders--
@@ -64,13 +64,13 @@ func mutexes(ctx context.Context, client *clientv3.Client) {
 	fmt.Println("try lock", errors.Is(other.TryLock(ctx), concurrency.ErrLocked))
 	waits, giveUp := context.WithCancel(ctx)
 	go func() { waitForKeys(ctx, client, "lock/", count+2); giveUp() }()
-	fmt.Println("lock that is given up", errText(other.Lock(waits)))
+	fmt.Println("canceled lock", errText(other.Lock(waits)))
 	waitForKeys(ctx, client, "lock/", count+1)
 	fatal("unlock", first.Unlock(ctx))
 	waiting.Wait()
 	close(order)
 	for i := range order {
-		fmt.Println("lock was got by", i)
+		fmt.Println("lock acquired by", i)
 	}
 	fmt.Println("try lock when free", errText(other.TryLock(ctx)))
 	txn, err := client.Txn(ctx).If(other.IsOwner()).Then(clientv3.OpPut("under-lock", "x")).Commit()
@@ -91,8 +91,8 @@ func endedSessions(ctx context.Context, client *clientv3.Client) {
 	orphan := session(client, 1)
 	fatal("lock", concurrency.NewMutex(orphan, "ended").Lock(ctx))
 	orphan.Orphan()
-	fatal("lock after a session that ran out", next.Lock(ctx))
-	fmt.Println("ended sessions give their locks back")
+	fatal("lock after an expired session", next.Lock(ctx))
+	fmt.Println("ended sessions release their locks")
 }
 
 func waitForKeys(ctx context.Context, client *clientv3.Client, prefix string, count int) {
@@ -110,14 +110,14 @@ func elections(ctx context.Context, client *clientv3.Client) {
 	one, two := session(client, 30), session(client, 30)
 	first, second := concurrency.NewElection(one, "vote"), concurrency.NewElection(two, "vote")
 	_, err := first.Leader(ctx)
-	fmt.Println("leader of none", errText(err))
+	fmt.Println("leader before any campaign", errText(err))
 	observing, stop := context.WithCancel(ctx)
 	defer stop()
 	seen := concurrency.NewElection(session(client, 30), "vote").Observe(observing)
 	observe := func() { resp := <-seen; fmt.Println("observed", string(resp.Kvs[0].Value)) }
 	fatal("campaign", first.Campaign(ctx, "one"))
 	observe()
-	fmt.Println("proclaim of one who has not won", errText(second.Proclaim(ctx, "x")))
+	fmt.Println("proclaim by a non-leader", errText(second.Proclaim(ctx, "x")))
 	won := make(chan error)
 	go func() { won <- second.Campaign(ctx, "two") }()
 	waitForKeys(ctx, client, "vote/", 2)
@@ -134,11 +134,11 @@ func elections(ctx context.Context, client *clientv3.Client) {
 	observe()
 	waits, giveUp := context.WithCancel(ctx)
 	go func() { waitForKeys(ctx, client, "vote/", 2); giveUp() }()
-	fmt.Println("campaign that is given up", errText(concurrency.NewElection(one, "vote").Campaign(waits, "late")))
+	fmt.Println("canceled campaign", errText(concurrency.NewElection(one, "vote").Campaign(waits, "late")))
 	waitForKeys(ctx, client, "vote/", 1)
 	fatal("resign", second.Resign(ctx))
 	_, err = first.Leader(ctx)
-	fmt.Println("leader after all", errText(err))
+	fmt.Println("leader after all resigned", errText(err))
 }
 
 // transactions: counters that many add to at once come out right under every isolation.
@@ -178,7 +178,7 @@ func transactions(ctx context.Context, client *clientv3.Client) {
 	fmt.Println("stm that fails", errText(err))
 }
 
-func concurrencyCourse(ctx context.Context, client *clientv3.Client) {
+func concurrencyScenario(ctx context.Context, client *clientv3.Client) {
 	mutexes(ctx, client)
 	endedSessions(ctx, client)
 	elections(ctx, client)

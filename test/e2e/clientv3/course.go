@@ -184,7 +184,7 @@ func (p probe) errors() {
 	p.put("put unknown lease", "foo", "x", clientv3.WithLease(77))
 	p.put("put ignore value of missing", "missing", "", clientv3.WithIgnoreValue())
 	p.put("put too large", "foo", strings.Repeat("x", 1600*1024))
-	p.put("put larger than the client sends", "foo", strings.Repeat("x", 3<<20))
+	p.put("put over the client's send limit", "foo", strings.Repeat("x", 3<<20))
 	cancelled, cancel := context.WithCancel(p.ctx)
 	cancel()
 	_, err := p.client.Get(cancelled, "foo")
@@ -192,7 +192,7 @@ func (p probe) errors() {
 	late, cancelLate := context.WithDeadline(p.ctx, time.Now().Add(-time.Second))
 	defer cancelLate()
 	_, err = p.client.Get(late, "foo")
-	fmt.Println("get too late", errText(err))
+	fmt.Println("get past its deadline", errText(err))
 }
 
 func (p probe) cluster() {
@@ -255,7 +255,7 @@ func (p probe) concurrently() {
 	p.get("concurrently all", "c/", clientv3.WithPrefix(), clientv3.WithCountOnly())
 }
 
-func course(ctx context.Context, client *clientv3.Client) {
+func kvScenario(ctx context.Context, client *clientv3.Client) {
 	p := probe{client, clientv3.WithRequireLeader(ctx)}
 	p.puts()
 	p.gets()

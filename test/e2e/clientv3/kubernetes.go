@@ -57,16 +57,16 @@ func (a apiserver) writes() {
 	first := a.put("create", "/registry/pods/ns/a", "a1", 0, kubernetes.PutOptions{})
 	a.put("create again", "/registry/pods/ns/a", "a2", 0, kubernetes.PutOptions{})
 	second := a.put("update", "/registry/pods/ns/a", "a2", first, kubernetes.PutOptions{GetOnFailure: true})
-	a.put("update of what has changed", "/registry/pods/ns/a", "a3", first, kubernetes.PutOptions{GetOnFailure: true})
-	a.put("update of what is not there", "/registry/pods/ns/none", "x", first, kubernetes.PutOptions{GetOnFailure: true})
+	a.put("update with a conflict", "/registry/pods/ns/a", "a3", first, kubernetes.PutOptions{GetOnFailure: true})
+	a.put("update of a missing key", "/registry/pods/ns/none", "x", first, kubernetes.PutOptions{GetOnFailure: true})
 	a.get("get", "/registry/pods/ns/a", kubernetes.GetOptions{})
-	a.get("get of nothing", "/registry/pods/ns/none", kubernetes.GetOptions{})
+	a.get("get of a missing key", "/registry/pods/ns/none", kubernetes.GetOptions{})
 	a.get("get at a revision", "/registry/pods/ns/a", kubernetes.GetOptions{Revision: first})
 	a.get("get at a future revision", "/registry/pods/ns/a", kubernetes.GetOptions{Revision: second + 1000})
-	a.remove("delete of what has changed", "/registry/pods/ns/a", first, kubernetes.DeleteOptions{GetOnFailure: true})
-	a.remove("delete of what has changed, without a look", "/registry/pods/ns/a", first, kubernetes.DeleteOptions{})
+	a.remove("delete with a conflict", "/registry/pods/ns/a", first, kubernetes.DeleteOptions{GetOnFailure: true})
+	a.remove("delete with a conflict, without a get", "/registry/pods/ns/a", first, kubernetes.DeleteOptions{})
 	a.remove("delete", "/registry/pods/ns/a", second, kubernetes.DeleteOptions{GetOnFailure: true})
-	a.remove("delete of what is gone", "/registry/pods/ns/a", second, kubernetes.DeleteOptions{GetOnFailure: true})
+	a.remove("delete of a deleted key", "/registry/pods/ns/a", second, kubernetes.DeleteOptions{GetOnFailure: true})
 }
 
 // leases are shared by the objects that end at about the same time, as events do.
@@ -80,7 +80,7 @@ func (a apiserver) leases() {
 	for i := range 3 {
 		a.put("create with a lease", fmt.Sprintf("/registry/events/ns/e%d", i), "event", 0, kubernetes.PutOptions{LeaseID: lease.ID})
 	}
-	a.put("create with a lease that is gone", "/registry/events/ns/e4", "event", 0, kubernetes.PutOptions{LeaseID: 77})
+	a.put("create with a missing lease", "/registry/events/ns/e4", "event", 0, kubernetes.PutOptions{LeaseID: 77})
 	left, err := a.client.Client.TimeToLive(a.ctx, lease.ID, clientv3.WithAttachedKeys())
 	if err != nil {
 		fmt.Println("time to live", errText(err))
@@ -99,7 +99,7 @@ func (a apiserver) lists() {
 	}
 	const prefix = "/registry/configmaps/"
 	a.list("list", prefix, kubernetes.ListOptions{})
-	a.list("list of nothing", "/registry/nothing/", kubernetes.ListOptions{})
+	a.list("empty list", "/registry/nothing/", kubernetes.ListOptions{})
 	a.list("list at a future revision", prefix, kubernetes.ListOptions{Revision: 1 << 40})
 	page := a.list("first page", prefix, kubernetes.ListOptions{Limit: 3})
 	pinned := page.Revision
@@ -159,7 +159,7 @@ func (a apiserver) compact(name string, version, revision int64) (int64, int64) 
 	fmt.Println(name, "succeeded", resp.Succeeded, "rev", resp.Header.Revision)
 	if !resp.Succeeded {
 		kv := resp.Responses[0].GetResponseRange().Kvs[0]
-		fmt.Println(name, "another was first", kvText(kv))
+		fmt.Println(name, "lost to another compactor", kvText(kv))
 		return kv.Version, resp.Header.Revision
 	}
 	if revision != 0 {
@@ -178,8 +178,8 @@ func (a apiserver) compactions() {
 	before := revision
 	a.put("create", "/registry/pods/ns/z", "z", 0, kubernetes.PutOptions{})
 	version, revision = a.compact("second compaction", version, revision)
-	a.compact("compaction of one who is late", 1, before)
-	a.compact("compaction of a newcomer", 0, 0)
+	a.compact("compaction by an outdated compactor", 1, before)
+	a.compact("compaction by a new compactor", 0, 0)
 	a.compact("third compaction", version, revision)
 	a.list("list at a compacted revision", "/registry/pods/", kubernetes.ListOptions{Revision: before - 1})
 	a.stream("stream at a compacted revision", "/registry/pods/", clientv3.WithPrefix(), clientv3.WithRev(before-1))
@@ -227,7 +227,7 @@ func (a apiserver) bookmarks(from int64) {
 	defer cancel()
 	watch := a.client.Client.Watch(ctx, "/registry/leases/", clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithProgressNotify(), clientv3.WithRev(from))
 	const rounds = 50
-	told, got := int64(0), 0
+	notified, got := int64(0), 0
 	revision := int64(0)
 	for i := range rounds {
 		if i%2 == 0 {
@@ -245,7 +245,7 @@ func (a apiserver) bookmarks(from int64) {
 			}
 			revision = resp.Header.Revision
 		}
-		for told < revision {
+		for notified < revision {
 			// An answer comes only once the watch has all there is: it may have to be asked for again.
 			if err := a.client.Client.RequestProgress(ctx); err != nil {
 				fmt.Println("bookmarks", errText(err))
@@ -258,22 +258,22 @@ func (a apiserver) bookmarks(from int64) {
 					return
 				}
 				for _, event := range resp.Events {
-					if event.Kv.ModRevision <= told {
-						fmt.Println("bookmarks: an event after the notice of its revision")
+					if event.Kv.ModRevision <= notified {
+						fmt.Println("bookmarks: an event arrived after the progress notification for its revision")
 					}
 					got++
 				}
 				if resp.IsProgressNotify() {
-					told = resp.Header.Revision
+					notified = resp.Header.Revision
 				}
 			case <-time.After(100 * time.Millisecond):
 			case <-ctx.Done():
-				fmt.Println("bookmarks", "no notice of", revision)
+				fmt.Println("bookmarks", "no progress notification for", revision)
 				return
 			}
 		}
 	}
-	fmt.Println("bookmarks", "rev", told, "events", got)
+	fmt.Println("bookmarks", "rev", notified, "events", got)
 }
 
 // probes are what health checks and monitoring ask.
@@ -293,7 +293,7 @@ func (a apiserver) probes() {
 	fmt.Println("member list", len(members.Members))
 }
 
-func kubernetesCourse(ctx context.Context, client *clientv3.Client) {
+func kubernetesScenario(ctx context.Context, client *clientv3.Client) {
 	wrapped := &kubernetes.Client{Client: client}
 	wrapped.Kubernetes = wrapped
 	a := apiserver{ctx, wrapped}

@@ -15,21 +15,21 @@ import (
 	"go.uber.org/zap"
 )
 
-var courses = map[string]func(context.Context, *clientv3.Client){
-	"kv":          course,
-	"kubernetes":  kubernetesCourse,
-	"concurrency": concurrencyCourse,
-	"wrappers":    wrappersCourse,
-	"restarts":    restartsCourse,
+var scenarios = map[string]func(context.Context, *clientv3.Client){
+	"kv":          kvScenario,
+	"kubernetes":  kubernetesScenario,
+	"concurrency": concurrencyScenario,
+	"wrappers":    wrappersScenario,
+	"restarts":    restartsScenario,
 }
 
 // The test ends a program that takes longer than five minutes, and then does not hear what it has printed.
-const span = 280 * time.Second
+const timeout = 280 * time.Second
 
 func main() {
-	run := courses[os.Args[1]]
+	run := scenarios[os.Args[1]]
 	if run == nil {
-		fmt.Fprintln(os.Stderr, "no such course:", os.Args[1])
+		fmt.Fprintln(os.Stderr, "no such scenario:", os.Args[1])
 		os.Exit(2)
 	}
 	client, err := clientv3.New(clientv3.Config{
@@ -42,7 +42,7 @@ func main() {
 		os.Exit(1)
 	}
 	defer client.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), span)
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	run(ctx, client)
 }

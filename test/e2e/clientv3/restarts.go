@@ -34,7 +34,7 @@ func (s *seen) follow(name string, watch clientv3.WatchChan) {
 		for _, event := range resp.Events {
 			key, value := string(event.Kv.Key), string(event.Kv.Value)
 			if event.Kv.ModRevision <= s.last {
-				fmt.Println(name, "was told twice or out of order of", key, event.Kv.ModRevision)
+				fmt.Println(name, "got a duplicate or out-of-order event for", key, event.Kv.ModRevision)
 			}
 			before, was := values[key]
 			if was != (event.PrevKv != nil) || (was && string(event.PrevKv.Value) != before) {
@@ -61,7 +61,7 @@ func write(ctx context.Context, client *clientv3.Client, name string) (acknowled
 	return acknowledged
 }
 
-func restartsCourse(ctx context.Context, client *clientv3.Client) {
+func restartsScenario(ctx context.Context, client *clientv3.Client) {
 	watched := &seen{done: make(chan struct{})}
 	fragments := &seen{done: make(chan struct{})}
 	watchCtx := clientv3.WithRequireLeader(ctx)
@@ -90,7 +90,7 @@ func restartsCourse(ctx context.Context, client *clientv3.Client) {
 	got := make(chan error, 1)
 	go func() { got <- waiter.Lock(ctx) }()
 
-	answers := bufio.NewScanner(os.Stdin)
+	input := bufio.NewScanner(os.Stdin)
 	for _, how := range []string{"kill", "term"} {
 		writing, stop := context.WithCancel(ctx)
 		done := make(chan int)
@@ -103,8 +103,8 @@ func restartsCourse(ctx context.Context, client *clientv3.Client) {
 		}
 		renewals := keptAlive.Load()
 		fmt.Println("restart", how)
-		if !answers.Scan() {
-			fatal("restart", fmt.Errorf("nobody restarted the server"))
+		if !input.Scan() {
+			fatal("restart", fmt.Errorf("the server was not restarted"))
 		}
 		before = watched.events.Load()
 		for (watched.events.Load() < before+20 || keptAlive.Load() == renewals) && ctx.Err() == nil {

@@ -68,7 +68,7 @@ func leasings(ctx context.Context, client *clientv3.Client) {
 	fatal("put", err)
 	resp, err := one.Get(ctx, "cached")
 	fatal("get", err)
-	fmt.Println("leasing after another's put", string(resp.Kvs[0].Value))
+	fmt.Println("leasing after another client's put", string(resp.Kvs[0].Value))
 }
 
 func mirrors(ctx context.Context, client *clientv3.Client) {
@@ -94,7 +94,7 @@ func snapshots(ctx context.Context, client *clientv3.Client) {
 	fmt.Println("snapshot", resp.Version, length%4096)
 }
 
-func wrappersCourse(ctx context.Context, client *clientv3.Client) {
+func wrappersScenario(ctx context.Context, client *clientv3.Client) {
 	namespaces(ctx, client)
 	orders(ctx, client)
 	leasings(ctx, client)

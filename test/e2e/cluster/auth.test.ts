@@ -63,7 +63,7 @@ async function authOf(client: GrpcClient, token: string | undefined, file: strin
   return held;
 }
 
-etcdTest("a mixed cluster admits and denies alike, and its members stay equal", async (t, { etcd }) => {
+etcdTest("a mixed cluster authorizes consistently, and its members stay identical", async (t, { etcd }) => {
   const seed = chooseSeed();
   t.diagnostic(`SEED=${seed}`);
   const prng = new Prng(seed);
@@ -114,7 +114,7 @@ etcdTest("a mixed cluster admits and denies alike, and its members stay equal", 
   }
 });
 
-test("a member that was sent all data anew judges by it, and so does one that goes on alone", async (t) => {
+test("a member enforces the auth state from a received snapshot, also after --force-new-cluster", async (t) => {
   const ours = ourCommand();
   const flags = ["--bcrypt-cost=4", "--snapshot-count=50", "--snapshot-catchup-entries=5", ...steady];
   const cluster = await Cluster.start([ours, ours, ours], flags);

@@ -40,7 +40,7 @@ const good = [
 ];
 const replaced = (at: number, call: Call): Call[] => good.with(at, call);
 
-test("calls of one copy of the data pass, and an unanswered write may have acted or not", () => {
+test("accepts a linearizable history, in which a write without a response may or may not have been applied", () => {
   assert.equal(checkCalls(good, told).figures["revisions"], 3);
   assert.equal(checkCalls(replaced(2, write("w2", 4, a2, null)), told).figures["unansweredButDone"], 1);
   checkCalls([...good, write("w3", 8, [put("a", "3")], null)], told);
@@ -49,21 +49,25 @@ test("calls of one copy of the data pass, and an unanswered write may have acted
 });
 
 const wrong: Readonly<Record<string, readonly [readonly Call[], readonly HistoryEvent[], RegExp]>> = {
-  "an acknowledged write that is not there": [good.slice(0, 3), eventsOf(a1), /w2, a write .* is lost/],
-  "a write that has acted twice": [good, eventsOf(a1, a2, a2), /nobody asked for it, or not again/],
-  "a revision given to two": [[...good, write("w3", 8, a2, 3)], told, /revision 3 was given to w3 and to w2/],
-  "a part of a write": [replaced(2, write("w2", 4, [...a2, put("b", "2")], 3)), told, /w2 at revision 3/],
-  "a value that was not there": [replaced(3, read("r2", 6, "a", [first], 3)), told, /r2, answered by 1 .* read of a/],
-  "a read from the past": [replaced(3, read("r2", 6, "a", [first], 2)), told, /r2 .* acted at 2.5, though it began/],
-  "a read of what is written later": [replaced(1, read("r1", -2, "a", [second], 3)), told, /acted at 3.5/],
-  "a guard that did not hold": [
+  "a lost acknowledged write": [good.slice(0, 3), eventsOf(a1), /w2, a write .* is lost/],
+  "a write applied twice": [good, eventsOf(a1, a2, a2), /no call requested it, or it was applied twice/],
+  "a revision assigned to two writes": [
+    [...good, write("w3", 8, a2, 3)],
+    told,
+    /revision 3 was assigned to both w3 and w2/,
+  ],
+  "a partially applied write": [replaced(2, write("w2", 4, [...a2, put("b", "2")], 3)), told, /w2 at revision 3/],
+  "a read of the wrong value": [replaced(3, read("r2", 6, "a", [first], 3)), told, /r2, served by 1 .* read of a/],
+  "a stale read": [replaced(3, read("r2", 6, "a", [first], 2)), told, /r2 .* took effect at 2.5, though it began/],
+  "a read of a later write": [replaced(1, read("r1", -2, "a", [second], 3)), told, /took effect at 3.5/],
+  "a write applied although its guard failed": [
     replaced(2, { ...write("w2", 4, a2, 3), guard: { key: "a", revision: 1 } }),
     told,
     /w2: its guard at 3/,
   ],
-  "a watch that was not told of a revision": [good, told.slice(1), /told of every revision/],
+  "a revision missing from the watch": [good, told.slice(1), /reports every revision/],
 };
 
 for (const [what, [calls, events, message]] of Object.entries(wrong)) {
-  test(`is seen: ${what}`, () => assert.throws(() => checkCalls(calls, events), message));
+  test(`detects ${what}`, () => assert.throws(() => checkCalls(calls, events), message));
 }

@@ -57,7 +57,7 @@ class Replay {
   apply(events: readonly HistoryEvent[]): void {
     const { history } = this;
     const { revision } = events[0]!;
-    assert.equal(revision, history.revision + 1, "the watch of all keys is told of every revision");
+    assert.equal(revision, history.revision + 1, "the watch on all keys reports every revision");
     const write = this.#writes.get(revision) ?? this.#takeOpen(events[0]!);
     this.#writes.delete(revision);
     const { guard, changes, id } = write;
@@ -75,7 +75,7 @@ class Replay {
     for (const { id, port, answer } of [...this.#writes.values(), ...[...this.#reads.values()].flat()]) {
       const what = answer.hasChanged ? "a write" : "a read";
       assert.fail(
-        `${id}, ${what} answered by ${port} at ${answer.revision}, is lost: ${this.history.revision} is last`,
+        `${id}, ${what} served by ${port} at ${answer.revision}, is lost: the last revision is ${this.history.revision}`,
       );
     }
   }
@@ -83,7 +83,7 @@ class Replay {
   #addWrite(call: Answered): void {
     const { revision } = call.answer;
     const other = this.#writes.get(revision);
-    assert.equal(other, undefined, `revision ${revision} was given to ${call.id} and to ${other?.id}`);
+    assert.equal(other, undefined, `revision ${revision} was assigned to both ${call.id} and ${other?.id}`);
     this.#writes.set(revision, call);
   }
 
@@ -97,7 +97,10 @@ class Replay {
   #takeOpen({ revision, key, state }: HistoryEvent): Call {
     const trace = traceOf(key, state?.value);
     const call = this.#open.get(trace)?.shift();
-    assert.ok(call, `revision ${revision} was made by ${trace.slice(0, 60)}: nobody asked for it, or not again`);
+    assert.ok(
+      call,
+      `revision ${revision} was made by ${trace.slice(0, 60)}: no call requested it, or it was applied twice`,
+    );
     this.unansweredButDone++;
     return call;
   }
@@ -118,7 +121,7 @@ class Replay {
   /** What was answered from the state that is now: a read, a write whose guard did not hold, a delete of nothing. */
   #checkRead({ id, port, guard, changes, reads, answer }: Answered): void {
     const { history } = this;
-    const where = `${id}, answered by ${port} at revision ${answer.revision}`;
+    const where = `${id}, served by ${port} at revision ${answer.revision}`;
     if (guard !== null) assert.notEqual(this.#changedAt(guard.key), guard.revision, `${where}: its guard held`);
     if (reads === null) return assert.ok(!history.has(changes[0]!.key), `${where}: it should have deleted its key`);
     const { key, isPrefix } = reads;
@@ -141,8 +144,8 @@ const checkTimes = (places: ReadonlyMap<Call, number>): void => {
     const [before, at] = newest!;
     const pauseMs = (call.begin - before.end).toFixed(1);
     assert.fail(
-      `${call.id} at ${call.port} acted at ${place}, though it began ${pauseMs} ms after the end of ` +
-        `${before.id} at ${before.port}, which acted at ${at}`,
+      `${call.id} at ${call.port} took effect at ${place}, though it began ${pauseMs} ms after the end of ` +
+        `${before.id} at ${before.port}, which took effect at ${at}`,
     );
   }
 };

@@ -69,7 +69,7 @@ try {
   await restart(first, `--listen-peer-urls=${peerScheme}://127.0.0.9:${new URL(first.peerUrl).port}`);
   const served = (): number =>
     first.member!.log.filter((line) => /established TCP streaming.*stream-writer-type/.test(line)).length;
-  await until(() => served() >= 4, "both peers have dialled the new address");
+  await until(() => served() >= 4, "both peers have dialed the new address");
   await proof.load.progress(50, "after a change of address");
   await proof.finish();
 } finally {

@@ -44,7 +44,7 @@ const follower = async (cluster: Cluster): Promise<ClusterMember> => {
 };
 
 describe("a cluster", () => {
-  test("without its quorum refuses writes, answers serializable reads, and goes on when it returns", async (t) => {
+  test("without a quorum rejects writes, serves serializable reads, and resumes when the quorum returns", async (t) => {
     const cluster = await startThree(t);
     const proof = new Proof(cluster, load);
     await proof.load.progress(30, "before");
@@ -59,7 +59,7 @@ describe("a cluster", () => {
     t.diagnostic(JSON.stringify(await proof.finish()));
   });
 
-  test("goes on while the disk of its leader stands still", { skip: !hasStrace && "no strace" }, async (t) => {
+  test("stays available while its leader's WAL fsync stalls", { skip: !hasStrace && "no strace" }, async (t) => {
     const cluster = await startThree(t);
     const slow = await follower(cluster);
     await end(slow);
@@ -70,14 +70,14 @@ describe("a cluster", () => {
     const proof = new Proof(cluster, load);
     await proof.load.progress(100, "with one slow disk");
     await slow.member!.waitForLog("the log's disk stands still: handing leadership over");
-    await until(async () => (await cluster.leader()) !== slow, "another one leads");
-    await proof.load.progress(50, "led by another");
+    await until(async () => (await cluster.leader()) !== slow, "another member becomes leader");
+    await proof.load.progress(50, "under the new leader");
     await end(slow);
     await slow.launch(ours, "").ready();
     t.diagnostic(JSON.stringify(await proof.finish()));
   });
 
-  test("goes on while all that its leader has on its disk stands still, and the leader does so afterwards", async (t) => {
+  test("stays available while its leader's whole disk is frozen, and that member recovers afterwards", async (t) => {
     const disks: (StandingDisk | string)[] = [];
     const prepare = async ({ dataDir }: ClusterMember): Promise<void> => {
       if (disks.length > 0) return;
@@ -99,18 +99,18 @@ describe("a cluster", () => {
       const said = await Promise.all(others.map((each) => each.status().catch(() => null)));
       const ids = said.map((status) => (status?.["header"] as JsonObject | undefined)?.["member_id"]);
       return said.every((status) => status !== null && ids.includes(status["leader"]!));
-    }, "another one leads");
-    await proof.load.progress(50, "led by another");
+    }, "another member becomes leader");
+    await proof.load.progress(50, "under the new leader");
     disk.goOn();
-    await proof.load.progress(30, "with a disk that goes on");
+    await proof.load.progress(30, "after the disk is thawed");
     t.diagnostic(JSON.stringify(await proof.finish()));
   });
 
-  test("refuses writes while the disk of a member is full, and goes on when there is room", async (t) => {
+  test("rejects writes while a member's disk is full, and resumes when there is space again", async (t) => {
     const cluster = await Cluster.start([ours, ours, ours], [], { hasSmallDisk: true });
     t.after(() => cluster.stop());
     const [member, other] = cluster.members as [ClusterMember, ClusterMember];
-    if (member.disk === null) return t.skip("this machine lets nobody mount a disk");
+    if (member.disk === null) return t.skip("cannot mount a disk on this machine");
     const proof = new Proof(cluster, { ...load, pauseMsMax: 0, largeBytesMax: 500_000 });
     await proof.load.progress(20, "before");
     // With this much free it takes writes; the load uses it up.
@@ -121,19 +121,19 @@ describe("a cluster", () => {
     let raised = "";
     await until(
       async () => (raised = await alarms()) === isFull,
-      () => `the full disk is noticed; alarms: ${raised}; it said:\n${member.member!.log.slice(-15).join("\n")}`,
+      () => `the full disk is noticed; alarms: ${raised}; log output:\n${member.member!.log.slice(-15).join("\n")}`,
     );
     await assert.rejects(other.call("KV/Put", { key: base64("a") }), /database space exceeded/);
     // The next run knows as well what its alarm was for.
     await end(member);
     member.disk.resize(1_000);
     await member.relaunch().ready();
-    await proof.load.progress(50, "with room again");
+    await proof.load.progress(50, "with free space again");
     assert.equal(await alarms(), "[]");
     t.diagnostic(JSON.stringify(await proof.finish()));
   });
 
-  test("takes writes while a new member is sent all of its data", async (t) => {
+  test("accepts writes while a new member receives a snapshot", async (t) => {
     const network = new FaultyNetwork();
     const cluster = await startThree(t, ["--snapshot-count=100", "--snapshot-catchup-entries=10"], network);
     const value = base64(Buffer.alloc(1_000_000, "x"));
@@ -162,7 +162,7 @@ describe("a cluster", () => {
     assert.equal(new Set(hashes).size, 1);
   });
 
-  test("ends the lease of a client that is gone, also when its leader ends with the client", async (t) => {
+  test("expires the lease of a vanished client, even if the leader dies at the same time", async (t) => {
     const cluster = await startThree(t);
     const [first] = cluster.members as [ClusterMember];
     await putWithLease(first.clientPort, "lock", 4);
@@ -179,11 +179,11 @@ describe("a cluster", () => {
           (held) => !held,
           () => false,
         ),
-      "the lease has ended",
+      "the lease has expired",
     );
   });
 
-  test("whose election timeout is too short for its network changes leaders, and loses nothing", async (t) => {
+  test("whose election timeout is too short for its network changes leaders but loses nothing", async (t) => {
     const network = new FaultyNetwork();
     const cluster = await startThree(t, ["--heartbeat-interval=10", "--election-timeout=100"], network);
     const proof = new Proof(cluster, load);
@@ -200,7 +200,7 @@ describe("a cluster", () => {
     t.diagnostic(JSON.stringify(await proof.finish()));
   });
 
-  test("whose election timeout is long waits so long for another leader, and loses nothing", async (t) => {
+  test("with a long election timeout takes that long to elect a new leader, and loses nothing", async (t) => {
     const cluster = await startThree(t, ["--heartbeat-interval=1000", "--election-timeout=8000"]);
     const proof = new Proof(cluster, load);
     await proof.load.progress(20, "before");
@@ -208,15 +208,18 @@ describe("a cluster", () => {
     leader.member!.signal("SIGSTOP");
     const others = cluster.members.filter((each) => each !== leader);
     const before = String((await others[0]!.status())["raftTerm"]);
-    await until(async () => String((await others[0]!.status())["raftTerm"]) !== before, "another one leads");
+    await until(
+      async () => String((await others[0]!.status())["raftTerm"]) !== before,
+      "another member becomes leader",
+    );
     leader.member!.signal("SIGCONT");
     await proof.load.progress(20, "after");
     t.diagnostic(JSON.stringify(await proof.finish()));
   });
 
-  test("is saved under load, and what is restored elsewhere is one moment of it", async (t) => {
+  test("can be snapshotted under load, and the restored copy is a consistent point in time", async (t) => {
     const cache = await etcdBinaries();
-    if (cache.kind !== "ready") return t.skip("no Go, no etcd");
+    if (cache.kind !== "ready") return t.skip("needs Go to build etcd");
     const { etcd, etcdctl, etcdutl } = cache.binaries;
     const cluster = await startThree(t);
     const folder = await temporaryFolder();

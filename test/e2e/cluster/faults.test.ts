@@ -9,7 +9,7 @@ import { runFaults } from "./faults.js";
 const rounds = Number(process.env["ROUNDS"] ?? 10);
 
 for (const size of [3, 5]) {
-  test(`${size} members keep every promise through ${rounds} faults`, async (t) => {
+  test(`${size} members keep all guarantees through ${rounds} faults`, async (t) => {
     const seed = chooseSeed();
     t.diagnostic(`SEED=${seed}`);
     const commands = Array.from({ length: size }, ourCommand);

@@ -192,7 +192,7 @@ class Faults {
     await until(async () => hasEnded || (await this.#isOutOfSpace(id)), `${member.name} notices its full disk`);
     member.disk!.resize(megabytesAgain);
     if (hasEnded) await this.#away([member], () => running.exited, 0);
-    await until(async () => !(await this.#isOutOfSpace(id)), `${member.name} has room again`);
+    await until(async () => !(await this.#isOutOfSpace(id)), `${member.name} has free space again`);
   }
 
   async #isOutOfSpace(memberID: string): Promise<boolean> {
@@ -222,12 +222,12 @@ export async function runFaults(options: FaultsOptions): Promise<Readonly<Record
       const what = await faulty.next();
       const healed = performance.now();
       await proof.load.progress(30, `after ${what}`);
-      options.log(`${what}; ${Math.round(performance.now() - healed)} ms later 30 writes were done`);
+      options.log(`${what}; 30 writes completed ${Math.round(performance.now() - healed)} ms later`);
     }
     return await proof.finish();
   } catch (error) {
     for (const { name, member } of cluster.members)
-      options.log(`${name} logged last:\n${member?.log.slice(-logLinesShown).join("\n")}`);
+      options.log(`last log lines of ${name}:\n${member?.log.slice(-logLinesShown).join("\n")}`);
     throw error;
   } finally {
     await cluster.stop();

@@ -5,7 +5,7 @@ import { Proof } from "./proof.js";
 
 const ours = ourCommand();
 
-test("from one member to five and back to one, nothing is lost", async (t) => {
+test("loses nothing when growing from one member to five and shrinking back", async (t) => {
   const cluster = await Cluster.start([ours]);
   t.after(() => cluster.stop());
   const proof = new Proof(cluster, { seed: 5, workers: 6, pauseMsMax: 20 });

@@ -74,7 +74,7 @@ async function changeAll(member: () => ClusterMember): Promise<void> {
   }
 }
 
-test(`${streams * watchesPerStream} watches outlive their leader`, async (t) => {
+test(`${streams * watchesPerStream} watches survive the loss of the leader`, async (t) => {
   const cluster = await Cluster.start([ourCommand(), ourCommand(), ourCommand()]);
   t.after(() => cluster.stop());
   const running = (): ClusterMember[] => cluster.members.filter(({ member }) => member !== null);
@@ -102,9 +102,9 @@ test(`${streams * watchesPerStream} watches outlive their leader`, async (t) => 
     const revisions = told.get(key)!;
     await until(
       () => revisions.at(-1) === Number(kv["mod_revision"]),
-      `${key} is told at ${String(kv["mod_revision"])}`,
+      `${key} is reported at revision ${String(kv["mod_revision"])}`,
     );
-    assert.equal(revisions.length, Number(kv["version"]), `${key}: as often as it was changed`);
+    assert.equal(revisions.length, Number(kv["version"]), `${key}: one event per change`);
     assert.deepEqual(
       revisions,
       revisions.toSorted((a, b) => a - b),

@@ -19,8 +19,8 @@ const variablesFor = (host: Host, variables: string): string => {
 
 test("the page's commands switch a cluster to etcd-ts and back, in place and by replacing members", async (t) => {
   const cache = await etcdBinaries();
-  if (cache.kind !== "ready") return t.skip("no Go, no etcd");
-  if (process.platform !== "linux") return t.skip("needs more addresses than one");
+  if (cache.kind !== "ready") return t.skip("needs Go to build etcd");
+  if (process.platform !== "linux") return t.skip("needs several loopback addresses");
   const folder = await temporaryFolder();
   const { binaries } = cache;
   const operator = new Operator(folder.path, dirname(binaries.etcdctl));

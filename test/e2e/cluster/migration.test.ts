@@ -8,9 +8,9 @@ import { Proof } from "./proof.js";
 
 const shortLog = ["--snapshot-count=50", "--snapshot-catchup-entries=20"];
 
-test("a cluster of etcd's becomes one of ours and again one of etcd's, under load", async (t) => {
+test("an etcd cluster migrates to etcd-ts and back under load", async (t) => {
   const cache = await etcdBinaries();
-  if (cache.kind !== "ready") return t.skip("no Go, no etcd");
+  if (cache.kind !== "ready") return t.skip("needs Go to build etcd");
   const etcd = [cache.binaries.etcd];
   const seed = chooseSeed();
   t.diagnostic(`SEED=${seed}`);
@@ -27,7 +27,7 @@ test("a cluster of etcd's becomes one of ours and again one of etcd's, under loa
         await cluster.remove(old);
       }
     }
-    await proof.load.progress(100, "after all");
+    await proof.load.progress(100, "after the migration");
     t.diagnostic(JSON.stringify(await proof.finish()));
   } finally {
     await cluster.stop();

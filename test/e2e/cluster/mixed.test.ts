@@ -104,10 +104,10 @@ const skip = cache.kind === "skipped" ? cache.reason : false;
 const etcd = cache.kind === "ready" ? [cache.binaries.etcd] : [];
 const ours = ourCommand();
 
-describe("members of both kinds hold the same after random requests", { skip }, () => {
+describe("etcd and etcd-ts members have the same state after random requests", { skip }, () => {
   for (const [name, kinds] of [
-    ["two of etcd's and one of ours", [etcd, etcd, ours]],
-    ["two of ours and one of etcd's", [ours, ours, etcd]],
+    ["two etcd members and one etcd-ts member", [etcd, etcd, ours]],
+    ["two etcd-ts members and one etcd member", [ours, ours, etcd]],
   ] as const) {
     test(name, async (t) => {
       const seed = chooseSeed();
@@ -122,10 +122,10 @@ describe("members of both kinds hold the same after random requests", { skip }, 
         }
         await cluster.add(prng.pick([etcd, ours]), { isLearner: prng.oneIn(2) });
         await round(cluster, prng);
-        await compareMembers(cluster, "of four");
+        await compareMembers(cluster, "with four members");
         await cluster.remove(prng.pick(cluster.members.slice(0, 3)));
         await round(cluster, prng);
-        await compareMembers(cluster, "of three again");
+        await compareMembers(cluster, "with three members again");
       } finally {
         await cluster.stop();
       }

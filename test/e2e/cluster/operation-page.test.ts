@@ -11,7 +11,7 @@ const fileFor = (host: Host, file: string): string =>
     line.replace("name: n1", `name: n${host}`).replaceAll("10.0.0.1", `10.0.0.${host}`),
   );
 
-const skip = process.platform === "linux" ? false : "needs more addresses than one";
+const skip = process.platform === "linux" ? false : "needs several loopback addresses";
 
 test("the page's commands start three members, and replace a dead one", { skip }, async (t) => {
   const folder = await temporaryFolder();

@@ -115,7 +115,7 @@ testWithBoth("/members/promote requires the root role, also at a follower", asyn
   assert.ok(!(await isLearner()));
 });
 
-etcdTest("every route responds to a stranger with etcd's status", async (t, { etcd }) => {
+etcdTest("every route returns the same status as etcd to a caller that is not a member", async (t, { etcd }) => {
   const paths = [
     ...[
       "/",

@@ -113,7 +113,9 @@ for (const proxy of proxies) {
 
     const leader = await cluster.leader();
     const { raftTerm } = await leader.status();
-    await network.restart(leader.peerUrl, () => until(() => logged("ECONNREFUSED") >= 2, "both followers are refused"));
+    await network.restart(leader.peerUrl, () =>
+      until(() => logged("ECONNREFUSED") >= 2, "both followers get ECONNREFUSED"),
+    );
     await proof.load.progress(50, "after the proxy's restart");
     assert.equal((await leader.status())["raftTerm"], raftTerm);
 

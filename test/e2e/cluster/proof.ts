@@ -73,7 +73,7 @@ export class Proof {
       watcher.close();
     }
     const { history, hashes, figures } = checkCalls(this.load.calls, this.#watchers[0]!.told);
-    for (const [at, hash] of this.#agreed) assert.equal(hash, hashes[at], `HashKV at ${at} is the model's`);
+    for (const [at, hash] of this.#agreed) assert.equal(hash, hashes[at], `HashKV at ${at} matches the model`);
     const events = this.#watchers.reduce((sum, watcher) => sum + watcher.check(history), 0);
     return { ...figures, events };
   }

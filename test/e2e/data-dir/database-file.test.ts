@@ -54,7 +54,7 @@ test("status, hashkv and restore recognize databases and snapshots by content, a
   await succeed(etcdctl, `--endpoints=127.0.0.1:${member.port}`, "snapshot", "save", saved);
   const summary = await summaryOf(member);
   const status = await json("snapshot", "status", saved);
-  assert.deepEqual(await json("snapshot", "status", site.paths.dbPath), status, "of a running member");
+  assert.deepEqual(await json("snapshot", "status", site.paths.dbPath), status, "status of a running member");
   await member.stopWhole();
   rmSync(site.paths.walDir, { recursive: true });
   assert.equal(String((await json("hashkv", site.paths.dbPath))["hash"]), summary.hash, "without the WAL");
@@ -183,7 +183,7 @@ test("a conversion in place can be repeated, and rejects a running member and an
 const isRoot = process.getuid?.() === 0;
 
 test(
-  "a conversion by root leaves every file to the directory's owner",
+  "a conversion run as root leaves every file owned by the directory's owner",
   { skip: !isRoot && "needs root" },
   async (t) => {
     const site = await Site.create(t, { hasWalDir: true });
@@ -248,7 +248,7 @@ test("a restore fills mount points, and fails cleanly if they are full", async (
   }
 });
 
-test("mistaken paths and missing files are named, and the remedies work", async (t) => {
+test("errors name wrong paths and missing files, and their remedies work", async (t) => {
   const site = await Site.create(t, { hasWalDir: true });
   const summary = await site.fill(ours);
   const { memberDir, pairFile, dbPath } = site.paths;
@@ -269,7 +269,7 @@ test("mistaken paths and missing files are named, and the remedies work", async 
   await (await site.start(ours, "--force-new-cluster")).waitForLog("--force-new-cluster found no data");
 });
 
-test("a member that has lost its directory is told the remedies", async (t) => {
+test("a member that has lost its directory logs the remedies", async (t) => {
   const cluster = await Cluster.start([ours, ours]);
   t.after(() => cluster.stop());
   const lost = cluster.members[1]!;

@@ -1,6 +1,6 @@
-"""A plain user of aetcd, a Python client: prints what the library handed it, one line a step.
+"""An ordinary user of the Python client aetcd. Prints what the library returned, one line per step.
 
-Half way it asks for a restart of the server by a line, and is told by a line on its input when it is back.
+Halfway through, it prints a line to request a server restart, and reads a line from stdin when the server is back.
 """
 
 import asyncio
@@ -48,8 +48,8 @@ async def errors(client):
     for name, call in {
         "compacted": lambda: client.compact(revision),
         "no lease": lambda: client.put(b"e", b"x", lease=77),
-        "revoke of nothing": lambda: client.revoke_lease(77),
-        "watch of the past": lambda: first_of(client.watch(b"e", start_revision=1)),
+        "revoke of a missing lease": lambda: client.revoke_lease(77),
+        "watch from a compacted revision": lambda: first_of(client.watch(b"e", start_revision=1)),
     }.items():
         try:
             await call()
@@ -85,7 +85,7 @@ async def locks(client):
     waiting = asyncio.create_task(second.acquire(timeout=100))
     await asyncio.sleep(0)
     print("refresh", (await first.refresh()).TTL, "release", await first.release())
-    print("acquired after it", await waiting, await second.is_acquired(), await second.release())
+    print("acquired after the release", await waiting, await second.is_acquired(), await second.release())
 
 
 async def restarts(client, input_lines):
@@ -113,7 +113,7 @@ async def restarts(client, input_lines):
         seen.append((event.kv.value, event.kv.version))
         if len(seen) == 2:
             await watch.cancel()
-    print("watch over the restart", seen)
+    print("watch across the restart", seen)
     print("lease", (await lease.refresh()).TTL, await lease.granted_ttl(), list(await lease.keys()))
     await lease.revoke()
     print("revoked", text(await client.get(b"leased")))

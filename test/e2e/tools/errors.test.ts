@@ -168,7 +168,7 @@ test("a snapshot on a full disk is reported in one line", async () => {
   assert.deepEqual([code, stderr.trimEnd().split("\n").at(-1)], [5, "Error: write: no space left on device"]);
 });
 
-test("a closed pipe ends the command silently, by SIGPIPE", async (t) => {
+test("a closed pipe terminates the command silently, by SIGPIPE", async (t) => {
   execFileSync("mkfifo", [at("pipe")]);
   const reader = openSync(at("pipe"), "r+");
   const pipe = openSync(at("pipe"), "w");

@@ -56,14 +56,14 @@ test("top fits 80 columns with long endpoints and keys", async () => {
   assert.equal(Math.max(...lines.map((line) => line.length)), 80);
 });
 
-test("top fails if it gets the status of no endpoint", async () => {
+test("top fails if it cannot get the status of any endpoint", async () => {
   const closed = `127.0.0.1:${(await freePorts(1))[0]}`;
   const args = [`--endpoints=${closed}`, "top", "--interval=10ms", "--command-timeout=200ms"];
   const { code, stderr } = await runProgram(programPath("etcdctl"), args, { env: { PATH: programEnv["PATH"] } });
   assert.deepEqual([code, stderr.trimEnd().split("\n").at(-1)], [1, "Error: could not get the status of any endpoint"]);
 });
 
-test("--tree honours --limit and -w json, and rejects flags that it cannot honour", async () => {
+test("--tree honors --limit and -w json, and rejects flags that it cannot honor", async () => {
   for (const key of ["/u/a/", "/u/a/1", "/u/b/", "/u/c/d/e", "/u/f"]) await put(key, "");
   assert.equal(await rig.ctl("get", "--tree", "/u/", "--limit=2"), "/u/\n  a/\n    1\n");
   const json = async (...args: string[]): Promise<unknown> =>
@@ -135,7 +135,7 @@ const extensions: readonly (readonly [() => Command, string, readonly string[]])
 ];
 
 for (const [tool, parent, names] of extensions) {
-  test(`help, completion and suggestions know the extensions of ${tool.name} ${parent}`, async () => {
+  test(`help, completion and suggestions include the extensions of ${tool.name} ${parent}`, async () => {
     const path = parent.split(" ").filter(Boolean);
     const run = (last: string): ReturnType<typeof inFiles> => inFiles("", () => execute(tool(), [...path, last], {}));
     const [, section = ""] = (await run("--help")).stdout.split(/^etcd-ts extension \w+:\n/m);
@@ -152,7 +152,7 @@ for (const [tool, parent, names] of extensions) {
   });
 }
 
-test("extensions do not take abbreviations away from etcd's commands", () => {
+test("extensions do not make abbreviations of etcd's commands ambiguous", () => {
   assert.deepEqual(
     ["t", "r"].map((word) => etcdctl().find([word]).command.name),
     ["txn", "role"],

@@ -37,7 +37,7 @@ function launch(
       () => pattern.test(output) || hasEnded,
       () => output,
     );
-    return pattern.exec(output) ?? assert.fail(`${name} ended: ${output}`);
+    return pattern.exec(output) ?? assert.fail(`${name} exited: ${output}`);
   };
 }
 

@@ -38,22 +38,22 @@ func main() {
 			panic(err)
 		}
 		nameEnd := 2 + int(request[1])
-		answer, err := judge(request[0], string(request[2:nameEnd]), request[nameEnd:])
+		response, err := evaluate(request[0], string(request[2:nameEnd]), request[nameEnd:])
 		verdict := byte(1)
 		if err != nil {
-			verdict, answer = 0, []byte(err.Error())
+			verdict, response = 0, []byte(err.Error())
 		}
-		binary.LittleEndian.PutUint32(head[:], uint32(len(answer)+1))
+		binary.LittleEndian.PutUint32(head[:], uint32(len(response)+1))
 		out.Write(head[:])
 		out.WriteByte(verdict)
-		out.Write(answer)
+		out.Write(response)
 		if in.Buffered() == 0 {
 			out.Flush()
 		}
 	}
 }
 
-func judge(operation byte, name string, data []byte) ([]byte, error) {
+func evaluate(operation byte, name string, data []byte) ([]byte, error) {
 	kind, err := protoregistry.GlobalTypes.FindMessageByName(protoreflect.FullName(name))
 	if err != nil {
 		panic(err)

@@ -43,13 +43,13 @@ const front = async (proxy: TcpProxy): Promise<Remote> => {
   return listening(server);
 };
 
-test("endpoints take turns, and each byte arrives although one side has ended", async () => {
+test("forwards round-robin and delivers every byte after a half-close", async () => {
   const proxy = await front(new TcpProxy([await echo("a"), await echo("b")], 60_000, silentLogger));
   const long = "x".repeat(1_000_000);
   assert.deepEqual([await ask(proxy, "1"), await ask(proxy, long), await ask(proxy, "3")], ["a1", `b${long}`, "a3"]);
 });
 
-test("an endpoint that refuses is left out until it answers again", async () => {
+test("skips an unreachable endpoint until it accepts connections again", async () => {
   const lines: string[] = [];
   let wake = (): void => {};
   const note = (message: string): void => {
@@ -73,7 +73,7 @@ test("an endpoint that refuses is left out until it answers again", async () => 
   assert.deepEqual([await ask(proxy, "1"), await ask(proxy, "2")].toSorted(), ["b1", "back"].toSorted());
 });
 
-test("a client is sent away when no endpoint answers", async () => {
+test("closes the client's connection when no endpoint is reachable", async () => {
   const none = createServer();
   const remote = await listening(none);
   none.close();
@@ -81,7 +81,7 @@ test("a client is sent away when no endpoint answers", async () => {
   assert.equal(await ask(proxy, "").catch(() => "reset"), "");
 });
 
-test("records of the lowest priority are taken as often as their weights say", () => {
+test("picks among the records of the lowest priority in proportion to their weights", () => {
   const record = (port: number, priority: number, weight: number): Remote => ({ host: "h", port, priority, weight });
   const records = [record(1, 10, 3), record(2, 10, 1), record(3, 10, 0), record(4, 20, 9)];
   const proxy = new TcpProxy(records, 0, silentLogger);

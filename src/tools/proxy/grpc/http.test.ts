@@ -34,7 +34,7 @@ async function answerOf(server: Server, path: string, t: TestContext): Promise<s
   });
 }
 
-test("a watch that is refused is an answer, a read that is refused but for rights is a fault", async (t) => {
+test("/proxy/health accepts a rejected watch, but no read error other than permission denied", async (t) => {
   const denied = new ErrPermissionDenied();
   const healthOf = (self: EtcdClient): Promise<string> => {
     const server = httpServer({ cluster: self, tls: undefined, self, logger: silentLogger });

@@ -117,7 +117,7 @@ export function httpServer(options: HttpOptions): Server {
   const service = new HttpService(options);
   return createServer(serverOptions, (request, response) => {
     service.answer(request, response).catch((error: unknown) => {
-      options.logger.warn("failed to answer an HTTP request", { path: request.url, error });
+      options.logger.warn("failed to handle an HTTP request", { path: request.url, error });
       if (response.headersSent) response.destroy();
       else send(response, 500, "Internal server error\n");
     });

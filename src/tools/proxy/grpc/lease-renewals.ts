@@ -106,7 +106,7 @@ class SharedStream {
           if (--renewing.waits === 0 && renewing.hasEnded) renewing.call.finish();
         }
       }
-      this.#fail(new Error("the cluster has ended the stream"));
+      this.#fail(new Error("the cluster closed the keepalive stream"));
     } catch (error) {
       const isBroken = this.callCount > 0 && error instanceof EtcdError && error.code === GrpcCode.Unavailable;
       if (isBroken) this.#client.leave(stream.endpoint);

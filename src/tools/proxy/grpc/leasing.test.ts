@@ -52,7 +52,7 @@ class Cluster {
   }
 }
 
-test("a lease is not renewed for ever when what follows it has failed", async (t) => {
+test("stops renewing a lease when the rest of the session setup fails", async (t) => {
   const cluster = new Cluster();
   cluster.serve(t, async () => {
     if (cluster.granted < 2n) throw new Error("not now");
@@ -63,7 +63,7 @@ test("a lease is not renewed for ever when what follows it has failed", async (t
   assert.equal(cluster.renewals, 1);
 });
 
-test("when nobody tells any more what others want, all that is held is given up", async (t) => {
+test("revokes its lease when the watch for release requests is canceled", async (t) => {
   const cluster = new Cluster();
   const cancelReason = "etcdserver: mvcc: required revision has been compacted";
   cluster.watched.push(encodeWatchResponse({ canceled: true, compactRevision: 7, cancelReason }));

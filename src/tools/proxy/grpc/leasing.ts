@@ -216,7 +216,7 @@ export class LeasingKv implements KvStore {
       asker,
     );
     const found = responses[0]?.response;
-    if (found?.case !== "responseRange") throw new Error("etcd has not answered a read within a transaction");
+    if (found?.case !== "responseRange") throw new Error("the transaction response has no range response");
     const response = { ...found.value, header };
     const leased =
       succeeded && session === this.#session ? this.#keys.add(textOf(key), header?.revision ?? 0) : undefined;
@@ -264,7 +264,7 @@ export class LeasingKv implements KvStore {
         return session;
       } catch (error) {
         opened?.abandon();
-        this.#logger.warn("failed to get a lease for leasing", { error: clientText(error) });
+        this.#logger.warn("failed to create a leasing session", { error: clientText(error) });
         await delay(retryMs);
       }
     }
@@ -284,7 +284,7 @@ export class LeasingKv implements KvStore {
         }
       }
     } catch (error) {
-      this.#logger.warn("failed to watch for keys that others want", { error: clientText(error) });
+      this.#logger.warn("failed to watch for requests to release leased keys", { error: clientText(error) });
       // Nobody would give back what is held: the lease ends, and with it all of that.
       this.#session = null;
       this.#keys.clear();
@@ -306,7 +306,7 @@ export class LeasingKv implements KvStore {
         await this.#below.txn(request, asker);
         return;
       } catch (error) {
-        this.#logger.warn("failed to give a key back", { key: Buffer.from(lease).toString(), error });
+        this.#logger.warn("failed to release a leased key", { key: Buffer.from(lease).toString(), error });
         await delay(retryMs);
       }
     }

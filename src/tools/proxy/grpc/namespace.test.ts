@@ -4,7 +4,7 @@ import { Namespace } from "./namespace.js";
 
 const bytes = (text: string): Buffer => Buffer.from(text, "latin1");
 
-test("a span of a client's stays within its namespace", () => {
+test("keeps a client's key span within the namespace", () => {
   const inside = (prefix: string, key: string, end: string): string => {
     const span = new Namespace(prefix).inside({ key: bytes(key), rangeEnd: bytes(end) });
     return [span.key, span.rangeEnd].map((one) => Buffer.from(one).toString("latin1")).join(" ");
@@ -15,7 +15,7 @@ test("a span of a client's stays within its namespace", () => {
   assert.equal(inside("n/", "", "\0"), "n/ n0");
 });
 
-test("a namespace at the end of all keys has no end of its own", () => {
+test("computes the range end for a namespace that is the highest code point", () => {
   // A prefix is text, whose bytes are never 0xff.
   const { rangeEnd } = new Namespace("\u{10ffff}").inside({ key: bytes("a"), rangeEnd: Buffer.of(0) });
   assert.deepEqual(rangeEnd, Buffer.from([0xf4, 0x8f, 0xbf, 0xc0]));

@@ -41,7 +41,7 @@ export function checkOptions(options: GrpcProxyOptions): void {
   const fault = cipherSuitesFault(suites);
   if (fault !== undefined) throw new Refusal(fault);
   if (options["experimental-enable-grpc-logging"])
-    throw new Refusal("--experimental-enable-grpc-logging is not supported by this version: leave it out");
+    throw new Refusal("--experimental-enable-grpc-logging is not supported by this version; remove the flag");
 }
 
 /** What clients of the proxy are shown; null: they come without TLS. Throws Refusal. */

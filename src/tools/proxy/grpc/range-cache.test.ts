@@ -18,7 +18,7 @@ function cacheOf(spans: readonly (readonly [string, string?])[], size = new Valu
   return cache;
 }
 
-test("a write drops the answers that its keys are in, and no others", () => {
+test("a write invalidates exactly the responses that overlap its keys", () => {
   const spans = [["a"], ["b"], ["a", "b"], ["a", "c"], ["b", "\0"], ["\0", "\0"], ["c", "d"]] as const;
   const left = (key: string, end?: string): string[] => {
     const cache = cacheOf(spans);
@@ -32,7 +32,7 @@ test("a write drops the answers that its keys are in, and no others", () => {
   assert.deepEqual(left("e", "f"), ["a-", "b-", "a-b", "a-c", "c-d"]);
 });
 
-test("an answer that was asked for before a write is not kept", () => {
+test("does not cache a response that was requested before a write", () => {
   const cache = cacheOf([]);
   const { moment } = cache;
   cache.drop(span("x"));
@@ -40,7 +40,7 @@ test("an answer that was asked for before a write is not kept", () => {
   assert.equal(cache.get("a"), undefined);
 });
 
-test("what was used last stays when there is too much", () => {
+test("evicts the least recently used response when over the size limit", () => {
   const size = new Value();
   const cache = cacheOf([["first"], ["second"]], size);
   cache.get("first-");
@@ -53,7 +53,7 @@ test("what was used last stays when there is too much", () => {
   assert.equal(size.value, 3);
 });
 
-test("a compaction drops what was read before it at a given revision", () => {
+test("a compaction invalidates responses for earlier revisions", () => {
   const cache = cacheOf([["a"]]);
   for (const revision of [4, 5])
     cache.add(String(revision), { ...newRangeRequest(), ...span("a"), revision }, bytes("a"), cache.moment);

@@ -56,7 +56,7 @@ export class WatchStream implements StreamEvents, WatcherOwner {
     const { unsentBytes } = this.#call;
     const isSlow = unsentBytes > allUnsentBytesMax / 256 && pendingReplyBytes() > allUnsentBytesMax;
     if (unsentBytes > unsentBytesMax || isSlow)
-      this.fail(errorOf(GrpcCode.Unavailable, "etcdserver: the client takes its watch events too slowly"));
+      this.fail(errorOf(GrpcCode.Unavailable, "etcdserver: the client is too slow to receive its watch events"));
   }
 
   fail(error: unknown): void {

@@ -67,9 +67,9 @@ func TestSecureCluster(t *testing.T) {
 	select {
 	case event := <-watch.ResultChan():
 		if seen, ok := event.Object.(*example.Pod); !ok || seen.Name != "abc" {
-			t.Fatalf("the watch tells of %v", event)
+			t.Fatalf("the watch reported %v", event)
 		}
 	case <-ctx.Done():
-		t.Fatal("the watch tells of nothing")
+		t.Fatal("the watch reported nothing")
 	}
 }

@@ -40,7 +40,7 @@ func newConfig() *embed.Config {
 // server is a started process; its output is told when a test with it fails.
 type server struct {
 	process  *exec.Cmd
-	folder   string
+	dir      string
 	endpoint string
 	output   *bytes.Buffer
 	err      error
@@ -49,12 +49,12 @@ type server struct {
 func (s server) stop() {
 	s.process.Process.Kill()
 	s.process.Wait()
-	os.RemoveAll(s.folder)
+	os.RemoveAll(s.dir)
 }
 
 type request struct {
 	config *embed.Config
-	answer chan server
+	result chan server
 }
 
 var (
@@ -73,32 +73,32 @@ func launch() {
 		case spares <- spare:
 			spare = start(newConfig())
 		case request := <-requests:
-			request.answer <- start(request.config)
+			request.result <- start(request.config)
 		}
 	}
 }
 
 // take returns a server of this configuration, or a default one.
-func take(cfg *embed.Config) server {
+func acquireServer(cfg *embed.Config) server {
 	once.Do(func() { go launch() })
 	if cfg == nil {
 		return <-spares
 	}
-	answer := make(chan server)
-	requests <- request{cfg, answer}
-	return <-answer
+	result := make(chan server)
+	requests <- request{cfg, result}
+	return <-result
 }
 
 // given are the ports that $ETCD_PORTS lists, which nobody else is given. The system's choice would be of those that
 // connections take as well, until the server listens.
-var given = strings.Split(os.Getenv("ETCD_PORTS"), ",")
+var reservedPorts = strings.Split(os.Getenv("ETCD_PORTS"), ",")
 var portsTaken int
 
 func freePorts() (client, peer string, err error) {
 	var ports [2]string
 	for i := range ports {
-		for range given {
-			port := given[portsTaken%len(given)]
+		for range reservedPorts {
+			port := reservedPorts[portsTaken%len(reservedPorts)]
 			portsTaken++
 			var listener net.Listener
 			if listener, err = net.Listen("tcp", "127.0.0.1:"+port); err == nil {
@@ -114,10 +114,10 @@ func freePorts() (client, peer string, err error) {
 	return ports[0], ports[1], nil
 }
 
-func flagsOf(cfg *embed.Config, folder, client, peer string) []string {
+func flagsOf(cfg *embed.Config, dir, client, peer string) []string {
 	clientURL, peerURL := "http://127.0.0.1:"+client, "http://127.0.0.1:"+peer
 	return []string{
-		"--data-dir=" + filepath.Join(folder, "data"),
+		"--data-dir=" + filepath.Join(dir, "data"),
 		"--listen-client-urls=" + clientURL,
 		"--advertise-client-urls=" + clientURL,
 		"--listen-peer-urls=" + peerURL,
@@ -132,27 +132,27 @@ func flagsOf(cfg *embed.Config, folder, client, peer string) []string {
 func start(cfg *embed.Config) server {
 	command := strings.Fields(os.Getenv("ETCD_COMMAND"))
 	if len(command) == 0 {
-		return server{err: errors.New("ETCD_COMMAND names no server")}
+		return server{err: errors.New("ETCD_COMMAND is not set")}
 	}
 	client, peer, err := freePorts()
 	if err != nil {
 		return server{err: err}
 	}
-	folder, err := os.MkdirTemp("", "server-")
+	dir, err := os.MkdirTemp("", "server-")
 	if err != nil {
 		return server{err: err}
 	}
 	output := &bytes.Buffer{}
-	process := exec.Command(command[0], append(command[1:], flagsOf(cfg, folder, client, peer)...)...)
+	process := exec.Command(command[0], append(command[1:], flagsOf(cfg, dir, client, peer)...)...)
 	process.Stdout, process.Stderr = output, output
 	process.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	return server{process, folder, "127.0.0.1:" + client, output, process.Start()}
+	return server{process, dir, "127.0.0.1:" + client, output, process.Start()}
 }
 
 // RunEtcd starts a server with the given configuration, or a default one, and returns a client of it.
 func RunEtcd(t testing.TB, cfg *embed.Config) *kubernetes.Client {
 	t.Helper()
-	server := take(cfg)
+	server := acquireServer(cfg)
 	if server.err != nil {
 		t.Fatal(server.err)
 	}
@@ -178,7 +178,7 @@ func RunEtcd(t testing.TB, cfg *embed.Config) *kubernetes.Client {
 			break
 		}
 		if ctx.Err() != nil {
-			t.Fatalf("%s does not serve: %v", server.endpoint, err)
+			t.Fatalf("%s is not serving: %v", server.endpoint, err)
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
