@@ -14,7 +14,7 @@ import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync
 import { builtinModules, SourceMap } from "node:module";
 import { dirname, join, relative, resolve } from "node:path";
 import { build, type BuildOptions, type Plugin } from "esbuild";
-import { lineTable, packageRoot, type LinePlace } from "../src/platform/base/index.js";
+import { lineTable, packageRoot, type SourceLocation } from "../src/platform/base/index.js";
 
 /** Packages that go into the bundle; others are rarely needed. */
 const inlined = ["lmdb", "pino", "prom-client"];
@@ -45,7 +45,7 @@ const replacements: Readonly<Record<string, string>> = {
  * Which imports are followed. A module of ours that is imported but not used by name is left out, whatever it would do
  * when loaded: the apply thread needs no process metrics because an index.ts offers them.
  */
-const follow: Plugin = {
+const importsPlugin: Plugin = {
   name: "follow",
   setup: (build) => {
     build.onResolve({ filter: /^[^./]/ }, ({ path, importer }) => {
@@ -78,7 +78,7 @@ const follow: Plugin = {
 };
 
 /** Commands, as package.json names them, what is loaded before the server's and in its place, and threads. */
-function entries(): string[] {
+function entryPoints(): string[] {
   const { bin } = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as { bin: Record<string, string> };
   const commands = [...Object.keys(bin), "process", "proxy"].map((name) => join(compiled, "bin", `${name}.js`));
   const files = readdirSync(compiled, { recursive: true, encoding: "utf8" });
@@ -86,10 +86,10 @@ function entries(): string[] {
 }
 
 /** The place in the sources of each line of a bundle, from its source map. */
-function placesOf(text: string, map: string, file: string): (LinePlace | null)[] {
-  const found = new SourceMap(JSON.parse(map) as ConstructorParameters<typeof SourceMap>[0]);
+function sourceLocationsOf(text: string, map: string, file: string): (SourceLocation | null)[] {
+  const sourceMap = new SourceMap(JSON.parse(map) as ConstructorParameters<typeof SourceMap>[0]);
   return text.split("\n").map((line, i) => {
-    const entry = found.findEntry(i, line.length - line.trimStart().length);
+    const entry = sourceMap.findEntry(i, line.length - line.trimStart().length);
     if (!("originalSource" in entry) || entry.generatedLine !== i) return null;
     const source = relative(root, resolve(dirname(file), entry.originalSource));
     return { file: source, line: entry.originalLine + 1 };
@@ -122,12 +122,12 @@ const common: BuildOptions = {
   sourcesContent: false,
   legalComments: "none",
   logLevel: "warning",
-  plugins: [follow],
+  plugins: [importsPlugin],
 };
 
 /** A bundle is a function, called by src/bin/run-bundle.ts. Packages are loaded by `require`, for which it needs no help. */
 const bundles: BuildOptions = {
-  entryPoints: entries(),
+  entryPoints: entryPoints(),
   outExtension: { ".js": ".code.js" },
   sourcemap: "linked",
   define: { "import.meta.url": "bundleUrl" },
@@ -140,25 +140,25 @@ async function main(): Promise<void> {
   const runBundle: BuildOptions = { entryPoints: [join(compiled, "bin", "run-bundle.js")] };
   const built = await Promise.all([bundles, runBundle].map((one) => build({ ...common, ...one, write: false })));
   const outputFiles = built.flatMap((one) => one.outputFiles);
-  const made = `${target}.${process.pid}`;
+  const stagingDir = `${target}.${process.pid}`;
   const texts = new Map(outputFiles.map(({ path, text }) => [path, text]));
-  const put = (path: string, text: string): void => {
-    const file = join(made, relative(target, path));
+  const writeOutput = (path: string, text: string): void => {
+    const file = join(stagingDir, relative(target, path));
     mkdirSync(dirname(file), { recursive: true });
     writeFileSync(file, text);
   };
   for (const [path, text] of texts) {
-    put(path, path.endsWith(".js") ? toAscii(text) : text);
+    writeOutput(path, path.endsWith(".js") ? toAscii(text) : text);
     const map = texts.get(`${path}.map`);
     if (map === undefined) continue;
-    put(`${path}.lines`, JSON.stringify(lineTable(placesOf(text, map, path))));
+    writeOutput(`${path}.lines`, JSON.stringify(lineTable(sourceLocationsOf(text, map, path))));
     const stub = path.replace(/code\.js$/, "js");
-    put(stub, stubOf(stub));
+    writeOutput(stub, stubOf(stub));
   }
-  put(join(target, "package.json"), '{ "type": "commonjs" }\n');
+  writeOutput(join(target, "package.json"), '{ "type": "commonjs" }\n');
   // A server that starts meanwhile finds the old files or the new ones.
   rmSync(target, { recursive: true, force: true });
-  renameSync(made, target);
+  renameSync(stagingDir, target);
 }
 
 await main();

@@ -16,10 +16,10 @@ const usage = `npm run cluster -- [options] [etcd flags, passed to every member]
                    (default: 2379,22379,32379)`;
 
 const command = join(packageRoot(), "dist", "bin", "etcd");
-const askEveryMs = 100;
-const lastLines = 5;
+const pollIntervalMs = 100;
+const logTailLines = 5;
 
-interface Place {
+interface MemberConfig {
   readonly name: string;
   readonly client: string;
   readonly peer: string;
@@ -27,29 +27,29 @@ interface Place {
   readonly log: string;
 }
 
-interface Running {
-  readonly place: Place;
+interface MemberProcess {
+  readonly config: MemberConfig;
   readonly child: ChildProcess;
   /** Where this run's output starts in the log file. */
   readonly logOffset: number;
   /** Resolves with the exit status, or the signal. */
-  readonly ended: Promise<number | string>;
+  readonly exited: Promise<number | string>;
 }
 
 /** Takes `--name value` or `--name=value` out of `args`. */
-function takeOption(args: string[], name: string, otherwise: string): string {
+function extractOption(args: string[], name: string, defaultValue: string): string {
   const at = args.findIndex((arg) => arg === name || arg.startsWith(`${name}=`));
-  if (at === -1) return otherwise;
+  if (at === -1) return defaultValue;
   const [found] = args.splice(at, 1) as [string];
   return found === name ? (args.splice(at, 1)[0] ?? "") : found.slice(name.length + 1);
 }
 
-function placesOf(folder: string, ports: string): readonly Place[] {
+function memberConfigs(dir: string, ports: string): readonly MemberConfig[] {
   const numbers = ports.split(",").map(Number);
   if (numbers.some((port) => !Number.isInteger(port) || port < 1 || port > 65_534)) throw new Error(usage);
   return numbers.map((port, i) => {
     const name = `n${i + 1}`;
-    const path = join(folder, name);
+    const path = join(dir, name);
     return {
       name,
       client: `http://localhost:${port}`,
@@ -61,17 +61,17 @@ function placesOf(folder: string, ports: string): readonly Place[] {
 }
 
 /** Rejects when somebody listens on a port that a member needs: it might be taken for the member. */
-async function checkPorts(places: readonly Place[]): Promise<void> {
-  for (const url of places.flatMap(({ client, peer }) => [client, peer])) {
+async function checkPorts(configs: readonly MemberConfig[]): Promise<void> {
+  for (const url of configs.flatMap(({ client, peer }) => [client, peer])) {
     const server = createServer().listen({ host: "localhost", port: Number(new URL(url).port) });
     await once(server, "listening");
     await new Promise((resolve) => server.close(resolve));
   }
 }
 
-function start(place: Place, initialCluster: string, flags: readonly string[]): Running {
-  const { name, client, peer, data, log } = place;
-  const own = {
+function start(config: MemberConfig, initialCluster: string, flags: readonly string[]): MemberProcess {
+  const { name, client, peer, data, log } = config;
+  const memberFlags = {
     name,
     "data-dir": data,
     "listen-client-urls": client,
@@ -82,37 +82,37 @@ function start(place: Place, initialCluster: string, flags: readonly string[]): 
   };
   const file = openSync(log, "a");
   const logOffset = fstatSync(file).size;
-  const args = Object.entries(own).map(([flag, value]) => `--${flag}=${value}`);
+  const args = Object.entries(memberFlags).map(([flag, value]) => `--${flag}=${value}`);
   // In a group of its own: Ctrl-C is for this program, which tells the members.
   const child = spawn(command, [...args, ...flags], { stdio: ["ignore", file, file], detached: true });
   closeSync(file);
-  const ended = new Promise<number | string>((resolve) => {
+  const exited = new Promise<number | string>((resolve) => {
     child.on("error", (error) => resolve(error.message));
     child.on("exit", (status, signal) => resolve(status ?? signal ?? ""));
   });
-  return { place, child, logOffset, ended };
+  return { config, child, logOffset, exited };
 }
 
-async function serves({ client }: Place): Promise<void> {
+async function waitUntilHealthy({ client }: MemberConfig): Promise<void> {
   for (;;) {
-    const answer = await fetch(`${client}/health`).catch(() => null);
-    if (answer?.ok === true) return;
-    await sleep(askEveryMs);
+    const response = await fetch(`${client}/health`).catch(() => null);
+    if (response?.ok === true) return;
+    await sleep(pollIntervalMs);
   }
 }
 
 /** Resolves when a member has ended by itself, which it should not. */
-async function firstEnd(members: readonly Running[]): Promise<string> {
-  const ends = members.map(async ({ place: { name, log }, ended, logOffset }) => {
-    const why = await ended;
+async function firstExit(members: readonly MemberProcess[]): Promise<string> {
+  const exits = members.map(async ({ config: { name, log }, exited, logOffset }) => {
+    const exitStatus = await exited;
     // After a usage error, the reason precedes the usage text.
     const output = readFileSync(log)
       .toString("utf8", logOffset)
       .replace(/^Usage:$.*/ms, "");
-    const lines = output.trimEnd().split("\n").slice(-lastLines);
-    return `${name} exited (${why}). Last lines of ${log}:\n${lines.join("\n")}`;
+    const lines = output.trimEnd().split("\n").slice(-logTailLines);
+    return `${name} exited (${exitStatus}). Last lines of ${log}:\n${lines.join("\n")}`;
   });
-  return Promise.race(ends);
+  return Promise.race(exits);
 }
 
 async function main(args: string[]): Promise<number> {
@@ -120,30 +120,33 @@ async function main(args: string[]): Promise<number> {
     console.log(usage);
     return 0;
   }
-  const folder = takeOption(args, "--folder", join(packageRoot(), "etcd-cluster"));
-  const places = placesOf(folder, takeOption(args, "--ports", "2379,22379,32379"));
-  await checkPorts(places);
-  mkdirSync(folder, { recursive: true });
-  const initialCluster = places.map(({ name, peer }) => `${name}=${peer}`).join();
-  const members = places.map((place) => start(place, initialCluster, args));
+  const dir = extractOption(args, "--folder", join(packageRoot(), "etcd-cluster"));
+  const configs = memberConfigs(dir, extractOption(args, "--ports", "2379,22379,32379"));
+  await checkPorts(configs);
+  mkdirSync(dir, { recursive: true });
+  const initialCluster = configs.map(({ name, peer }) => `${name}=${peer}`).join();
+  const members = configs.map((config) => start(config, initialCluster, args));
   const stopped = new Promise<null>((resolve) => {
     for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.once(signal, () => resolve(null));
   });
-  const here = (path: string): string => relative(process.cwd(), path);
-  for (const { name, client, peer, data, log } of places)
-    console.log(`${name}  client ${client}  peer ${peer}  data ${here(data)}  log ${here(log)}`);
-  const failure = Promise.race([firstEnd(members), stopped]);
-  const isServing = await Promise.race([Promise.all(places.map(serves)).then(() => true), failure.then(() => false)]);
+  const relativePath = (path: string): string => relative(process.cwd(), path);
+  for (const { name, client, peer, data, log } of configs)
+    console.log(`${name}  client ${client}  peer ${peer}  data ${relativePath(data)}  log ${relativePath(log)}`);
+  const failure = Promise.race([firstExit(members), stopped]);
+  const isServing = await Promise.race([
+    Promise.all(configs.map(waitUntilHealthy)).then(() => true),
+    failure.then(() => false),
+  ]);
   if (isServing) {
-    const endpoints = places.map(({ client }) => client.replace("http://", "")).join();
+    const endpoints = configs.map(({ client }) => client.replace("http://", "")).join();
     console.log(`\nThe cluster is ready. Try:  etcdctl --endpoints=${endpoints} endpoint status -w table`);
     console.log("Press Ctrl-C to stop it. The next run reuses its data.");
   }
-  const why = await failure;
-  if (why !== null) console.error(why);
+  const failureMessage = await failure;
+  if (failureMessage !== null) console.error(failureMessage);
   for (const member of members) member.child.kill("SIGTERM");
-  await Promise.all(members.map(({ ended }) => ended));
-  return why === null ? 0 : 1;
+  await Promise.all(members.map(({ exited }) => exited));
+  return failureMessage === null ? 0 : 1;
 }
 
 const status = await main(process.argv.slice(2)).catch((error: Error) => {

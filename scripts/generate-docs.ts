@@ -28,8 +28,8 @@ interface Row {
   readonly name: OptionName;
   readonly section: keyof typeof sectionTitles;
   readonly help: string;
-  readonly shown: string;
-  readonly standing: string;
+  readonly defaultText: string;
+  readonly note: string;
 }
 
 function rows(): Row[] {
@@ -44,8 +44,8 @@ function rows(): Row[] {
       name,
       section,
       help,
-      shown: print(option.default),
-      standing: noEffect === undefined ? "" : `no effect: ${noEffect}`,
+      defaultText: print(option.default),
+      note: noEffect === undefined ? "" : `no effect: ${noEffect}`,
     };
   });
 }
@@ -58,8 +58,8 @@ function optionTables(): string {
     .map(([section, title]) => {
       const lines = all
         .filter((row) => row.section === section)
-        .map(({ name, shown, help, standing }) => {
-          return `| \`${name}\` | ${shown === "" ? "" : `\`${cell(shown)}\``} | ${cell(help)} | ${standing} |`;
+        .map(({ name, defaultText, help, note }) => {
+          return `| \`${name}\` | ${defaultText === "" ? "" : `\`${cell(defaultText)}\``} | ${cell(help)} | ${note} |`;
         });
       return `## ${title}\n\n| Option | Default | Description | Notes |\n|---|---|---|---|\n${lines.join("\n")}\n`;
     })
@@ -78,10 +78,10 @@ function rpcTable(): string {
   return `| Service | Methods |\n|---|---|\n${lines.join("\n")}\n`;
 }
 
-function sources(folder: string): string[] {
-  return readdirSync(folder, { recursive: true, encoding: "utf8" })
+function sources(dir: string): string[] {
+  return readdirSync(dir, { recursive: true, encoding: "utf8" })
     .filter((name) => name.endsWith(".ts") && !/\.test(-support)?\.ts$/.test(name) && !name.endsWith("definitions.ts"))
-    .map((name) => readFileSync(join(folder, name), "utf8"));
+    .map((name) => readFileSync(join(dir, name), "utf8"));
 }
 
 /** A metric is there when code names it: `definitions` has all of etcd's. Those of the process are prom-client's. */

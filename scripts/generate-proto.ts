@@ -15,14 +15,14 @@ import { tmpdir } from "node:os";
 import protobuf from "protobufjs";
 import { fileCode, indexCode, methodsCode, type Source } from "./proto/files.js";
 
-function read(folder: string): Source[] {
+function parseProtoFiles(dir: string): Source[] {
   const root = new protobuf.Root();
-  const names = readdirSync(folder)
+  const names = readdirSync(dir)
     .filter((file) => file.endsWith(".proto"))
     .map((file) => file.slice(0, -".proto".length))
     .toSorted();
   const packages = names.map((name) => {
-    const text = readFileSync(join(folder, `${name}.proto`), "utf8");
+    const text = readFileSync(join(dir, `${name}.proto`), "utf8");
     return protobuf.parse(text, root, { keepCase: true }).package!;
   });
   root.resolveAll();
@@ -36,37 +36,38 @@ function read(folder: string): Source[] {
 }
 
 function packageRoot(): string {
-  let folder = dirname(fileURLToPath(import.meta.url));
-  while (!existsSync(join(folder, "package.json"))) folder = dirname(folder);
-  return folder;
+  let dir = dirname(fileURLToPath(import.meta.url));
+  while (!existsSync(join(dir, "package.json"))) dir = dirname(dir);
+  return dir;
 }
 
 /** Writes all files into `folder` and formats them. */
-function generate(root: string, folder: string): void {
-  const sources = read(join(root, "src", "proto"));
-  const home = new Map<protobuf.ReflectionObject, string>();
-  for (const source of sources) for (const type of [...source.messages, ...source.enums]) home.set(type, source.name);
-  for (const source of sources) writeFileSync(join(folder, `${source.name}.ts`), fileCode(source, home));
-  writeFileSync(join(folder, "methods.ts"), methodsCode(sources, home));
-  writeFileSync(join(folder, "index.ts"), indexCode(sources));
-  execFileSync(join(root, "node_modules", ".bin", "oxfmt"), ["-c", join(root, ".oxfmtrc.json"), folder]);
+function generate(root: string, dir: string): void {
+  const sources = parseProtoFiles(join(root, "src", "proto"));
+  const fileByType = new Map<protobuf.ReflectionObject, string>();
+  for (const source of sources)
+    for (const type of [...source.messages, ...source.enums]) fileByType.set(type, source.name);
+  for (const source of sources) writeFileSync(join(dir, `${source.name}.ts`), fileCode(source, fileByType));
+  writeFileSync(join(dir, "methods.ts"), methodsCode(sources, fileByType));
+  writeFileSync(join(dir, "index.ts"), indexCode(sources));
+  execFileSync(join(root, "node_modules", ".bin", "oxfmt"), ["-c", join(root, ".oxfmtrc.json"), dir]);
 }
 
-function differs(ours: string, theirs: string): string[] {
-  const names = new Set([...readdirSync(ours), ...readdirSync(theirs)]);
-  const text = (folder: string, name: string): string | undefined =>
-    existsSync(join(folder, name)) ? readFileSync(join(folder, name), "utf8") : undefined;
-  return [...names].filter((name) => text(ours, name) !== text(theirs, name));
+function differingFiles(currentDir: string, generatedDir: string): string[] {
+  const names = new Set([...readdirSync(currentDir), ...readdirSync(generatedDir)]);
+  const text = (dir: string, name: string): string | undefined =>
+    existsSync(join(dir, name)) ? readFileSync(join(dir, name), "utf8") : undefined;
+  return [...names].filter((name) => text(currentDir, name) !== text(generatedDir, name));
 }
 
 function main(): void {
   const root = packageRoot();
   const target = join(root, "src", "proto", "gen");
-  const folder = mkdtempSync(join(tmpdir(), "etcd-ts-proto-"));
+  const tempDir = mkdtempSync(join(tmpdir(), "etcd-ts-proto-"));
   try {
-    generate(root, folder);
+    generate(root, tempDir);
     if (process.argv.includes("--check")) {
-      const changed = existsSync(target) ? differs(target, folder) : ["gen/"];
+      const changed = existsSync(target) ? differingFiles(target, tempDir) : ["gen/"];
       if (changed.length === 0) return;
       console.error(`src/proto/gen is out of date (npm run generate): ${changed.join(", ")}`);
       process.exitCode = 1;
@@ -74,9 +75,9 @@ function main(): void {
     }
     rmSync(target, { recursive: true, force: true });
     mkdirSync(target);
-    cpSync(folder, target, { recursive: true });
+    cpSync(tempDir, target, { recursive: true });
   } finally {
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(tempDir, { recursive: true, force: true });
   }
 }
 

@@ -25,8 +25,8 @@ interface Manifest {
 }
 
 const root = packageRoot();
-const ownTarget = join(root, ".build", "release");
-const target = process.argv[3] ?? ownTarget;
+const defaultTarget = join(root, ".build", "release");
+const target = process.argv[3] ?? defaultTarget;
 const manifest = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as Manifest;
 
 function writeJson(path: string, value: unknown): void {
@@ -46,12 +46,12 @@ function platformOf(file: string): string | undefined {
 const libcs: Readonly<Record<string, string>> = { gnu: "glibc", musl: "musl" };
 
 /** One platform's package; returns its name. */
-function packPlatform(folder: string, file: string, platform: string): string {
+function packPlatform(addonDir: string, file: string, platform: string): string {
   const [os, cpu, abi] = platform.split("-");
   const name = addonPackage(platform);
-  const into = join(target, name);
+  const packageDir = join(target, name);
   const libc = abi === undefined ? undefined : libcs[abi];
-  writeJson(join(into, "package.json"), {
+  writeJson(join(packageDir, "package.json"), {
     name,
     version: manifest.version,
     description: `Native addon of ${manifest.name} for ${platform}`,
@@ -63,7 +63,7 @@ function packPlatform(folder: string, file: string, platform: string): string {
     main: file,
     files: [file],
   });
-  cpSync(join(folder, file), join(into, file));
+  cpSync(join(addonDir, file), join(packageDir, file));
   return name;
 }
 
@@ -72,41 +72,41 @@ function packPlatform(folder: string, file: string, platform: string): string {
  * script that it keeps builds the native part where no package has it.
  */
 function packServer(platforms: readonly string[]): void {
-  const into = join(target, manifest.name);
+  const packageDir = join(target, manifest.name);
   const { devDependencies: _, ...rest } = manifest as Manifest & Record<string, unknown>;
   const natives = Object.fromEntries(platforms.map((name) => [name, manifest.version]));
-  writeJson(join(into, "package.json"), {
+  writeJson(join(packageDir, "package.json"), {
     ...rest,
     scripts: { build: manifest.scripts["build"] },
     optionalDependencies: { ...manifest.optionalDependencies, ...natives },
   });
   for (const path of manifest.files.filter((each) => !each.startsWith("!"))) {
-    cpSync(join(root, path), join(into, path), {
+    cpSync(join(root, path), join(packageDir, path), {
       recursive: true,
       filter: (from) => !/\.(node|cache)$|\/(target|compiled-for)$/.test(from),
     });
   }
   for (const path of ["README.md", "LICENSE"])
-    if (existsSync(join(root, path))) cpSync(join(root, path), join(into, path));
-  for (const command of Object.values(manifest.bin)) forgetMachine(join(into, command));
+    if (existsSync(join(root, path))) cpSync(join(root, path), join(packageDir, path));
+  for (const command of Object.values(manifest.bin)) stripLocalNodePath(join(packageDir, command));
 }
 
 /** Takes out where Node lies on this machine (see commandText in setup.mjs). */
-function forgetMachine(path: string): void {
+function stripLocalNodePath(path: string): void {
   writeFileSync(path, readFileSync(path, "utf8").replace(/ \|\| \{ \[ -x [^}]*\}/, ""));
   chmodSync(path, 0o755);
 }
 
-function main(folder: string): void {
+function main(addonDir: string): void {
   if (!readFileSync(join(root, "CHANGELOG.md"), "utf8").includes(`## ${manifest.version}`))
     process.stderr.write(`release: CHANGELOG.md has no section for ${manifest.version} yet\n`);
-  if (target === ownTarget) rmSync(target, { recursive: true, force: true });
+  if (target === defaultTarget) rmSync(target, { recursive: true, force: true });
   else if (existsSync(target) && readdirSync(target).length > 0) throw new Error(`${target} is not empty`);
-  const platforms = readdirSync(folder).flatMap((file) => {
+  const platforms = readdirSync(addonDir).flatMap((file) => {
     const platform = platformOf(file);
-    return platform === undefined ? [] : [packPlatform(folder, file, platform)];
+    return platform === undefined ? [] : [packPlatform(addonDir, file, platform)];
   });
-  if (platforms.length === 0) throw new Error(`no ${addonName}.<platform>.node in ${folder}`);
+  if (platforms.length === 0) throw new Error(`no ${addonName}.<platform>.node in ${addonDir}`);
   packServer(platforms);
   process.stdout.write(`${[...platforms, manifest.name].map((name) => join(target, name)).join("\n")}\n`);
 }

@@ -10,7 +10,7 @@ import { packageRoot } from "./support/index.js";
 const read = (name: string): string => readFileSync(join(packageRoot, "scripts", "monitoring", name), "utf8");
 
 /** Metrics of an expression that no member has. */
-const unknownIn = (expression: string): string[] =>
+const unknownMetrics = (expression: string): string[] =>
   [...expression.matchAll(/\b(?:etcd|grpc_server|process|os)_\w+/g)]
     .map(([name]) => name.replace(/_(bucket|count|sum)$/, ""))
     .filter((name) => !(name in definitions));
@@ -20,7 +20,7 @@ test("the alert rules only use metrics that a member exports", () => {
   const rules = groups.flatMap((group) => group.rules);
   assert.ok(rules.length > 10);
   assert.deepEqual(
-    rules.flatMap(({ expr }) => unknownIn(expr)),
+    rules.flatMap(({ expr }) => unknownMetrics(expr)),
     [],
   );
   assert.equal(new Set(rules.map(({ alert }) => alert)).size, rules.length);
@@ -30,5 +30,5 @@ test("the dashboard only uses metrics that a member exports", () => {
   const { panels } = JSON.parse(read("dashboard.json")) as { panels: { targets?: { expr: string }[] }[] };
   const expressions = panels.flatMap(({ targets = [] }) => targets.map(({ expr }) => expr));
   assert.ok(expressions.length > 15);
-  assert.deepEqual(expressions.flatMap(unknownIn), []);
+  assert.deepEqual(expressions.flatMap(unknownMetrics), []);
 });

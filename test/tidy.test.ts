@@ -10,19 +10,19 @@ import { join } from "node:path";
 import { after, describe, test } from "node:test";
 import { packageRoot } from "../src/platform/base/index.js";
 import { options } from "../src/platform/config/index.js";
-import { importTable, roomOrder } from "./tidy/import-table.js";
-import { cycleFindings, importFindings, roomFindings } from "./tidy/imports.js";
+import { importTable, layerOrder } from "./tidy/import-table.js";
+import { cycleFindings, importFindings, layerFindings } from "./tidy/imports.js";
 import * as rules from "./tidy/rules.js";
 import { readTree, type Tree } from "./tidy/tree.js";
 
 const tree = readTree(packageRoot());
 
 const table = {
-  "platform/base": { folders: [] },
-  core: { folders: [], pure: true },
-  low: { folders: [], packages: ["yaml"] },
-  "low/deep": { folders: ["low"] },
-  high: { folders: ["low"] },
+  "platform/base": { dirs: [] },
+  core: { dirs: [], pure: true },
+  low: { dirs: [], packages: ["yaml"] },
+  "low/deep": { dirs: ["low"] },
+  high: { dirs: ["low"] },
 };
 
 const treeOf = (files: Readonly<Record<string, string>>): Tree => new Map(Object.entries(files));
@@ -75,9 +75,9 @@ describe("imports", () => {
 
 describe("layers", () => {
   const order = { low: ["ground", "first"] };
-  const find = (path: string, text: string): string[] => roomFindings(file(path, text), order);
+  const find = (path: string, text: string): string[] => layerFindings(file(path, text), order);
 
-  test("the repository imports only from lower layers", () => assert.deepEqual(roomFindings(tree, roomOrder), []));
+  test("the repository imports only from lower layers", () => assert.deepEqual(layerFindings(tree, layerOrder), []));
 
   test("detects an import from a higher layer, and an unlisted layer", () => {
     assert.equal(find("src/low/ground/a.ts", 'import type { B } from "../first/b.js";').length, 1);
@@ -102,11 +102,11 @@ describe("cycles", () => {
       cycleFindings(treeOf({ "test/a.ts": a, "test/b.ts": 'import type { A } from "./a.js";' }), table),
       [],
     );
-    const folders = treeOf({
+    const dirs = treeOf({
       "src/low/a.ts": 'import type { B } from "../high/index.js";',
       "src/high/b.ts": 'import { a } from "../low/index.js";',
     });
-    assert.deepEqual(cycleFindings(folders, table), ["cycle between directories: low → high → low"]);
+    assert.deepEqual(cycleFindings(dirs, table), ["cycle between directories: low → high → low"]);
   });
 });
 
@@ -125,7 +125,7 @@ const examples: Readonly<Record<string, Example>> = {
     good: [treeOf({ "docs/a.md": "`src/low/`, `A.#b`, `a.b`", [path]: "class A { #b() {} }" })],
   },
   "source files start with a header comment": {
-    rule: rules.openingFindings,
+    rule: rules.headerFindings,
     bad: [file(path, "const a = 1;"), file("native/core/src/a.rs", "use std;")],
     good: [file(path, "/** a */"), file("native/core/src/a.rs", "//! a"), file("test/a.ts", "const a = 1;")],
   },
@@ -205,28 +205,29 @@ describe("lint and compiler", () => {
     "no-restricted-properties": "export const a = Math.random();\n",
     TS1294: "export enum A {\n  a,\n}\n",
   };
-  const folder = mkdtempSync(join(tmpdir(), "etcd-ts-tidy-"));
-  after(() => rmSync(folder, { recursive: true }));
+  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-tidy-"));
+  after(() => rmSync(dir, { recursive: true }));
 
   const bin = (name: string): string => join(packageRoot(), "node_modules", ".bin", name);
-  const said = (command: string, args: readonly string[]): string => {
+  const outputOf = (command: string, args: readonly string[]): string => {
     const env = { ...process.env, OXLINT_TSGOLINT_PATH: bin("tsgolint") };
-    const { stdout, stderr } = spawnSync(command, args, { cwd: folder, env, encoding: "utf8", timeout: 600_000 });
+    const { stdout, stderr } = spawnSync(command, args, { cwd: dir, env, encoding: "utf8", timeout: 600_000 });
     return stdout + stderr;
   };
 
   test("detect the sample mistakes", () => {
-    mkdirSync(join(folder, "src", "raft"), { recursive: true });
+    mkdirSync(join(dir, "src", "raft"), { recursive: true });
     const options = JSON.parse(readFileSync(join(packageRoot(), "tsconfig.json"), "utf8")) as {
       compilerOptions: object;
     };
     const compilerOptions = { ...options.compilerOptions, types: [], lib: ["es2023", "dom"], noEmit: true };
-    writeFileSync(join(folder, "tsconfig.json"), JSON.stringify({ compilerOptions, include: ["src"] }));
-    writeFileSync(join(folder, "package.json"), '{ "type": "module" }');
-    copyFileSync(join(packageRoot(), ".oxlintrc.json"), join(folder, ".oxlintrc.json"));
-    for (const [name, text] of Object.entries(mistakes)) writeFileSync(join(folder, "src", "raft", `${name}.ts`), text);
-    writeFileSync(join(folder, "src", "raft", "fine.ts"), "export const a = 1;\n");
-    const findings = said(bin("oxlint"), ["--type-aware", "--format=unix", "src"]) + said(bin("tsc"), ["-p", "."]);
+    writeFileSync(join(dir, "tsconfig.json"), JSON.stringify({ compilerOptions, include: ["src"] }));
+    writeFileSync(join(dir, "package.json"), '{ "type": "module" }');
+    copyFileSync(join(packageRoot(), ".oxlintrc.json"), join(dir, ".oxlintrc.json"));
+    for (const [name, text] of Object.entries(mistakes)) writeFileSync(join(dir, "src", "raft", `${name}.ts`), text);
+    writeFileSync(join(dir, "src", "raft", "fine.ts"), "export const a = 1;\n");
+    const findings =
+      outputOf(bin("oxlint"), ["--type-aware", "--format=unix", "src"]) + outputOf(bin("tsc"), ["-p", "."]);
     for (const name of Object.keys(mistakes)) {
       assert.match(findings, new RegExp(`raft/${name}\\.ts[^\\n]*${name}`), `${name} in\n${findings}`);
     }
@@ -256,8 +257,8 @@ describe("commands", () => {
       const path = join(packageRoot(), command);
       assert.equal(statSync(path).mode & 0o111, 0o111);
       const version = name === "etcd" ? "--version" : "version";
-      const said = execFileSync(path, [version], { cwd: tmpdir(), env: {}, encoding: "utf8" });
-      assert.match(said, new RegExp(`^${name} version: \\d+\\.\\d+\\.\\d+\n`, "i"));
+      const output = execFileSync(path, [version], { cwd: tmpdir(), env: {}, encoding: "utf8" });
+      assert.match(output, new RegExp(`^${name} version: \\d+\\.\\d+\\.\\d+\n`, "i"));
     });
   }
 });

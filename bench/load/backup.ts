@@ -9,7 +9,7 @@
  */
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { Disturbance } from "./disturbance.js";
+import { InterferenceBench } from "./disturbance.js";
 
 const warmUpMs = 5000;
 const measuredMs = 20_000;
@@ -17,18 +17,18 @@ const measuredMs = 20_000;
 const intervalMs = 60_000;
 const snapshotLine = "the backup has a snapshot";
 
-const disturbance = new Disturbance(["--servers=ours", ...process.argv.slice(2)]);
-await disturbance.run(async (subject) => {
-  const { server, folder } = subject;
-  const revision = await disturbance.fill(subject);
+const bench = new InterferenceBench(["--servers=ours", ...process.argv.slice(2)]);
+await bench.run(async (fixture) => {
+  const { server, dir } = fixture;
+  const revision = await bench.fill(fixture);
   await server.restart();
-  await disturbance.puts(subject, warmUpMs);
-  const undisturbed = await disturbance.puts(subject, measuredMs);
-  await server.restart([`--backup-to=${join(folder, "backup")}`, `--backup-interval=${intervalMs}ms`]);
+  await bench.puts(fixture, warmUpMs);
+  const undisturbed = await bench.puts(fixture, measuredMs);
+  await server.restart([`--backup-to=${join(dir, "backup")}`, `--backup-interval=${intervalMs}ms`]);
   const secondAtMs = performance.now() + intervalMs;
-  await disturbance.putsWhile(subject, () => server.logs(snapshotLine, 1));
-  const log = await disturbance.puts(subject, measuredMs);
+  await bench.putsWhile(fixture, () => server.waitForLogLines(snapshotLine, 1));
+  const log = await bench.puts(fixture, measuredMs);
   await delay(secondAtMs - performance.now());
-  const [snapshot] = await disturbance.putsWhile(subject, () => server.logs(snapshotLine, 2));
+  const [snapshot] = await bench.putsWhile(fixture, () => server.waitForLogLines(snapshotLine, 2));
   return { revision, undisturbed, log, snapshot, snapshotMs: Math.round(performance.now() - secondAtMs) };
 });

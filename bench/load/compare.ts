@@ -10,62 +10,62 @@ import { etcdBinaries, etcdVersion, ourCommand } from "../../test/support/index.
 import { describeMachine, isMemoryFileSystem, type Machine } from "./machine.js";
 import type { BenchOptions } from "./options.js";
 import { drawCurves, drawLatencies, type Curve } from "./plot.js";
-import { measureContent, type ContentTurn } from "./content.js";
+import { measureContent, type ContentRun } from "./content.js";
 import { buildExamples, toolVersion } from "./programs.js";
 import {
   contentRows,
-  disturbance,
+  noiseWarningOf,
   scenarioRows,
   serverRows,
   table,
-  verdictRows,
+  goalRows,
   walRows,
   type Rows,
 } from "./report.js";
-import { clusterScenarios, measureSubject, serverScenarios, type Scenario, type ServerTurn } from "./scenarios.js";
+import { clusterScenarios, runScenarios, serverScenarios, type Scenario, type ServerRun } from "./scenarios.js";
 import { Server } from "./server.js";
 import { ServerCluster } from "./server-cluster.js";
-import type { Contestant, Subject } from "./subject.js";
+import type { Implementation, SystemUnderTest } from "./subject.js";
 import {
   mergedLatency,
   summarize,
   summarizeContent,
   summarizeServer,
   summarizeWal,
-  verdicts,
-  type Side,
-  type Turns,
-  type Verdict,
+  evaluateGoals,
+  type ServerKind,
+  type RunsByServer,
+  type GoalResult,
 } from "./summary.js";
 import {
-  Arena,
-  clusterTrials,
-  serverTrials,
-  summarizeTrial,
-  trialRows,
-  trialVerdicts,
-  type ArenaOptions,
+  WorkloadContext,
+  clusterWorkloads,
+  serverWorkloads,
+  summarizeWorkload,
+  workloadRows,
+  evaluateWorkloadGoals,
+  type WorkloadContextOptions,
   type Readings,
-  type Trial,
-  type TrialSummary,
+  type Workload,
+  type WorkloadSummary,
 } from "./trials/index.js";
-import { measureWal, type WalTurn } from "./wal.js";
+import { measureWal, type WalRun } from "./wal.js";
 
 /** Where each run leaves its JSON line and its pictures. */
-export const resultsFolder = join(packageRoot(), "bench", "results");
-const plotted = ["put-100x10", "put-1x1", "put-10k", "get-linearizable"];
-const began = performance.now();
+export const resultsDir = join(packageRoot(), "bench", "results");
+const plottedScenarios = ["put-100x10", "put-1x1", "put-10k", "get-linearizable"];
+const startMs = performance.now();
 
 function progress(text: string): void {
-  process.stderr.write(`bench: ${((performance.now() - began) / 1000).toFixed(0)} s, ${text}\n`);
+  process.stderr.write(`bench: ${((performance.now() - startMs) / 1000).toFixed(0)} s, ${text}\n`);
 }
 
 const namesOf = (list: readonly { readonly name: string }[]): string[] => list.map(({ name }) => name);
 
-function choose(options: BenchOptions, h2load: boolean): Scenario[] {
+function selectScenarios(options: BenchOptions, h2load: boolean): Scenario[] {
   const { only, members } = options;
   const scenarios = members === 1 ? serverScenarios : clusterScenarios;
-  const others = members === 1 ? ["wal", "content", ...namesOf(serverTrials)] : namesOf(clusterTrials);
+  const others = members === 1 ? ["wal", "content", ...namesOf(serverWorkloads)] : namesOf(clusterWorkloads);
   const known = [...namesOf(scenarios), ...others];
   for (const name of only)
     if (!known.includes(name)) throw new Error(`--only: unknown name ${name}; expected one of ${known.join(", ")}`);
@@ -75,24 +75,24 @@ function choose(options: BenchOptions, h2load: boolean): Scenario[] {
 }
 
 /** Each chosen trial in turns of both sides, each on what is started for it. */
-async function runTrials<S extends Subject>(
-  trials: readonly Trial<S>[],
-  start: (side: Side, trial: Trial<S>) => Promise<S>,
-  { turns, only, all }: BenchOptions,
-  arena: ArenaOptions,
-): Promise<TrialSummary[]> {
-  const summaries: TrialSummary[] = [];
-  for (const trial of trials.filter(({ name, isLong }) => (all && isLong !== true) || only.includes(name))) {
-    const readings: Record<Side, Readings[]> = { ours: [], etcd: [] };
-    for (let turn = 0; turn < turns; turn++) {
-      const order: Side[] = turn % 2 === 0 ? ["ours", "etcd"] : ["etcd", "ours"];
-      for (const side of order) {
-        progress(`${side}: ${trial.title}`);
+async function runWorkloads<S extends SystemUnderTest>(
+  workloads: readonly Workload<S>[],
+  start: (serverKind: ServerKind, workload: Workload<S>) => Promise<S>,
+  { turns: runCount, only, all }: BenchOptions,
+  contextOptions: WorkloadContextOptions,
+): Promise<WorkloadSummary[]> {
+  const summaries: WorkloadSummary[] = [];
+  for (const workload of workloads.filter(({ name, isLong }) => (all && isLong !== true) || only.includes(name))) {
+    const readings: Record<ServerKind, Readings[]> = { ours: [], etcd: [] };
+    for (let runIndex = 0; runIndex < runCount; runIndex++) {
+      const order: ServerKind[] = runIndex % 2 === 0 ? ["ours", "etcd"] : ["etcd", "ours"];
+      for (const serverKind of order) {
+        progress(`${serverKind}: ${workload.title}`);
         try {
-          const found = await Arena.run(trial, await start(side, trial), arena);
-          readings[side].push(found);
+          const found = await WorkloadContext.run(workload, await start(serverKind, workload), contextOptions);
+          readings[serverKind].push(found);
           // Some trials take long, and the other side's may not be waited for.
-          progress(`${side}: ${JSON.stringify(found)}`);
+          progress(`${serverKind}: ${JSON.stringify(found)}`);
         } catch (error) {
           // It costs its own figures, not those of a whole run.
           console.error(error);
@@ -100,21 +100,21 @@ async function runTrials<S extends Subject>(
         }
       }
     }
-    summaries.push(summarizeTrial(trial, readings));
-    process.stderr.write(`${table(trialRows(summaries.at(-1)!))}\n`);
+    summaries.push(summarizeWorkload(workload, readings));
+    process.stderr.write(`${table(workloadRows(summaries.at(-1)!))}\n`);
   }
   return summaries;
 }
 
-function printHead(options: BenchOptions, machine: Machine, h2load: string | null): void {
+function printHeader(options: BenchOptions, machine: Machine, h2load: string | null): void {
   console.log(`etcd-ts vs. etcd ${etcdVersion}, ${new Date().toISOString()}`);
   const { cpu, cores, memoryGiB, kernel, node, fileSystem, loadAverage } = machine;
   console.log(`${cpu}, ${cores} cores, ${memoryGiB} GiB, Linux ${kernel}, Node ${node}, ${fileSystem}`);
   console.log(`initial load average: ${loadAverage.toFixed(2)}`);
   if (options.members > 1) console.log(`clusters of ${options.members} members, all on this machine`);
-  const { turns, warmupMs, measureMs, keys, valueBytes, seed } = options;
+  const { turns: runCount, warmupMs, measureMs, keys, valueBytes, seed } = options;
   console.log(
-    `seed ${seed}; ${turns} runs of ${measureMs} ms after ${warmupMs} ms of warm-up; ${keys} keys, ${valueBytes} B values`,
+    `seed ${seed}; ${runCount} runs of ${measureMs} ms after ${warmupMs} ms of warm-up; ${keys} keys, ${valueBytes} B values`,
   );
   console.log(`generators: load (native/loadgen); h2load: ${h2load ?? "not installed"}; autocannon`);
   console.log(`fio: ${toolVersion("fio") ?? "not installed"}`);
@@ -125,66 +125,71 @@ function printHead(options: BenchOptions, machine: Machine, h2load: string | nul
 /** Measures, prints what was found, and returns it. */
 export async function compare(options: BenchOptions): Promise<Report> {
   const h2load = toolVersion("h2load");
-  const chosen = choose(options, h2load !== null);
+  const chosen = selectScenarios(options, h2load !== null);
   const cached = await etcdBinaries();
   if (cached.kind === "skipped") throw new Error(`cannot build etcd: ${cached.reason}`);
-  const contestants: Record<Side, Contestant> = {
+  const implementations: Record<ServerKind, Implementation> = {
     ours: { name: "ours", command: ourCommand() },
     etcd: { name: "etcd", command: [cached.binaries.etcd] },
   };
   const [load, walBench] = buildExamples(["load", "wal_bench"]) as [string, string];
   const machine = describeMachine(options.folder);
-  printHead(options, machine, h2load);
-  const folder = mkdtempSync(join(options.folder, "etcd-ts-bench-"));
-  const tools = { load, h2load: h2load !== null, folder };
-  const turns: Record<Side, ServerTurn[]> = { ours: [], etcd: [] };
-  const content: Record<Side, ContentTurn[]> = { ours: [], etcd: [] };
-  const wal: WalTurn[] = [];
+  printHeader(options, machine, h2load);
+  const dir = mkdtempSync(join(options.folder, "etcd-ts-bench-"));
+  const tools = { load, h2load: h2load !== null, dir };
+  const runs: Record<ServerKind, ServerRun[]> = { ours: [], etcd: [] };
+  const content: Record<ServerKind, ContentRun[]> = { ours: [], etcd: [] };
+  const wal: WalRun[] = [];
   const isChosen = (name: string): boolean =>
     options.only.length === 0 ? options.members === 1 : options.only.includes(name);
   const curves: Curve[] = [];
-  let tried: TrialSummary[] = [];
+  let workloadSummaries: WorkloadSummary[] = [];
   try {
-    for (let turn = 0; turn < options.turns; turn++) {
+    for (let runIndex = 0; runIndex < options.turns; runIndex++) {
       if (isChosen("wal")) {
         progress("WAL microbenchmark");
         wal.push(await measureWal(walBench, options));
       }
-      const order: Side[] = turn % 2 === 0 ? ["ours", "etcd"] : ["etcd", "ours"];
-      for (const side of isChosen("content") ? order : []) {
-        progress(`${side}: startup time and memory`);
-        content[side].push(await measureContent(contestants[side], options, tools));
+      const order: ServerKind[] = runIndex % 2 === 0 ? ["ours", "etcd"] : ["etcd", "ours"];
+      for (const serverKind of isChosen("content") ? order : []) {
+        progress(`${serverKind}: startup time and memory`);
+        content[serverKind].push(await measureContent(implementations[serverKind], options, tools));
       }
-      for (const side of chosen.length > 0 ? order : []) {
-        turns[side].push(await measureSubject(contestants[side], chosen, options, tools, progress));
+      for (const serverKind of chosen.length > 0 ? order : []) {
+        runs[serverKind].push(await runScenarios(implementations[serverKind], chosen, options, tools, progress));
       }
     }
     const { members, folder: parent, seed, scale } = options;
-    const arena = { program: load, folder, seed, scale, curves };
-    tried =
+    const contextOptions = { program: load, dir, seed, scale, curves };
+    workloadSummaries =
       members === 1
-        ? await runTrials(serverTrials, (side, trial) => Server.start(contestants[side], parent, trial), options, arena)
-        : await runTrials(
-            clusterTrials,
-            (side) => ServerCluster.start(contestants[side], { members, folder: parent }),
+        ? await runWorkloads(
+            serverWorkloads,
+            (serverKind, workload) => Server.start(implementations[serverKind], parent, workload),
             options,
-            arena,
+            contextOptions,
+          )
+        : await runWorkloads(
+            clusterWorkloads,
+            (serverKind) => ServerCluster.start(implementations[serverKind], { members, dir: parent }),
+            options,
+            contextOptions,
           );
   } finally {
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(dir, { recursive: true, force: true });
   }
-  return report({ options, machine, chosen, turns, content, wal, tried, curves });
+  return report({ options, machine, chosen, runs, content, wal, workloadSummaries, curves });
 }
 
 /** All that was measured. */
-interface Run {
+interface Measurements {
   readonly options: BenchOptions;
   readonly machine: Machine;
   readonly chosen: readonly Scenario[];
-  readonly turns: Turns;
-  readonly content: Readonly<Record<Side, readonly ContentTurn[]>>;
-  readonly wal: readonly WalTurn[];
-  readonly tried: readonly TrialSummary[];
+  readonly runs: RunsByServer;
+  readonly content: Readonly<Record<ServerKind, readonly ContentRun[]>>;
+  readonly wal: readonly WalRun[];
+  readonly workloadSummaries: readonly WorkloadSummary[];
   readonly curves: readonly Curve[];
 }
 
@@ -192,47 +197,47 @@ interface Run {
 export interface Report {
   readonly machine: Machine;
   readonly tables: readonly Rows[];
-  readonly goals: readonly Verdict[];
+  readonly goals: readonly GoalResult[];
   /** What else used the machine meanwhile, when it was much. */
-  readonly disturbed: string | null;
+  readonly noiseWarning: string | null;
 }
 
-function report({ options, machine, chosen, turns, content, wal, tried, curves }: Run): Report {
-  const summaries = summarize(chosen, turns);
-  const servers = { ours: summarizeServer(turns.ours), etcd: summarizeServer(turns.etcd) };
+function report({ options, machine, chosen, runs, content, wal, workloadSummaries, curves }: Measurements): Report {
+  const summaries = summarize(chosen, runs);
+  const servers = { ours: summarizeServer(runs.ours), etcd: summarizeServer(runs.etcd) };
   const contents = { ours: summarizeContent(content.ours), etcd: summarizeContent(content.etcd) };
   const walSummary = summarizeWal(wal);
-  const goals = [...verdicts(summaries, turns, wal), ...tried.flatMap(trialVerdicts)];
+  const goals = [...evaluateGoals(summaries, runs, wal), ...workloadSummaries.flatMap(evaluateWorkloadGoals)];
   const tables = [
     ...(chosen.length > 0 ? [scenarioRows(summaries), serverRows(servers)] : []),
     ...(content.ours.length > 0 ? [contentRows(contents)] : []),
     ...(wal.length > 0 ? [walRows(walSummary)] : []),
-    ...tried.map(trialRows),
+    ...workloadSummaries.map(workloadRows),
   ];
-  for (const each of [...tables, verdictRows(goals)]) console.log(`${table(each)}\n`);
-  const disturbed = disturbance(summaries, machine.cores);
-  if (disturbed !== null) console.log(`${disturbed}\n`);
+  for (const each of [...tables, goalRows(goals)]) console.log(`${table(each)}\n`);
+  const noiseWarning = noiseWarningOf(summaries, machine.cores);
+  if (noiseWarning !== null) console.log(`${noiseWarning}\n`);
   const summary = {
     bench: "load",
     time: new Date().toISOString(),
     etcdVersion,
     machine,
     options,
-    disturbed: disturbed !== null,
+    disturbed: noiseWarning !== null,
     scenarios: summaries.map(({ scenario, ours, etcd }) => ({ name: scenario.name, ours, etcd })),
     servers,
     contents,
-    trials: tried.map(({ trial, ours, etcd }) => ({ name: trial.name, ours, etcd })),
+    trials: workloadSummaries.map(({ workload, ours, etcd }) => ({ name: workload.name, ours, etcd })),
     wal: walSummary,
     goals,
   };
   const line = JSON.stringify(summary, (_, value: unknown) => (typeof value === "number" ? rounded(value) : value));
   console.log(line);
-  mkdirSync(resultsFolder, { recursive: true });
-  writeFileSync(join(resultsFolder, "bench.json"), `${line}\n`);
-  plot(machine, chosen, turns);
-  for (const [name, picture] of drawCurves(curves, captionOf(machine))) draw(`${name}.svg`, picture);
-  return { machine, tables, goals, disturbed };
+  mkdirSync(resultsDir, { recursive: true });
+  writeFileSync(join(resultsDir, "bench.json"), `${line}\n`);
+  plot(machine, chosen, runs);
+  for (const [name, svg] of drawCurves(curves, captionOf(machine))) writePlot(`${name}.svg`, svg);
+  return { machine, tables, goals, noiseWarning };
 }
 
 /** Five digits say all there is to say. */
@@ -240,21 +245,21 @@ function rounded(value: number): number {
   return Number.isInteger(value) ? value : Number(value.toPrecision(5));
 }
 
-function plot(machine: Machine, chosen: readonly Scenario[], turns: Turns): void {
+function plot(machine: Machine, chosen: readonly Scenario[], runs: RunsByServer): void {
   const panels = chosen
-    .filter(({ name }) => plotted.includes(name))
+    .filter(({ name }) => plottedScenarios.includes(name))
     .map((scenario) => ({
       title: scenario.title,
-      ours: mergedLatency(turns.ours, scenario),
-      etcd: mergedLatency(turns.etcd, scenario),
+      ours: mergedLatency(runs.ours, scenario),
+      etcd: mergedLatency(runs.etcd, scenario),
     }));
   if (panels.length === 0) return;
-  draw("latency.svg", drawLatencies(panels, `${captionOf(machine)}; all runs combined`));
+  writePlot("latency.svg", drawLatencies(panels, `${captionOf(machine)}; all runs combined`));
 }
 
 const captionOf = ({ cpu, cores, fileSystem }: Machine): string => `${cpu}, ${cores} cores, ${fileSystem}`;
 
-function draw(name: string, picture: string): void {
-  writeFileSync(join(resultsFolder, name), picture);
-  process.stderr.write(`bench: wrote ${join(resultsFolder, name)}\n`);
+function writePlot(name: string, svg: string): void {
+  writeFileSync(join(resultsDir, name), svg);
+  process.stderr.write(`bench: wrote ${join(resultsDir, name)}\n`);
 }

@@ -16,8 +16,8 @@ import { writeThrough } from "../../src/platform/native/index.js";
 import { ourCommand, packageRoot } from "../../test/support/index.js";
 import { Server } from "./server.js";
 import { median } from "./statistics.js";
-import { Commanded } from "./trials/commanded.js";
-import { Arena, type Readings } from "./trials/trial.js";
+import { InteractiveGenerator } from "./trials/commanded.js";
+import { WorkloadContext, type Readings } from "./trials/trial.js";
 
 const { values } = parseArgs({
   options: {
@@ -30,30 +30,30 @@ const { values } = parseArgs({
 });
 const pods = { call: "list", prefix: "/registry/pods/", connections: 1, streams: 1, "warmup-ms": 0 } as const;
 const namespaces = 100;
-const roomyQuota = "--quota-backend-bytes=64000000000";
+const largeQuotaFlag = "--quota-backend-bytes=64000000000";
 
-interface Listed {
+interface ListOutput {
   readonly completed: number;
   readonly seconds: number;
   readonly serverCpuSeconds: number;
 }
 
 /** The next list comes from the disk, as from a database that does not fit into memory. Nobody may have read the file yet. */
-async function leaveCache({ dataDir }: Server): Promise<void> {
+async function evictFromPageCache({ dataDir }: Server): Promise<void> {
   const file = await open(join(dataDir, "member", "snap", "db"));
   await writeThrough(file.fd, (await file.stat()).size);
   await file.close();
 }
 
-type Measurement = (arena: Arena) => Promise<Readings>;
+type Measurement = (context: WorkloadContext) => Promise<Readings>;
 
-async function writes(arena: Arena): Promise<Readings> {
-  const { server } = arena;
-  const cluster = new Commanded(arena, { call: "kubernetes" });
+async function writes(context: WorkloadContext): Promise<Readings> {
+  const { server } = context;
+  const cluster = new InteractiveGenerator(context, { call: "kubernetes" });
   /** Writes a second while the cluster grows to so many nodes. */
   const grow = async (nodes: number): Promise<number> => {
     const before = await server.revision();
-    const { growSeconds } = await cluster.ask<{ growSeconds: number }>(`step ${nodes} 0 0`);
+    const { growSeconds } = await cluster.sendCommand<{ growSeconds: number }>(`step ${nodes} 0 0`);
     return ((await server.revision()) - before) / growSeconds;
   };
   // The first dictionaries are made during the first quarter.
@@ -64,8 +64,12 @@ async function writes(arena: Arena): Promise<Readings> {
 
 /** The same first pods, again and again. */
 function lists(limit: number): Measurement {
-  return async (arena) => {
-    const { completed, seconds, serverCpuSeconds } = await arena.load<Listed>({ ...pods, limit, total: 1e5 / limit });
+  return async (context) => {
+    const { completed, seconds, serverCpuSeconds } = await context.load<ListOutput>({
+      ...pods,
+      limit,
+      total: 1e5 / limit,
+    });
     return {
       [`${limit} pods, /s`]: completed / seconds,
       [`CPU of ${limit}, ms`]: (1000 * serverCpuSeconds) / completed,
@@ -74,37 +78,37 @@ function lists(limit: number): Measurement {
 }
 
 /** Each pod once, a namespace at a time. */
-async function allPods(arena: Arena): Promise<Readings> {
+async function allPods(context: WorkloadContext): Promise<Readings> {
   let seconds = 0;
   for (let number = 0; number < namespaces; number++) {
     const prefix = `${pods.prefix}team-${String(number).padStart(2, "0")}/`;
-    seconds += (await arena.load<Listed>({ ...pods, prefix, limit: 0, total: 1 })).seconds;
+    seconds += (await context.load<ListOutput>({ ...pods, prefix, limit: 0, total: 1 })).seconds;
   }
   return { "all pods, ms": 1000 * seconds };
 }
 
-async function disk(arena: Arena): Promise<Readings> {
-  const { server } = arena;
+async function disk(context: WorkloadContext): Promise<Readings> {
+  const { server } = context;
   // All is in the file then, compressed with a dictionary, and nothing else.
   await server.call("Maintenance/Defragment", {});
   const { dbSizeInUse } = await server.call("Maintenance/Status", {});
-  await leaveCache(server);
-  const { seconds } = await arena.load<Listed>({ ...pods, limit: 10_000, total: 1 });
+  await evictFromPageCache(server);
+  const { seconds } = await context.load<ListOutput>({ ...pods, limit: 10_000, total: 1 });
   return { "disk, MB": Number(dbSizeInUse) / 1e6, "from the disk, ms": 1000 * seconds };
 }
 
 /** The first dictionaries are made during the warm-up. */
-async function puts(arena: Arena): Promise<Readings> {
+async function puts(context: WorkloadContext): Promise<Readings> {
   const measureMs = 3000;
-  const { completed, cpuUs, failed } = await arena.requests({
+  const { completed, cpuUs, failed } = await context.requests({
     call: "put-pod",
     connections: 20,
     warmupMs: 1500,
     measureMs,
   });
   if (failed > 0) throw new Error(`${failed} puts failed`);
-  const { dbSizeInUse } = await arena.server.call("Maintenance/Status", {});
-  const disk = Number(dbSizeInUse) / (await arena.server.revision());
+  const { dbSizeInUse } = await context.server.call("Maintenance/Status", {});
+  const disk = Number(dbSizeInUse) / (await context.server.revision());
   return { "puts, /s": (1000 * completed) / measureMs, "CPU of one, µs": cpuUs, "disk of one, bytes": disk };
 }
 
@@ -114,28 +118,29 @@ const measurements = values.puts ? [puts] : [writes, allPods, ...listRounds, all
 const readings: Record<string, [plain: number, compressed: number][]> = {};
 
 /** Who goes second meets what the first has left to do, so that changes from turn to turn. */
-async function compare(plain: Arena, compressed: Arena): Promise<Readings> {
+async function compare(plain: WorkloadContext, compressed: WorkloadContext): Promise<Readings> {
   for (const measure of measurements) {
     const early = plain.seed % 2 === 0 ? await measure(compressed) : null;
     const both = [await measure(plain), early ?? (await measure(compressed))] as const;
-    for (const figure of Object.keys(both[0])) (readings[figure] ??= []).push([both[0][figure]!, both[1][figure]!]);
+    for (const resultName of Object.keys(both[0]))
+      (readings[resultName] ??= []).push([both[0][resultName]!, both[1][resultName]!]);
     process.stderr.write(`${JSON.stringify(both)}\n`);
   }
   return {};
 }
 
-const folder = mkdtempSync(join(values.folder, "etcd-ts-load-"));
+const dir = mkdtempSync(join(values.folder, "etcd-ts-load-"));
 try {
   for (let seed = 1; seed <= Number(values.turns); seed++) {
-    const withServer = async (own: string[], run: Measurement): Promise<Readings> => {
-      const flags = [roomyQuota, ...own];
+    const withServer = async (extraFlags: string[], run: Measurement): Promise<Readings> => {
+      const flags = [largeQuotaFlag, ...extraFlags];
       const server = await Server.start({ name: "ours", command: ourCommand() }, values.folder, { flags });
-      return await Arena.run({ run }, server, { program: values.load, folder, seed, scale: 1, curves: [] });
+      return await WorkloadContext.run({ run }, server, { program: values.load, dir, seed, scale: 1, curves: [] });
     };
     await withServer([], (plain) => withServer(["--backend-compression"], (other) => compare(plain, other)));
   }
 } finally {
-  rmSync(folder, { recursive: true, force: true });
+  rmSync(dir, { recursive: true, force: true });
 }
 const medians = Object.entries(readings).map(([figure, pairs]) => ({
   figure,

@@ -3,16 +3,16 @@
  * rate that both keep up with, since in a closed loop the faster one would hold more in the end.
  */
 import { runLoad } from "./generators.js";
-import { restingMiB, type ResidentMiB } from "./machine.js";
+import { idleResidentMiB, type ResidentMiB } from "./machine.js";
 import type { BenchOptions } from "./options.js";
 import type { Tools } from "./scenarios.js";
 import { Server } from "./server.js";
-import type { Contestant } from "./subject.js";
+import type { Implementation } from "./subject.js";
 
 const putsPerSecond = 8000;
 
 /** One server in one turn. */
-export interface ContentTurn {
+export interface ContentRun {
   /** On an empty folder, until it serves. */
   readonly startMs: number;
   readonly fresh: ResidentMiB;
@@ -26,22 +26,23 @@ export interface ContentTurn {
 
 /** Starts a server, fills it, starts it again. */
 export async function measureContent(
-  contestant: Contestant,
+  implementation: Implementation,
   options: BenchOptions,
   tools: Tools,
-): Promise<ContentTurn> {
-  const server = await Server.start(contestant, options.folder);
+): Promise<ContentRun> {
+  const server = await Server.start(implementation, options.folder);
   try {
-    const memory = (): Promise<ResidentMiB> => restingMiB(server.pid);
+    const memory = (): Promise<ResidentMiB> => idleResidentMiB(server.pid);
     const fresh = await memory();
     const { keys, valueBytes, seed, contentPuts } = options;
     const measureMs = Math.round((1000 * contentPuts) / putsPerSecond);
     const shape = { call: "put", connections: 100, streams: 10, rate: putsPerSecond, warmupMs: 0 } as const;
-    await runLoad(tools.load, server, { ...shape, measureMs, keys, valueBytes, seed, folder: tools.folder });
+    await runLoad(tools.load, server, { ...shape, measureMs, keys, valueBytes, seed, dir: tools.dir });
     const revision = await server.settledRevision();
     const loaded = await memory();
     const restartMs = await server.restart();
-    if ((await server.revision()) !== revision) throw new Error(`${contestant.name}: a restart changed the revision`);
+    if ((await server.revision()) !== revision)
+      throw new Error(`${implementation.name}: a restart changed the revision`);
     const restarted = await memory();
     const { startMs } = server;
     await server.stop();

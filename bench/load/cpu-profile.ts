@@ -21,7 +21,7 @@ interface Profile {
 interface FunctionCost {
   readonly name: string;
   /** "src/raft/log.ts:12", or "" for the engine's own. */
-  readonly place: string;
+  readonly location: string;
   /** Of the thread's busy time, 0 … 1. */
   readonly share: number;
 }
@@ -39,10 +39,10 @@ const threadMarks: readonly { readonly thread: string; readonly file: string }[]
 ];
 
 /** All profiles in a folder; functions by cost, the first `count`. */
-export function readProfiles(folder: string, count: number): ThreadProfile[] {
-  return readdirSync(folder)
+export function readProfiles(dir: string, count: number): ThreadProfile[] {
+  return readdirSync(dir)
     .filter((name) => name.endsWith(".cpuprofile"))
-    .map((name) => readProfile(JSON.parse(readFileSync(join(folder, name), "utf8")) as Profile, count));
+    .map((name) => readProfile(JSON.parse(readFileSync(join(dir, name), "utf8")) as Profile, count));
 }
 
 function readProfile({ nodes, samples, timeDeltas }: Profile, count: number): ThreadProfile {
@@ -64,13 +64,17 @@ function readProfile({ nodes, samples, timeDeltas }: Profile, count: number): Th
   const functions = [...costs.values()]
     .sort((a, b) => b.us - a.us)
     .slice(0, count)
-    .map(({ frame, us }) => ({ name: frame.functionName || "(anonymous)", place: placeOf(frame), share: us / busyUs }));
+    .map(({ frame, us }) => ({
+      name: frame.functionName || "(anonymous)",
+      location: sourceLocationOf(frame),
+      share: us / busyUs,
+    }));
   return { thread: mark?.thread ?? "main", busySeconds: busyUs / 1e6, functions };
 }
 
 const maps = new Map<string, SourceMap | null>();
 
-function placeOf({ url, lineNumber, columnNumber }: CallFrame): string {
+function sourceLocationOf({ url, lineNumber, columnNumber }: CallFrame): string {
   if (!url.startsWith("file://")) return url;
   const path = fileURLToPath(url);
   const entry = mapOf(path)?.findEntry(lineNumber, columnNumber);

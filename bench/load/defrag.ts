@@ -7,14 +7,14 @@
  * Prints one JSON line: per turn and server p50, p99 and maximum without and with it, how long it took, and the sizes.
  */
 import { readStatus } from "../../test/support/index.js";
-import { Disturbance } from "./disturbance.js";
+import { InterferenceBench } from "./disturbance.js";
 import type { Server } from "./server.js";
 
 /** Resolves to the time that it took. */
 async function defragment(server: Server): Promise<number> {
-  const began = performance.now();
+  const startMs = performance.now();
   await server.call("Maintenance/Defragment", {});
-  return performance.now() - began;
+  return performance.now() - startMs;
 }
 
 async function sizes({ port }: Server): Promise<{ total: number; inUse: number }> {
@@ -22,13 +22,13 @@ async function sizes({ port }: Server): Promise<{ total: number; inUse: number }
   return { total: Number(dbSize), inUse: Number(dbSizeInUse) };
 }
 
-const disturbance = new Disturbance();
-await disturbance.run(async (subject) => {
-  const { server } = subject;
-  const revision = await disturbance.fill(subject);
+const bench = new InterferenceBench();
+await bench.run(async (fixture) => {
+  const { server } = fixture;
+  const revision = await bench.fill(fixture);
   await server.call("KV/Compact", { revision: String(revision), physical: true });
   const before = await sizes(server);
-  const undisturbed = await disturbance.puts(subject, 10_000);
-  const [disturbed, defragMs] = await disturbance.putsWhile(subject, () => defragment(server));
+  const undisturbed = await bench.puts(fixture, 10_000);
+  const [disturbed, defragMs] = await bench.putsWhile(fixture, () => defragment(server));
   return { revision, undisturbed, disturbed, defragMs: Math.round(defragMs), before, after: await sizes(server) };
 });

@@ -8,16 +8,16 @@ import { etcdBinaries, ourCommand, packageRoot } from "../../test/support/index.
 import { runLoad, type LoadSettings } from "./generators.js";
 import { Server } from "./server.js";
 import { percentileMs } from "./statistics.js";
-import type { Contestant } from "./subject.js";
+import type { Implementation } from "./subject.js";
 
 /** No disturbance is measured for longer. */
-export const disturbanceMsMax = 120_000;
+export const interferenceMsMax = 120_000;
 /** From the begin of the puts to that of the disturbance: their warm-up, and a little more. */
 const leadMs = 1500;
 
-const roomyQuota = "--quota-backend-bytes=8589934592";
+const largeQuotaFlag = "--quota-backend-bytes=8589934592";
 
-interface Figures {
+interface PutLatency {
   readonly p50Ms: number;
   readonly p99Ms: number;
   readonly maxMs: number;
@@ -25,27 +25,27 @@ interface Figures {
 }
 
 /** One server with what is measured on it. */
-interface Subject {
+interface Fixture {
   readonly server: Server;
-  readonly folder: string;
+  readonly dir: string;
 }
 
 /** Measures puts for as long as a disturbance lasts: they go on while a file is there. Both results. */
-export async function beside<P, D>(
+export async function measureDuring<P, D>(
   whileFile: string,
-  disturb: () => Promise<D>,
+  operation: () => Promise<D>,
   puts: (whileFile: string) => Promise<P>,
 ): Promise<[P, D]> {
   writeFileSync(whileFile, "");
-  const disturbed = async (): Promise<D> => {
+  const runOperation = async (): Promise<D> => {
     await delay(leadMs);
     try {
-      return await disturb();
+      return await operation();
     } finally {
       rmSync(whileFile, { force: true });
     }
   };
-  return await Promise.all([puts(whileFile), disturbed()]);
+  return await Promise.all([puts(whileFile), runOperation()]);
 }
 
 /** Command-line options of all these scenarios, beside their own. */
@@ -61,7 +61,7 @@ const commonOptions = {
 } as const;
 
 /** Of "ours,etcd", or one of them. */
-export async function contestantsOf(servers: string): Promise<Contestant[]> {
+export async function parseImplementations(servers: string): Promise<Implementation[]> {
   const cache = await etcdBinaries();
   return servers.split(",").map((name) => {
     if (name === "ours") return { name, command: ourCommand() };
@@ -70,7 +70,7 @@ export async function contestantsOf(servers: string): Promise<Contestant[]> {
   });
 }
 
-export class Disturbance {
+export class InterferenceBench {
   readonly values: ReturnType<typeof parseArgs<{ options: typeof commonOptions }>>["values"];
 
   constructor(args: string[] = process.argv.slice(2)) {
@@ -78,17 +78,17 @@ export class Disturbance {
   }
 
   /** Puts as fast as they go until the revision is reached; returns it. */
-  async fill({ server, folder }: Subject): Promise<number> {
+  async fill({ server, dir }: Fixture): Promise<number> {
     for (;;) {
       const revision = await server.revision();
       if (revision >= Number(this.values.revisions)) return revision;
-      await runLoad(this.values.load, server, { ...this.#settings(folder, 1000, 0), warmupMs: 0 });
+      await runLoad(this.values.load, server, { ...this.#settings(dir, 1000, 0), warmupMs: 0 });
     }
   }
 
-  async puts({ server, folder }: Subject, measureMs: number, whileFile?: string): Promise<Figures> {
+  async puts({ server, dir }: Fixture, measureMs: number, whileFile?: string): Promise<PutLatency> {
     const settings = {
-      ...this.#settings(folder, measureMs, Number(this.values.rate)),
+      ...this.#settings(dir, measureMs, Number(this.values.rate)),
       ...(whileFile === undefined ? {} : { whileFile }),
     };
     const { latency, foreignCpu, failed } = await runLoad(this.values.load, server, settings);
@@ -98,18 +98,18 @@ export class Disturbance {
   }
 
   /** The same while `disturb` lasts, and what came of that. */
-  async putsWhile<T>(subject: Subject, disturb: () => Promise<T>): Promise<[Figures, T]> {
-    return await beside(join(subject.folder, "disturbed"), disturb, (whileFile) =>
-      this.puts(subject, disturbanceMsMax, whileFile),
+  async putsWhile<T>(fixture: Fixture, operation: () => Promise<T>): Promise<[PutLatency, T]> {
+    return await measureDuring(join(fixture.dir, "disturbed"), operation, (whileFile) =>
+      this.puts(fixture, interferenceMsMax, whileFile),
     );
   }
 
   /** Runs a scenario on each server in turn, and prints one JSON line with all results. */
-  async run(scenario: (subject: Subject) => Promise<object>): Promise<void> {
+  async run(scenario: (fixture: Fixture) => Promise<object>): Promise<void> {
     const results: object[] = [];
     for (let n = 0; n < Number(this.values.turns); n++) {
-      for (const contestant of await contestantsOf(this.values.servers)) {
-        const result = { server: contestant.name, ...(await this.#turn(contestant, scenario)) };
+      for (const implementation of await parseImplementations(this.values.servers)) {
+        const result = { server: implementation.name, ...(await this.#runOnce(implementation, scenario)) };
         process.stderr.write(`${JSON.stringify(result)}\n`);
         results.push(result);
       }
@@ -117,18 +117,18 @@ export class Disturbance {
     process.stdout.write(`${JSON.stringify({ ...this.values, results })}\n`);
   }
 
-  async #turn(contestant: Contestant, scenario: (subject: Subject) => Promise<object>): Promise<object> {
-    const folder = mkdtempSync(join(this.values.folder, "etcd-ts-load-"));
-    const server = await Server.start(contestant, this.values.folder, { flags: [roomyQuota] });
+  async #runOnce(implementation: Implementation, scenario: (fixture: Fixture) => Promise<object>): Promise<object> {
+    const dir = mkdtempSync(join(this.values.folder, "etcd-ts-load-"));
+    const server = await Server.start(implementation, this.values.folder, { flags: [largeQuotaFlag] });
     try {
-      return await scenario({ server, folder });
+      return await scenario({ server, dir });
     } finally {
       await server.stop();
-      rmSync(folder, { recursive: true, force: true });
+      rmSync(dir, { recursive: true, force: true });
     }
   }
 
-  #settings(folder: string, measureMs: number, rate: number): LoadSettings {
+  #settings(dir: string, measureMs: number, rate: number): LoadSettings {
     const { keys, bytes } = this.values;
     return {
       call: "put",
@@ -140,7 +140,7 @@ export class Disturbance {
       keys: Number(keys),
       valueBytes: Number(bytes),
       seed: 1,
-      folder,
+      dir,
     };
   }
 }

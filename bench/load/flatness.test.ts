@@ -4,9 +4,9 @@ import { flatness, type SoakReading } from "./flatness.js";
 
 const flat: SoakReading = { memory: 100, files: 45, disk: 500, p50: 1, p99: 5 };
 
-function growing(change: (minute: number) => Partial<SoakReading>, young = flat): string[] {
+function growing(change: (minute: number) => Partial<SoakReading>, fresh = flat): string[] {
   const readings = Array.from({ length: 60 }, (_, minute) => ({ ...flat, ...change(minute) }));
-  return flatness(readings, [young]).flatMap(({ goal, met }) => (met ? [] : [goal.split(":")[0]!]));
+  return flatness(readings, [fresh]).flatMap(({ goal, met }) => (met ? [] : [goal.split(":")[0]!]));
 }
 
 test("tolerates a warm-up and one slow minute, but detects a slow leak", () => {

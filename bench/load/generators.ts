@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { type Histogram } from "hdr-histogram-js";
 import { encodeMessage, frame } from "../../test/support/index.js";
 import { busySeconds, processCpuSeconds } from "./machine.js";
-import { output, packageBin } from "./programs.js";
+import { runForOutput, packageBin } from "./programs.js";
 import { newHistogram, recordFile, recordMs } from "./statistics.js";
 import { rangeKey, type Target } from "./subject.js";
 
@@ -30,7 +30,7 @@ export interface LoadResult {
   /** Of all servers' processes, utime + stime, a completed request. */
   readonly cpuUs: number;
   /** Of the generator, a completed request. */
-  readonly ownCpuUs: number;
+  readonly generatorCpuUs: number;
   /** CPU share of the machine that neither server nor generator used, 0 … 1. */
   readonly foreignCpu: number;
   readonly threads: readonly ThreadCpu[];
@@ -55,7 +55,7 @@ export interface LoadSettings {
   readonly valueBytes: number;
   readonly seed: number;
   /** For files of this run. */
-  readonly folder: string;
+  readonly dir: string;
   /** The measured time ends when this file is gone, and after `measureMs` at the latest. */
   readonly whileFile?: string;
   /** Gets when each success was due and when it was answered; see native/loadgen. */
@@ -77,8 +77,8 @@ const graceMs = 25_000;
 
 /** Runs our generator. */
 export async function runLoad(program: string, target: Target, settings: LoadSettings): Promise<LoadResult> {
-  const { call, connections, streams, rate, keys, seed, warmupMs, measureMs, folder } = settings;
-  const latencies = join(folder, `latencies-${call}`);
+  const { call, connections, streams, rate, keys, seed, warmupMs, measureMs, dir } = settings;
+  const latencies = join(dir, `latencies-${call}`);
   const args = { address: target.address, pid: target.pids.join(), call, connections, streams, rate, keys, seed };
   const more = { "warmup-ms": warmupMs, "measure-ms": measureMs, "value-bytes": settings.valueBytes, latencies };
   const { prefix, token, whileFile, timelineFile } = settings;
@@ -86,23 +86,23 @@ export async function runLoad(program: string, target: Target, settings: LoadSet
   const list = Object.entries({ ...args, ...more, ...given })
     .filter(([, value]) => value !== undefined)
     .map(([name, value]) => `${name}=${value}`);
-  const idle = new IdleCheck(target);
-  const printed = JSON.parse(await output(program, list, warmupMs + measureMs + graceMs)) as LoadOutput;
+  const meter = new ForeignCpuMeter(target);
+  const printed = JSON.parse(await runForOutput(program, list, warmupMs + measureMs + graceMs)) as LoadOutput;
   const ownShare = (warmupMs / 1000 + printed.seconds) / printed.seconds;
-  const foreignCpu = idle.foreignShare(printed.ownCpuSeconds * ownShare);
+  const foreignCpu = meter.foreignCores(printed.ownCpuSeconds * ownShare);
   const histogram = newHistogram();
   recordFile(histogram, latencies);
   rmSync(latencies);
   const failed = Object.values(printed.failed).reduce((sum, count) => sum + count, 0);
-  const open = failed + printed.unfinished;
+  const unconfirmed = failed + printed.unfinished;
   return {
     requestsPerSecond: printed.completed / printed.seconds,
     completed: printed.completed,
     succeededMin: printed.succeededTotal,
-    succeededMax: printed.succeededTotal + open,
-    failed: open,
+    succeededMax: printed.succeededTotal + unconfirmed,
+    failed: unconfirmed,
     cpuUs: (printed.serverCpuSeconds * 1e6) / printed.completed,
-    ownCpuUs: (printed.ownCpuSeconds * 1e6) / printed.completed,
+    generatorCpuUs: (printed.ownCpuSeconds * 1e6) / printed.completed,
     foreignCpu,
     threads: printed.threads,
     latency: histogram,
@@ -111,8 +111,8 @@ export async function runLoad(program: string, target: Target, settings: LoadSet
 
 /** Runs h2load: one key, since it has one body; it tells successes by the HTTP status alone. */
 export async function runH2load(target: Target, settings: LoadSettings): Promise<LoadResult> {
-  const log = join(settings.folder, "h2load.log");
-  const body = join(settings.folder, "h2load.body");
+  const log = join(settings.dir, "h2load.log");
+  const body = join(settings.dir, "h2load.body");
   const request = { key: base64(rangeKey), value: Buffer.alloc(settings.valueBytes, 97).toString("base64") };
   writeFileSync(body, frame(encodeMessage("etcdserverpb.PutRequest", request)));
   const seconds = Math.max(1, Math.round(settings.measureMs / 1000));
@@ -121,7 +121,7 @@ export async function runH2load(target: Target, settings: LoadSettings): Promise
   rmSync(log, { force: true });
   const url = `http://${target.address}/etcdserverpb.KV/Put`;
   const before = cpuSecondsOf(target);
-  const text = await output("h2load", [...shape, ...headers, `--log-file=${log}`, url], seconds * 1000 + graceMs);
+  const text = await runForOutput("h2load", [...shape, ...headers, `--log-file=${log}`, url], seconds * 1000 + graceMs);
   const cpu = cpuSecondsOf(target) - before;
   const counts = /requests: \d+ total, (\d+) started, \d+ done, (\d+) succeeded, (\d+) failed/.exec(text);
   if (counts === null) throw new Error(`unexpected h2load output:\n${text}`);
@@ -133,7 +133,7 @@ export async function runH2load(target: Target, settings: LoadSettings): Promise
     succeededMax: started,
     failed,
     cpuUs: (cpu * 1e6) / completed,
-    ownCpuUs: Number.NaN,
+    generatorCpuUs: Number.NaN,
     foreignCpu: Number.NaN,
     threads: [],
     latency: h2loadLatency(log),
@@ -162,16 +162,16 @@ interface AutocannonOutput {
 /** Ranges through the JSON gateway. */
 export async function runAutocannon(target: Target, settings: LoadSettings): Promise<LoadResult> {
   const program = packageBin("autocannon");
-  const shot = async (seconds: number): Promise<AutocannonOutput> => {
+  const runFor = async (seconds: number): Promise<AutocannonOutput> => {
     const body = `{"key":"${base64(rangeKey)}"}`;
     const shape = ["--json", "-n", "-c", `${settings.connections}`, "-d", `${seconds}`, "-m", "POST", "-b", body];
     const url = `http://${target.address}/v3/kv/range`;
     const args = [...shape, "-H", "content-type=application/json", url];
-    return JSON.parse(await output(program, args, seconds * 1000 + graceMs)) as AutocannonOutput;
+    return JSON.parse(await runForOutput(program, args, seconds * 1000 + graceMs)) as AutocannonOutput;
   };
-  await shot(1);
+  await runFor(1);
   const before = cpuSecondsOf(target);
-  const printed = await shot(Math.max(1, Math.round(settings.measureMs / 1000)));
+  const printed = await runFor(Math.max(1, Math.round(settings.measureMs / 1000)));
   const cpu = cpuSecondsOf(target) - before;
   const completed = printed["2xx"];
   const { average, p50, p99 } = printed.latency;
@@ -182,7 +182,7 @@ export async function runAutocannon(target: Target, settings: LoadSettings): Pro
     succeededMax: 0,
     failed: printed.non2xx + printed.errors,
     cpuUs: (cpu * 1e6) / completed,
-    ownCpuUs: Number.NaN,
+    generatorCpuUs: Number.NaN,
     foreignCpu: Number.NaN,
     threads: [],
     latency: null,
@@ -199,11 +199,11 @@ function cpuSecondsOf({ pids }: Pick<Target, "pids">): number {
 }
 
 /** What else ran on the machine: a measurement beside other work is worth little. */
-export class IdleCheck {
+export class ForeignCpuMeter {
   readonly #target: Pick<Target, "pids">;
   readonly #busy = busySeconds();
   readonly #targetCpu: number;
-  readonly #beginMs = performance.now();
+  readonly #startMs = performance.now();
   readonly #cpu = processCpuSeconds("self");
 
   constructor(target: Pick<Target, "pids">) {
@@ -212,11 +212,11 @@ export class IdleCheck {
   }
 
   /** In cores. `generatorCpuSeconds`: of a generator that is not among the target's processes. */
-  foreignShare(generatorCpuSeconds = 0): number {
+  foreignCores(generatorCpuSeconds = 0): number {
     const target = cpuSecondsOf(this.#target) - this.#targetCpu;
     const bench = processCpuSeconds("self") - this.#cpu;
     const foreign = busySeconds() - this.#busy - target - bench - generatorCpuSeconds;
-    const seconds = (performance.now() - this.#beginMs) / 1000;
+    const seconds = (performance.now() - this.#startMs) / 1000;
     return Math.max(0, foreign / seconds);
   }
 }

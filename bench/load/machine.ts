@@ -18,26 +18,26 @@ export interface Machine {
 const ticksPerSecond = 100;
 const tmpfsMagic = 0x0102_1994;
 
-export function describeMachine(folder: string): Machine {
+export function describeMachine(dir: string): Machine {
   return {
     cpu: cpus()[0]?.model.trim() ?? "unknown",
     cores: cpus().length,
     memoryGiB: Math.round(totalmem() / 2 ** 30),
     kernel: release(),
     node: process.version,
-    fileSystem: fileSystemOf(folder),
+    fileSystem: fileSystemOf(dir),
     loadAverage: loadavg()[0] ?? 0,
   };
 }
 
 /** Figures of tmpfs say nothing of a disk. */
-export function isMemoryFileSystem(folder: string): boolean {
-  return statfsSync(folder).type === tmpfsMagic;
+export function isMemoryFileSystem(dir: string): boolean {
+  return statfsSync(dir).type === tmpfsMagic;
 }
 
-function fileSystemOf(folder: string): string {
+function fileSystemOf(dir: string): string {
   try {
-    const text = execFileSync("df", ["--output=source,fstype", folder], { encoding: "utf8" });
+    const text = execFileSync("df", ["--output=source,fstype", dir], { encoding: "utf8" });
     return text.trim().split("\n").at(-1)!.split(/\s+/).join(" ");
   } catch {
     return "unknown";
@@ -71,10 +71,10 @@ export function residentMiB(pid: number): ResidentMiB {
 }
 
 /** After a start or the last put: commits are done, and what a server gives back once it is idle is given back. */
-const restMs = 5000;
+const idleWaitMs = 5000;
 
 /** The same once the process has rested. */
-export async function restingMiB(pid: number): Promise<ResidentMiB> {
-  await delay(restMs);
+export async function idleResidentMiB(pid: number): Promise<ResidentMiB> {
+  await delay(idleWaitMs);
   return residentMiB(pid);
 }

@@ -2,14 +2,14 @@
 import { compare } from "./compare.js";
 import { readOptions, usage } from "./options.js";
 import { writeKubernetes, writePage } from "./page.js";
-import { loadRunning } from "./running/index.js";
+import { benchRunningCluster } from "./running/index.js";
 import { tune } from "./tune.js";
 
 /** Whether all went as asked. */
 async function main(args: readonly string[]): Promise<boolean> {
   const options = readOptions(args);
   if (options === undefined) console.log(usage);
-  else if (options.endpoints.length > 0) return await loadRunning(options);
+  else if (options.endpoints.length > 0) return await benchRunningCluster(options);
   else if (options.page && options.kubernetes) await writeKubernetes(options);
   else if (options.page) return await writePage(options);
   else if (options.tune) await tune(options);

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { between, Metrics, quantile, shareWithin } from "./metrics.js";
+import { histogramDelta, Metrics, quantile, shareWithin } from "./metrics.js";
 
 const text = (fast: number, all: number): string => `# HELP t Time.
 # TYPE t histogram
@@ -33,7 +33,7 @@ test("sums a histogram over its labels and matches metric names exactly", () => 
 });
 
 test("interpolates quantiles within buckets as Prometheus does", () => {
-  const during = between(new Metrics(text(3, 4)).histogram("t"), new Metrics(text(7, 12)).histogram("t"));
+  const during = histogramDelta(new Metrics(text(3, 4)).histogram("t"), new Metrics(text(7, 12)).histogram("t"));
   assert.equal(during.count, 8);
   assert.equal(shareWithin(during, 0.001), 0.5);
   assert.equal(quantile(during, 0.25), 0.0005);

@@ -17,9 +17,9 @@ export class Metrics {
 
   /** `origin` is scheme, host and port. */
   static async read(origin: string): Promise<Metrics> {
-    const answer = await fetch(`${origin}/metrics`, { signal: AbortSignal.timeout(answerMs) });
-    if (!answer.ok) throw new Error(`${origin}/metrics: ${answer.status} ${answer.statusText}`);
-    return new Metrics(await answer.text());
+    const response = await fetch(`${origin}/metrics`, { signal: AbortSignal.timeout(scrapeTimeoutMs) });
+    if (!response.ok) throw new Error(`${origin}/metrics: ${response.status} ${response.statusText}`);
+    return new Metrics(await response.text());
   }
 
   /** The sum over all labels; NaN when there is no such series. */
@@ -42,13 +42,13 @@ export class Metrics {
   }
 }
 
-const answerMs = 10_000;
+const scrapeTimeoutMs = 10_000;
 
 const nameOf = (line: string): string => /^[^{ ]+/.exec(line)![0];
 const valueOf = (line: string): number => Number(line.slice(line.lastIndexOf(" ") + 1));
 
 /** What was observed between two readings. */
-export function between(before: Histogram, after: Histogram): Histogram {
+export function histogramDelta(before: Histogram, after: Histogram): Histogram {
   const at = (bound: number): number => before.buckets.find(([each]) => each === bound)?.[1] ?? 0;
   return {
     count: after.count - before.count,

@@ -12,12 +12,12 @@ test("parses endpoints, members and the grid", () => {
 });
 
 test("rejects invalid options with an error that names them", () => {
-  const refused = (message: RegExp, ...args: string[]): void => assert.throws(() => readOptions(args), message);
-  refused(/--members: 0 is not/, "--members", "0");
-  refused(/--members: 2.5 is not a whole number/, "--members", "2.5");
-  refused(/--heartbeats: x is not/, "--tune", "--heartbeats", "10,x");
-  refused(/--endpoints must not be empty/, "--endpoints", "");
-  refused(/--endpoints and --members/, "--endpoints", "a:1", "--members", "3");
-  refused(/--kubernetes and --only/, "--kubernetes", "--only", "wal");
-  refused(/nosuch/, "--nosuch");
+  const assertRejected = (message: RegExp, ...args: string[]): void => assert.throws(() => readOptions(args), message);
+  assertRejected(/--members: 0 is not/, "--members", "0");
+  assertRejected(/--members: 2.5 is not a whole number/, "--members", "2.5");
+  assertRejected(/--heartbeats: x is not/, "--tune", "--heartbeats", "10,x");
+  assertRejected(/--endpoints must not be empty/, "--endpoints", "");
+  assertRejected(/--endpoints and --members/, "--endpoints", "a:1", "--members", "3");
+  assertRejected(/--kubernetes and --only/, "--kubernetes", "--only", "wal");
+  assertRejected(/nosuch/, "--nosuch");
 });

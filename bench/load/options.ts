@@ -109,7 +109,7 @@ export function readOptions(args: readonly string[]): BenchOptions | undefined {
   const base = values.quick === true ? quick : defaults;
   const seconds = numberOf("seconds", values.seconds, base.seconds);
   return {
-    members: wholeOf("members", values.members, 1),
+    members: integerOf("members", values.members, 1),
     endpoints: values.endpoints?.split(",") ?? [],
     yes: values.yes === true,
     page: values.page === true,
@@ -134,8 +134,8 @@ export function readOptions(args: readonly string[]): BenchOptions | undefined {
   };
 }
 
-function wholeOf(name: string, text: string | undefined, otherwise: number): number {
-  const value = numberOf(name, text, otherwise);
+function integerOf(name: string, text: string | undefined, defaultValue: number): number {
+  const value = numberOf(name, text, defaultValue);
   if (!Number.isInteger(value)) throw new Error(`--${name}: ${text} is not a whole number`);
   return value;
 }
@@ -144,8 +144,8 @@ function numbersOf(name: string, text: string): number[] {
   return text.split(",").map((each) => numberOf(name, each, Number.NaN));
 }
 
-function numberOf(name: string, text: string | undefined, otherwise: number): number {
-  const value = text === undefined ? otherwise : Number(text);
+function numberOf(name: string, text: string | undefined, defaultValue: number): number {
+  const value = text === undefined ? defaultValue : Number(text);
   if (!Number.isFinite(value) || value <= 0) throw new Error(`--${name}: ${text ?? ""} is not a positive number`);
   return value;
 }

@@ -5,9 +5,9 @@
 import { copyFileSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { etcdVersion, packageRoot } from "../../test/support/index.js";
-import { compare, resultsFolder, type Report } from "./compare.js";
+import { compare, resultsDir, type Report } from "./compare.js";
 import type { BenchOptions } from "./options.js";
-import { markdown, verdictRows } from "./report.js";
+import { markdown, goalRows } from "./report.js";
 
 interface Part {
   readonly title: string;
@@ -42,17 +42,17 @@ const path = join(docs, "benchmarks.md");
 const endMark = "<!-- end of figures -->";
 
 /** The text with everything replaced between the marks of that command's figures; throws when they are not there. */
-export function withFigures(text: string, figures: string, command = "npm run bench -- --page"): string {
+export function replaceResults(text: string, results: string, command = "npm run bench -- --page"): string {
   const mark = `<!-- figures: ${command} -->`;
   const begin = text.indexOf(mark);
   const end = text.indexOf(endMark, begin);
   if (begin < 0 || end < begin) throw new Error(`${path} has no markers for the results`);
-  return `${text.slice(0, begin + mark.length)}\n\n${figures}\n\n${text.slice(end)}`;
+  return `${text.slice(0, begin + mark.length)}\n\n${results}\n\n${text.slice(end)}`;
 }
 
-function headOf(reports: readonly Report[], options: BenchOptions): string {
+function introductionOf(reports: readonly Report[], options: BenchOptions): string {
   const { machine } = reports[0]!;
-  const disturbed = reports.find((report) => report.disturbed !== null)?.disturbed ?? null;
+  const noiseWarning = reports.find((report) => report.noiseWarning !== null)?.noiseWarning ?? null;
   const { cpu, cores, memoryGiB, kernel, node, fileSystem } = machine;
   const day = new Date().toISOString().slice(0, 10);
   const machineText =
@@ -61,16 +61,16 @@ function headOf(reports: readonly Report[], options: BenchOptions): string {
   if (options.kubernetes) return `${machineText}.`;
   return (
     `${machineText}; one run of ${options.measureMs / 1000} s per scenario, ` +
-    `values of ${options.valueBytes} bytes.${disturbed === null ? "" : ` The machine was busy: ${disturbed}.`}`
+    `values of ${options.valueBytes} bytes.${noiseWarning === null ? "" : ` The machine was busy: ${noiseWarning}.`}`
   );
 }
 
 /** Measures what a kube-apiserver's calls take, and writes that and its picture. */
 export async function writeKubernetes(options: BenchOptions): Promise<void> {
   const report = await compare(options);
-  const figures = [headOf([report], options), ...report.tables.map(markdown)].join("\n\n");
-  writeFileSync(path, withFigures(readFileSync(path, "utf8"), figures, "npm run bench -- --kubernetes --page"));
-  copyFileSync(join(resultsFolder, "kubernetes.svg"), join(docs, "kubernetes-load.svg"));
+  const results = [introductionOf([report], options), ...report.tables.map(markdown)].join("\n\n");
+  writeFileSync(path, replaceResults(readFileSync(path, "utf8"), results, "npm run bench -- --kubernetes --page"));
+  copyFileSync(join(resultsDir, "kubernetes.svg"), join(docs, "kubernetes-load.svg"));
 }
 
 /** Writes what there is after each part, so that a run that is ended early has not been for nothing; false: one failed. */
@@ -87,9 +87,9 @@ export async function writePage(given: BenchOptions): Promise<boolean> {
       console.error(`bench: ${title}:`, error);
       continue;
     }
-    const goals = verdictRows(reports.flatMap((report) => report.goals));
-    const figures = [headOf(reports, options), ...written, "### Goals", markdown(goals)].join("\n\n");
-    writeFileSync(path, withFigures(readFileSync(path, "utf8"), figures));
+    const goals = goalRows(reports.flatMap((report) => report.goals));
+    const results = [introductionOf(reports, options), ...written, "### Goals", markdown(goals)].join("\n\n");
+    writeFileSync(path, replaceResults(readFileSync(path, "utf8"), results));
   }
   console.error(`bench: wrote ${path}`);
   return reports.length === parts.length;

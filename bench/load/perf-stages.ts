@@ -39,7 +39,7 @@ const nativeRules: readonly Rule[] = [
 const engineRules: readonly Rule[] = [rule("garbage collection", /Heap::CollectGarbage|Scavenger|MarkCompact/), waking];
 
 /** By the source file of the innermost JavaScript frame: natives count for who calls them. */
-const folderRules: readonly Rule[] = [
+const sourceFileRules: readonly Rule[] = [
   rule("dispatch and validate calls", /src\/api\/|src\/proto\//),
   rule("edge: drain", /src\/platform\/native\/(edge|call-batch)/),
   rule("replies: encode and send", /src\/platform\/native\/reply-batch|src\/apply\/response/),
@@ -61,13 +61,13 @@ export async function readStages(perfData: string): Promise<ThreadStages[]> {
   const child = spawn("perf", ["script", "-i", perfData, "-F", "tid,ip,sym,dso"], {
     stdio: ["ignore", "pipe", "pipe"],
   });
-  let said = "";
-  child.stderr.on("data", (chunk: Buffer) => (said += chunk.toString()));
-  const ended = new Promise<number | null>((resolve) => child.once("close", resolve));
+  let stderr = "";
+  child.stderr.on("data", (chunk: Buffer) => (stderr += chunk.toString()));
+  const exited = new Promise<number | null>((resolve) => child.once("close", resolve));
   const threads = new Map<number, { samples: number; stages: Map<string, number> }>();
   let id = 0;
   let frames: string[] = [];
-  const note = (): void => {
+  const countSample = (): void => {
     if (frames.length === 0) return;
     const thread = threads.get(id) ?? { samples: 0, stages: new Map<string, number>() };
     threads.set(id, thread);
@@ -79,12 +79,12 @@ export async function readStages(perfData: string): Promise<ThreadStages[]> {
   for await (const line of createInterface({ input: child.stdout })) {
     const frame = scriptFrame.exec(line);
     if (frame !== null) frames.push(frame[1]!);
-    else if (line.trim() === "") note();
+    else if (line.trim() === "") countSample();
     else id = Number(/\d+/.exec(line)?.[0] ?? 0);
   }
-  note();
-  const code = await ended;
-  if (code !== 0 || threads.size === 0) throw new Error(`perf script exited with code ${code}: ${said}`);
+  countSample();
+  const code = await exited;
+  if (code !== 0 || threads.size === 0) throw new Error(`perf script exited with code ${code}: ${stderr}`);
   return [...threads].map(([thread, { samples, stages }]) => ({ id: thread, samples, stages }));
 }
 
@@ -94,7 +94,7 @@ function stageOf(frames: readonly string[]): string {
   if (!isJs) return firstMatch(frames, nativeRules) ?? "other";
   const engine = firstMatch(frames, engineRules);
   if (engine !== undefined) return engine;
-  return firstMatch(frames, folderRules) ?? sleeping;
+  return firstMatch(frames, sourceFileRules) ?? sleeping;
 }
 
 function firstMatch(frames: readonly string[], rules: readonly Rule[]): string | undefined {

@@ -20,35 +20,35 @@ const stepsPerDecade = 24;
 /** What one server or cluster did. */
 export interface Curve {
   /** Seconds and puts a second, nodes and the p99 of writes in ms, or minutes and what the title says. */
-  readonly picture: "failover" | "kubernetes" | "hour";
+  readonly plot: "failover" | "kubernetes" | "hour";
   /** Curves of one title share a panel. */
   readonly title: string;
-  readonly side: "ours" | "etcd";
+  readonly serverKind: "ours" | "etcd";
   readonly points: readonly (readonly [x: number, y: number])[];
 }
 
-const panels: Readonly<Record<Curve["picture"], (curves: readonly Curve[]) => string>> = {
-  failover: drawTimes,
-  kubernetes: drawSizes,
-  hour: drawMinutes,
+const panels: Readonly<Record<Curve["plot"], (curves: readonly Curve[]) => string>> = {
+  failover: drawFailoverPanel,
+  kubernetes: drawKubernetesPanel,
+  hour: drawSoakPanel,
 };
 
 /** A panel a scenario: latency over the share of slower requests. */
 export function drawLatencies(panels: readonly Panel[], caption: string): string {
-  return picture(panels.map(drawPanel), caption);
+  return svgDocument(panels.map(drawPanel), caption);
 }
 
 /** All pictures that there are curves of, by name, each with a panel a title; of each server the first curve. */
 export function drawCurves(curves: readonly Curve[], caption: string): Map<string, string> {
   const drawn = new Map<string, string>();
-  for (const name of new Set(curves.map((curve) => curve.picture))) {
-    const mine = curves.filter((curve) => curve.picture === name);
-    const titles = [...new Set(mine.map(({ title }) => title))];
+  for (const name of new Set(curves.map((curve) => curve.plot))) {
+    const plotCurves = curves.filter((curve) => curve.plot === name);
+    const titles = [...new Set(plotCurves.map(({ title }) => title))];
     const drawPanel = panels[name];
     drawn.set(
       name,
-      picture(
-        titles.map((title) => drawPanel(mine.filter((each) => each.title === title))),
+      svgDocument(
+        titles.map((title) => drawPanel(plotCurves.filter((each) => each.title === title))),
         caption,
       ),
     );
@@ -56,12 +56,12 @@ export function drawCurves(curves: readonly Curve[], caption: string): Map<strin
   return drawn;
 }
 
-function picture(drawn: readonly string[], caption: string): string {
+function svgDocument(drawn: readonly string[], caption: string): string {
   const rows = Math.ceil(drawn.length / columns);
   const width = panelWidth * Math.min(columns, drawn.length);
   const height = panelHeight * rows + 24;
-  const place = (i: number): string => `${(i % columns) * panelWidth},${Math.floor(i / columns) * panelHeight}`;
-  const body = drawn.map((panel, i) => `<g transform="translate(${place(i)})">${panel}</g>`);
+  const offset = (i: number): string => `${(i % columns) * panelWidth},${Math.floor(i / columns) * panelHeight}`;
+  const body = drawn.map((panel, i) => `<g transform="translate(${offset(i)})">${panel}</g>`);
   return (
     `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${width} ${height}" font-family="sans-serif" font-size="12">\n` +
     `<rect width="${width}" height="${height}" fill="#fff"/>\n${body.join("\n")}\n` +
@@ -71,7 +71,7 @@ function picture(drawn: readonly string[], caption: string): string {
 
 const inner = { width: panelWidth - margin.left - margin.right, height: panelHeight - margin.top - margin.bottom };
 
-function drawTimes(curves: readonly Curve[]): string {
+function drawFailoverPanel(curves: readonly Curve[]): string {
   const points = curves.flatMap((curve) => curve.points);
   const from = Math.floor(Math.min(...points.map(([seconds]) => seconds)));
   const to = Math.ceil(Math.max(...points.map(([seconds]) => seconds)));
@@ -86,7 +86,7 @@ function drawTimes(curves: readonly Curve[]): string {
 }
 
 /** From zero on, so that what grows is seen as much as it grows. */
-function drawMinutes(curves: readonly Curve[]): string {
+function drawSoakPanel(curves: readonly Curve[]): string {
   const points = curves.flatMap((curve) => curve.points);
   const to = Math.max(...points.map(([minute]) => minute));
   const highest = Math.max(...points.map(([, value]) => value));
@@ -104,16 +104,16 @@ function drawMinutes(curves: readonly Curve[]): string {
 /** Of each server, in places that the two axes give. */
 function lines(curves: readonly Curve[], x: (value: number) => number, y: (value: number) => number): string {
   const line = (name: keyof typeof colors): string => {
-    const of = curves.find(({ side }) => side === name)?.points ?? [];
-    if (of.length === 0) return "";
-    const places = of.map((point) => `${x(point[0]).toFixed(1)},${y(point[1]).toFixed(1)}`);
-    return `<polyline fill="none" stroke="${colors[name]}" stroke-width="2" points="${places.join(" ")}"/>`;
+    const points = curves.find(({ serverKind }) => serverKind === name)?.points ?? [];
+    if (points.length === 0) return "";
+    const coordinates = points.map((point) => `${x(point[0]).toFixed(1)},${y(point[1]).toFixed(1)}`);
+    return `<polyline fill="none" stroke="${colors[name]}" stroke-width="2" points="${coordinates.join(" ")}"/>`;
   };
   return `${line("etcd")}${line("ours")}`;
 }
 
 /** Both axes are logarithms. */
-function drawSizes(curves: readonly Curve[]): string {
+function drawKubernetesPanel(curves: readonly Curve[]): string {
   const points = curves.flatMap((curve) => curve.points);
   // A short run may have timed nothing.
   const height = (ms: number): number => Math.log10(Math.max(0.1, ms));
@@ -123,9 +123,9 @@ function drawSizes(curves: readonly Curve[]): string {
   const [low, high] = [Math.floor(Math.min(...heights)), Math.floor(Math.max(...heights)) + 1];
   const x = (size: number): number => ((Math.log10(size) - from) / (to - from || 1)) * inner.width;
   const y = (ms: number): number => inner.height * (1 - (height(ms) - low) / (high - low));
-  const labelled = sizes.filter((_, i) => (sizes.length - 1 - i) % 3 === 0);
+  const labeled = sizes.filter((_, i) => (sizes.length - 1 - i) % 3 === 0);
   const grid = [
-    ...labelled.map((size) => verticalLine(x(size), inner.height, size.toLocaleString("en-US"))),
+    ...labeled.map((size) => verticalLine(x(size), inner.height, size.toLocaleString("en-US"))),
     ...Array.from({ length: high - low + 1 }, (_, i) =>
       horizontalLine(y(10 ** (low + i)), inner.width, powerOfMs(low + i)),
     ),

@@ -44,16 +44,16 @@ const entry = fileURLToPath(new URL("../../src/bin/etcd.js", import.meta.url));
 const warmupMs = 1500;
 const perfHertz = 1999;
 /** Load before the first one, after which V8 has compiled what is hot: at 1 × 1 that would take long. */
-const heat = { connections: 100, streams: 10, rate: 0, warmupMs: 0, measureMs: 2000 };
+const jitWarmup = { connections: 100, streams: 10, rate: 0, warmupMs: 0, measureMs: 2000 };
 /** Threads and stages below this are added up. */
-const smallUs = 0.01;
+const shownUsMin = 0.01;
 
 async function main(): Promise<void> {
   if (values.help === true) return console.log(usage);
   const [load] = buildExamples(["load"]) as [string];
-  const folder = mkdtempSync(join(tmpdir(), "etcd-ts-profile-"));
-  const { cpu, cores, kernel, node, fileSystem } = describeMachine(folder);
-  const settings = loadSettings(folder);
+  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-profile-"));
+  const { cpu, cores, kernel, node, fileSystem } = describeMachine(dir);
+  const settings = loadSettings(dir);
   const { call, connections, streams, rate, valueBytes } = settings;
   console.log(`${cpu}, ${cores} cores, Linux ${kernel}, Node ${node}, ${fileSystem}`);
   const shape = rate > 0 ? `${rate}/s offered` : `closed loop`;
@@ -62,11 +62,11 @@ async function main(): Promise<void> {
     await profileThreads(load, settings);
     await profileFunctions(load, settings);
   } finally {
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(dir, { recursive: true, force: true });
   }
 }
 
-function loadSettings(folder: string): LoadSettings {
+function loadSettings(dir: string): LoadSettings {
   const { call } = values;
   if (call !== "put" && call !== "range" && call !== "serializable") throw new Error(`--call ${call}\n${usage}`);
   return {
@@ -79,15 +79,15 @@ function loadSettings(folder: string): LoadSettings {
     keys: 500_000,
     valueBytes: Number(values.value),
     seed: 1,
-    folder,
+    dir,
   };
 }
 
 async function startServer(load: string, nodeFlags: readonly string[], settings: LoadSettings): Promise<Server> {
   const command = [process.execPath, ...nodeFlags, entry];
-  const server = await Server.start({ name: "ours", command }, settings.folder);
+  const server = await Server.start({ name: "ours", command }, settings.dir);
   await server.put(rangeKey, new Uint8Array(settings.valueBytes).fill(97));
-  await runLoad(load, server, { ...settings, ...heat });
+  await runLoad(load, server, { ...settings, ...jitWarmup });
   return server;
 }
 
@@ -128,23 +128,23 @@ function printThreads(result: LoadResult, pid: number): void {
     const title = threadTitle(thread, pid);
     sums.set(title, (sums.get(title) ?? 0) + thread.cpuNs / 1000 / result.completed);
   }
-  const rows = [...sums].sort((a, b) => b[1] - a[1]).filter(([, us]) => us >= smallUs);
+  const rows = [...sums].sort((a, b) => b[1] - a[1]).filter(([, us]) => us >= shownUsMin);
   console.log(`${result.requestsPerSecond.toFixed(0)} req/s, ${result.cpuUs.toFixed(2)} µs CPU per request`);
   console.log(`${table([["thread", "CPU µs"], ...rows.map(([name, us]) => [name, us.toFixed(2)])])}\n`);
 }
 
 async function profileStages(load: string, server: Server, settings: LoadSettings, threads: LoadResult): Promise<void> {
-  const data = join(settings.folder, "perf.data");
+  const data = join(settings.dir, "perf.data");
   const seconds = String((settings.warmupMs + settings.measureMs) / 1000);
   const events = ["-F", String(perfHertz), "-e", "cpu-clock", "-g"];
   const perf = spawn("perf", ["record", ...events, "-p", String(server.pid), "-o", data, "--", "sleep", seconds], {
     stdio: ["ignore", "ignore", "pipe"],
   });
-  let said = "";
-  perf.stderr.on("data", (chunk: Buffer) => (said += chunk.toString()));
-  const ended = new Promise<number | null>((resolve) => perf.once("close", resolve));
+  let stderr = "";
+  perf.stderr.on("data", (chunk: Buffer) => (stderr += chunk.toString()));
+  const exited = new Promise<number | null>((resolve) => perf.once("close", resolve));
   await runLoad(load, server, settings);
-  if ((await ended) !== 0) return console.log(`perf record failed; skipping the breakdown by stage:\n${said}`);
+  if ((await exited) !== 0) return console.log(`perf record failed; skipping the breakdown by stage:\n${stderr}`);
   const cpuUs = new Map(threads.threads.map(({ id, cpuNs }) => [id, cpuNs / 1000 / threads.completed]));
   const sums = new Map<string, Map<string, number>>();
   for (const { id, samples, stages } of await readStages(data)) {
@@ -159,7 +159,7 @@ async function profileStages(load: string, server: Server, settings: LoadSetting
   }
   const rows = [...sums].flatMap(([title, sum]) =>
     [...sum]
-      .filter(([, us]) => us >= smallUs)
+      .filter(([, us]) => us >= shownUsMin)
       .sort((a, b) => b[1] - a[1])
       .map(([stage, us]) => [title, stage, us.toFixed(2)]),
   );
@@ -167,18 +167,18 @@ async function profileStages(load: string, server: Server, settings: LoadSetting
 }
 
 async function profileFunctions(load: string, settings: LoadSettings): Promise<void> {
-  const folder = join(settings.folder, "profiles");
-  mkdirSync(folder);
+  const dir = join(settings.dir, "profiles");
+  mkdirSync(dir);
   const preload = fileURLToPath(new URL("late-end.cjs", import.meta.url));
-  const flags = ["--require", preload, "--cpu-prof", `--cpu-prof-dir=${folder}`];
+  const flags = ["--require", preload, "--cpu-prof", `--cpu-prof-dir=${dir}`];
   const server = await startServer(load, flags, settings);
   const result = await runLoad(load, server, settings);
   await server.stop();
-  const profiles = readProfiles(folder, Number(values.functions));
+  const profiles = readProfiles(dir, Number(values.functions));
   console.log(`self time by function, from --cpu-prof (${result.requestsPerSecond.toFixed(0)} req/s):`);
   for (const { thread, busySeconds, functions } of profiles) {
     if (thread === "http") continue;
-    const rows = functions.map(({ name, place, share }) => [name, (share * 100).toFixed(1), `  ${place}`]);
+    const rows = functions.map(({ name, location, share }) => [name, (share * 100).toFixed(1), `  ${location}`]);
     console.log(`\n${thread}, ${busySeconds.toFixed(1)} s busy`);
     console.log(table([["function", "self time, %", "location"], ...rows]));
   }

@@ -44,7 +44,7 @@ export function packageBin(name: string): string {
 }
 
 /** Runs a program to its end and returns what it printed; killed when it takes longer than it may. */
-export async function output(program: string, args: readonly string[], msMax: number): Promise<string> {
+export async function runForOutput(program: string, args: readonly string[], msMax: number): Promise<string> {
   const { stdout } = await run(program, [...args], {
     timeout: msMax,
     maxBuffer: outputBytesMax,

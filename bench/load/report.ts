@@ -1,6 +1,6 @@
 /** The summary as tables, for the terminal and for docs/benchmarks.md. */
-import type { ContentTurn } from "./content.js";
-import type { Figures, ScenarioSummary, ServerSummary, Side, Verdict, WalSummary } from "./summary.js";
+import type { ContentRun } from "./content.js";
+import type { ScenarioResults, ScenarioSummary, ServerSummary, ServerKind, GoalResult, WalSummary } from "./summary.js";
 
 /** The first row is the head, the first column is text. */
 export type Rows = readonly (readonly string[])[];
@@ -20,13 +20,13 @@ export function markdown([head, ...rows]: Rows): string {
   return [line(head!), `|${rule.join("|")}|`, ...rows.map(line)].join("\n");
 }
 
-export function number(value: number, digits: number): string {
+export function formatNumber(value: number, digits: number): string {
   return Number.isFinite(value) ? value.toLocaleString("en-US", { minimumFractionDigits: digits, maximumFractionDigits: digits }) : "–"; // prettier-ignore
 }
 
-const both = (ours: number, etcd: number, digits: number): string[] => [
-  number(ours, digits),
-  number(etcd, digits),
+const comparisonCells = (ours: number, etcd: number, digits: number): string[] => [
+  formatNumber(ours, digits),
+  formatNumber(etcd, digits),
   Number.isFinite(ours / etcd) ? `${(ours / etcd).toFixed(2)} ×` : "–",
 ];
 
@@ -49,27 +49,27 @@ export function scenarioRows(summaries: readonly ScenarioSummary[]): Rows {
   ];
   const row = ({ scenario, ours, etcd }: ScenarioSummary): string[] => [
     scenario.title,
-    ...both(ours.requestsPerSecond, etcd.requestsPerSecond, 0),
-    ...both(ours.cpuUs, etcd.cpuUs, 1),
-    ...both(ours.latency?.mean ?? Number.NaN, etcd.latency?.mean ?? Number.NaN, 2),
-    ...[ours, etcd].map((side) => number(side.latency?.p50 ?? Number.NaN, 2)),
-    ...[ours, etcd].map((side) => number(side.latency?.p99 ?? Number.NaN, 2)),
+    ...comparisonCells(ours.requestsPerSecond, etcd.requestsPerSecond, 0),
+    ...comparisonCells(ours.cpuUs, etcd.cpuUs, 1),
+    ...comparisonCells(ours.latency?.mean ?? Number.NaN, etcd.latency?.mean ?? Number.NaN, 2),
+    ...[ours, etcd].map((results) => formatNumber(results.latency?.p50 ?? Number.NaN, 2)),
+    ...[ours, etcd].map((results) => formatNumber(results.latency?.p99 ?? Number.NaN, 2)),
   ];
   return [head, ...summaries.map(row)];
 }
 
-export function serverRows({ ours, etcd }: Readonly<Record<Side, ServerSummary>>): Rows {
-  const share = ({ fastFsyncShare }: ServerSummary): string => number(fastFsyncShare * 100, 2);
+export function serverRows({ ours, etcd }: Readonly<Record<ServerKind, ServerSummary>>): Rows {
+  const share = ({ fastFsyncShare }: ServerSummary): string => formatNumber(fastFsyncShare * 100, 2);
   return [
     ["disk", "etcd-ts", "etcd"],
     ["WAL fsyncs within 1 ms at the offered rate, %", share(ours), share(etcd)],
   ];
 }
 
-export function contentRows({ ours, etcd }: Readonly<Record<Side, ContentTurn>>): Rows {
-  const row = (title: string, pick: (server: ContentTurn) => number): string[] => [
+export function contentRows({ ours, etcd }: Readonly<Record<ServerKind, ContentRun>>): Rows {
+  const row = (title: string, pick: (server: ContentRun) => number): string[] => [
     title,
-    ...both(pick(ours), pick(etcd), 0),
+    ...comparisonCells(pick(ours), pick(etcd), 0),
   ];
   return [
     ["startup time and memory with identical content", "etcd-ts", "etcd", "ratio"],
@@ -94,13 +94,13 @@ export function walRows(wal: WalSummary): Rows {
   };
   const rows = Object.entries(names).map(([name, title]) => {
     const latency = wal[name as keyof WalSummary];
-    return [title, number(latency?.p50 ?? Number.NaN, 0), number(latency?.p99 ?? Number.NaN, 0)];
+    return [title, formatNumber(latency?.p50 ?? Number.NaN, 0), formatNumber(latency?.p99 ?? Number.NaN, 0)];
   });
   return [["append → durable, 4 KiB, µs", "p50", "p99"], ...rows];
 }
 
-export function verdictRows(verdicts: readonly Verdict[]): Rows {
-  const rows = verdicts.map(({ goal, value, limit, aim, met }) => [
+export function goalRows(goals: readonly GoalResult[]): Rows {
+  const rows = goals.map(({ goal, value, limit, aim, met }) => [
     goal,
     value.toFixed(2),
     String(limit),
@@ -111,8 +111,10 @@ export function verdictRows(verdicts: readonly Verdict[]): Rows {
 }
 
 /** What else used the CPU meanwhile; figures of a busy machine are worth little. */
-export function disturbance(summaries: readonly ScenarioSummary[], cores: number): string | null {
-  const shares = summaries.flatMap(({ ours, etcd }) => [ours, etcd]).map((side: Figures) => side.foreignCpu);
+export function noiseWarningOf(summaries: readonly ScenarioSummary[], cores: number): string | null {
+  const shares = summaries
+    .flatMap(({ ours, etcd }) => [ours, etcd])
+    .map((results: ScenarioResults) => results.foreignCpu);
   const worst = Math.max(0, ...shares.filter((share) => Number.isFinite(share)));
   const share = (100 * worst) / cores;
   return share < 8

@@ -2,28 +2,28 @@
 import { readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { Cluster, type ClusterMember } from "../../test/support/index.js";
-import { Subject, type Contestant, type Place, type Target } from "./subject.js";
+import { SystemUnderTest, type Implementation, type Destination, type Target } from "./subject.js";
 
-export class ServerCluster extends Subject {
-  readonly contestant: Contestant;
+export class ServerCluster extends SystemUnderTest {
+  readonly implementation: Implementation;
   readonly cluster: Cluster;
   #leader: ClusterMember;
 
-  private constructor(contestant: Contestant, cluster: Cluster, leader: ClusterMember) {
+  private constructor(implementation: Implementation, cluster: Cluster, leader: ClusterMember) {
     super();
-    this.contestant = contestant;
+    this.implementation = implementation;
     this.cluster = cluster;
     this.#leader = leader;
   }
 
   static async start(
-    contestant: Contestant,
-    { members, folder, flags = [] }: { members: number; folder: string; flags?: readonly string[] },
+    implementation: Implementation,
+    { members, dir, flags = [] }: { members: number; dir: string; flags?: readonly string[] },
   ): Promise<ServerCluster> {
-    const commands = Array.from({ length: members }, () => contestant.command);
-    const cluster = await Cluster.start(commands, flags, { parent: folder });
+    const commands = Array.from({ length: members }, () => implementation.command);
+    const cluster = await Cluster.start(commands, flags, { parent: dir });
     try {
-      return new ServerCluster(contestant, cluster, await cluster.leader());
+      return new ServerCluster(implementation, cluster, await cluster.leader());
     } catch (error) {
       await cluster.stop();
       throw error;
@@ -31,7 +31,7 @@ export class ServerCluster extends Subject {
   }
 
   get name(): string {
-    return this.contestant.name;
+    return this.implementation.name;
   }
 
   get port(): number {
@@ -47,18 +47,20 @@ export class ServerCluster extends Subject {
   }
 
   /** Size of the files of the leader's log. */
-  logMiB(): number {
-    const folder = join(this.#leader.member!.options.dataDir, "member", "wal");
-    const sizes = readdirSync(folder).map((name) => statSync(join(folder, name)).size);
+  walMiB(): number {
+    const dir = join(this.#leader.member!.options.dataDir, "member", "wal");
+    const sizes = readdirSync(dir).map((name) => statSync(join(dir, name)).size);
     return sizes.reduce((sum, size) => sum + size, 0) / 2 ** 20;
   }
 
   /** The CPU of all members counts, wherever the requests go. */
-  async target(place: Place): Promise<Target> {
+  async target(destination: Destination): Promise<Target> {
     const leader = await this.leader();
     const { members } = this.cluster;
     const loaded =
-      place === "all" ? members : members.filter((each) => (each === leader) === (place === "leader")).slice(0, 1);
+      destination === "all"
+        ? members
+        : members.filter((each) => (each === leader) === (destination === "leader")).slice(0, 1);
     return { address: loaded.map(({ clientPort }) => `127.0.0.1:${clientPort}`).join(), pids: this.pids };
   }
 

@@ -2,9 +2,9 @@
 import { performance } from "node:perf_hooks";
 import { join } from "node:path";
 import { mkdtempSync, rmSync } from "node:fs";
-import { Authority } from "../../src/platform/tls/authority.test-support.js";
+import { CertificateAuthority } from "../../src/platform/tls/authority.test-support.js";
 import { freePorts, Member, until, type MemberOptions } from "../../test/support/index.js";
-import { Subject, type Contestant, type Target } from "./subject.js";
+import { SystemUnderTest, type Implementation, type Target } from "./subject.js";
 
 interface ServerOptions {
   /** It has a port with mutual TLS, too. */
@@ -12,43 +12,43 @@ interface ServerOptions {
   readonly flags?: readonly string[];
 }
 
-export class Server extends Subject {
-  readonly contestant: Contestant;
+export class Server extends SystemUnderTest {
+  readonly implementation: Implementation;
   /** From the start of the process until it serves clients, on an empty folder. */
   readonly startMs: number;
-  readonly #folder: string;
+  readonly #dir: string;
   readonly #secureTarget: Omit<Target, "pids"> | null;
   #member: Member;
 
   private constructor(
-    contestant: Contestant,
-    folder: string,
+    implementation: Implementation,
+    dir: string,
     started: { member: Member; ms: number },
     secureTarget: Omit<Target, "pids"> | null,
   ) {
     super();
-    this.contestant = contestant;
-    this.#folder = folder;
+    this.implementation = implementation;
+    this.#dir = dir;
     this.#secureTarget = secureTarget;
     this.#member = started.member;
     this.startMs = started.ms;
   }
 
   static async start(
-    contestant: Contestant,
+    implementation: Implementation,
     parent: string,
     { hasTls = false, flags = [] }: ServerOptions = {},
   ): Promise<Server> {
-    const folder = mkdtempSync(join(parent, `etcd-ts-bench-${contestant.name}-`));
+    const dir = mkdtempSync(join(parent, `etcd-ts-bench-${implementation.name}-`));
     const [clientPort, peerPort, securePort] = (await freePorts(3)) as [number, number, number];
-    const { command } = contestant;
-    const secure = hasTls ? secureOptions(join(folder, "pki"), clientPort, securePort) : null;
+    const { command } = implementation;
+    const secure = hasTls ? secureOptions(join(dir, "pki"), clientPort, securePort) : null;
     const all = [...flags, ...(secure?.flags ?? [])];
-    const options: MemberOptions = { command, dataDir: join(folder, "data"), clientPort, peerPort, flags: all };
+    const options: MemberOptions = { command, dataDir: join(dir, "data"), clientPort, peerPort, flags: all };
     try {
-      return new Server(contestant, folder, await startTimed(options), secure?.target ?? null);
+      return new Server(implementation, dir, await startTimed(options), secure?.target ?? null);
     } catch (error) {
-      rmSync(folder, { recursive: true, force: true });
+      rmSync(dir, { recursive: true, force: true });
       throw error;
     }
   }
@@ -60,7 +60,7 @@ export class Server extends Subject {
     return [this.pid];
   }
   get name(): string {
-    return this.contestant.name;
+    return this.implementation.name;
   }
 
   get port(): number {
@@ -91,7 +91,7 @@ export class Server extends Subject {
   }
 
   /** Resolves once it has logged so many lines with that text. */
-  logs(text: string, count: number): Promise<void> {
+  waitForLogLines(text: string, count: number): Promise<void> {
     return until(() => this.#member.log.filter((line) => line.includes(text)).length >= count, text);
   }
 
@@ -106,34 +106,34 @@ export class Server extends Subject {
 
   async stop(): Promise<void> {
     await this.#member.stop();
-    rmSync(this.#folder, { recursive: true, force: true });
+    rmSync(this.#dir, { recursive: true, force: true });
   }
 
   async discard(): Promise<void> {
     await this.#member.kill();
-    rmSync(this.#folder, { recursive: true, force: true });
+    rmSync(this.#dir, { recursive: true, force: true });
   }
 }
 
 function secureOptions(
-  folder: string,
+  dir: string,
   clientPort: number,
   securePort: number,
 ): { readonly flags: readonly string[]; readonly target: Omit<Target, "pids"> } {
-  const authority = new Authority(folder);
-  const [own, client] = [authority.issue("server"), authority.issue("client")];
+  const ca = new CertificateAuthority(dir);
+  const [server, client] = [ca.issue("server"), ca.issue("client")];
   const flags = [
     `--listen-client-urls=http://127.0.0.1:${clientPort},https://127.0.0.1:${securePort}`,
-    `--cert-file=${own.certFile}`,
-    `--key-file=${own.keyFile}`,
-    `--trusted-ca-file=${authority.certFile}`,
+    `--cert-file=${server.certFile}`,
+    `--key-file=${server.keyFile}`,
+    `--trusted-ca-file=${ca.certFile}`,
     "--client-cert-auth",
   ];
   return { flags, target: { address: `127.0.0.1:${securePort}`, tls: { cert: client.certFile, key: client.keyFile } } };
 }
 
 async function startTimed(options: MemberOptions): Promise<{ member: Member; ms: number }> {
-  const begin = performance.now();
+  const startMs = performance.now();
   const member = await Member.start(options);
-  return { member, ms: performance.now() - begin };
+  return { member, ms: performance.now() - startMs };
 }

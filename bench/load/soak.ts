@@ -13,18 +13,18 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { parseArgs } from "node:util";
-import { resultsFolder } from "./compare.js";
-import { contestantsOf } from "./disturbance.js";
-import { flatness, soakFigures, type SoakReading } from "./flatness.js";
+import { resultsDir } from "./compare.js";
+import { parseImplementations } from "./disturbance.js";
+import { flatness, soakMetrics, type SoakReading } from "./flatness.js";
 import { describeMachine, residentMiB } from "./machine.js";
 import { drawCurves, type Curve } from "./plot.js";
 import { buildExamples } from "./programs.js";
-import { table, verdictRows } from "./report.js";
+import { table, goalRows } from "./report.js";
 import { Server } from "./server.js";
-import type { Contestant } from "./subject.js";
-import { Commanded } from "./trials/commanded.js";
+import type { Implementation } from "./subject.js";
+import { InteractiveGenerator } from "./trials/commanded.js";
 import { kubernetesFlags, type Step } from "./trials/kubernetes-trial.js";
-import { Arena } from "./trials/index.js";
+import { WorkloadContext } from "./trials/index.js";
 
 const { values } = parseArgs({
   options: {
@@ -39,28 +39,28 @@ const steadyMs = 52_000;
 const compactingMs = 5000;
 const eventTtl = 120;
 
-const folderMiB = (folder: string): number => {
-  const bytes = readdirSync(folder, { recursive: true, encoding: "utf8" }).map((name) => {
+const dirMiB = (dir: string): number => {
+  const bytes = readdirSync(dir, { recursive: true, encoding: "utf8" }).map((name) => {
     // Files of the log come and go.
-    const stat = statSync(join(folder, name), { throwIfNoEntry: false });
+    const stat = statSync(join(dir, name), { throwIfNoEntry: false });
     return stat === undefined ? 0 : stat.blocks * 512;
   });
   return bytes.reduce((sum, each) => sum + each, 0) / 2 ** 20;
 };
 
-async function measure(arena: Arena, name: string, minutes: number): Promise<SoakReading[]> {
-  const { server } = arena;
+async function measure(context: WorkloadContext, name: string, minutes: number): Promise<SoakReading[]> {
+  const { server } = context;
   const readings: SoakReading[] = [];
-  const generator = new Commanded(arena, { call: "kubernetes", "event-ttl": eventTtl });
+  const generator = new InteractiveGenerator(context, { call: "kubernetes", "event-ttl": eventTtl });
   try {
     while (readings.length < minutes) {
-      const { writes, failed, unfinished, untold } = await generator.ask<Step>(
+      const { writes, failed, unfinished, untold } = await generator.sendCommand<Step>(
         `step ${values.nodes} ${steadyMs} ${compactingMs}`,
       );
       const reading = {
         memory: residentMiB(server.pid).anonymous,
         files: readdirSync(`/proc/${server.pid}/fd`).length,
-        disk: folderMiB(server.dataDir),
+        disk: dirMiB(server.dataDir),
         p50: writes.p50,
         p99: writes.p99,
       };
@@ -77,38 +77,38 @@ async function measure(arena: Arena, name: string, minutes: number): Promise<Soa
 const [program] = buildExamples(["load"]) as [string];
 
 /** Of a fresh server, a reading a minute. */
-async function soak(contestant: Contestant, name: string, minutes: number): Promise<SoakReading[]> {
-  const folder = mkdtempSync(join(values.folder, "etcd-ts-load-"));
-  const server = await Server.start(contestant, values.folder, { flags: kubernetesFlags });
+async function soak(implementation: Implementation, name: string, minutes: number): Promise<SoakReading[]> {
+  const dir = mkdtempSync(join(values.folder, "etcd-ts-load-"));
+  const server = await Server.start(implementation, values.folder, { flags: kubernetesFlags });
   let readings: SoakReading[] = [];
-  const run = async (arena: Arena): Promise<Record<string, never>> => {
-    readings = await measure(arena, name, minutes);
+  const run = async (context: WorkloadContext): Promise<Record<string, never>> => {
+    readings = await measure(context, name, minutes);
     return {};
   };
-  await Arena.run({ run }, server, { program, folder, seed: 1, scale: 1, curves: [] });
-  rmSync(folder, { recursive: true, force: true });
+  await WorkloadContext.run({ run }, server, { program, dir, seed: 1, scale: 1, curves: [] });
+  rmSync(dir, { recursive: true, force: true });
   return readings;
 }
 
 const minutes = Number(values.minutes);
-const youngMinutes = Math.ceil(minutes / 3);
+const freshMinutes = Math.ceil(minutes / 3);
 const curves: Curve[] = [];
-for (const contestant of await contestantsOf(values.servers)) {
-  const { name: side } = contestant;
-  const [readings, young] = await Promise.all([
-    soak(contestant, side, minutes),
-    delay((minutes - youngMinutes) * 60_000).then(() => soak(contestant, `${side}, fresh`, youngMinutes)),
+for (const implementation of await parseImplementations(values.servers)) {
+  const { name: serverKind } = implementation;
+  const [readings, fresh] = await Promise.all([
+    soak(implementation, serverKind, minutes),
+    delay((minutes - freshMinutes) * 60_000).then(() => soak(implementation, `${serverKind}, fresh`, freshMinutes)),
   ]);
-  for (const [name, { title }] of Object.entries(soakFigures)) {
+  for (const [name, { title }] of Object.entries(soakMetrics)) {
     const points = readings.map((reading, i) => [i + 1, reading[name as keyof SoakReading]] as const);
-    curves.push({ picture: "hour", title, side, points });
+    curves.push({ plot: "hour", title, serverKind, points });
   }
-  const verdicts = flatness(readings, young);
-  console.log(table(verdictRows(verdicts)));
-  if (verdicts.some(({ met }) => !met)) process.exitCode = 1;
+  const goals = flatness(readings, fresh);
+  console.log(table(goalRows(goals)));
+  if (goals.some(({ met }) => !met)) process.exitCode = 1;
 }
 const { cpu, cores, fileSystem } = describeMachine(values.folder);
-mkdirSync(resultsFolder, { recursive: true });
-for (const [name, picture] of drawCurves(curves, `${cpu}, ${cores} cores, ${fileSystem}`)) {
-  writeFileSync(join(resultsFolder, `${name}.svg`), picture);
+mkdirSync(resultsDir, { recursive: true });
+for (const [name, svg] of drawCurves(curves, `${cpu}, ${cores} cores, ${fileSystem}`)) {
+  writeFileSync(join(resultsDir, `${name}.svg`), svg);
 }

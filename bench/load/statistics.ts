@@ -56,7 +56,14 @@ export function median(values: readonly number[]): number {
 }
 
 /** Each percentile's median over turns. */
-export function medianLatency(turns: readonly Latency[]): Latency {
-  const of = (name: keyof Latency): number => median(turns.map((turn) => turn[name]));
-  return { mean: of("mean"), p50: of("p50"), p90: of("p90"), p99: of("p99"), p999: of("p999"), max: of("max") };
+export function medianLatency(runs: readonly Latency[]): Latency {
+  const medianOf = (name: keyof Latency): number => median(runs.map((run) => run[name]));
+  return {
+    mean: medianOf("mean"),
+    p50: medianOf("p50"),
+    p90: medianOf("p90"),
+    p99: medianOf("p99"),
+    p999: medianOf("p999"),
+    max: medianOf("max"),
+  };
 }

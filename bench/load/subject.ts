@@ -11,13 +11,13 @@ import {
 } from "../../test/support/index.js";
 
 /** Who is measured. */
-export interface Contestant {
+export interface Implementation {
   readonly name: "ours" | "etcd";
   readonly command: readonly string[];
 }
 
 /** Where requests go, in a cluster: to one member, or spread over all of them. */
-export type Place = "leader" | "follower" | "all";
+export type Destination = "leader" | "follower" | "all";
 
 /** What a generator loads. */
 export interface Target {
@@ -36,7 +36,7 @@ const callMsMax = 3_600_000;
 /** The key of every range, as the load generator writes key 0. */
 export const rangeKey = "key/000000000000";
 
-export abstract class Subject {
+export abstract class SystemUnderTest {
   abstract readonly name: string;
   /** Of the member that is asked. */
   abstract readonly port: number;
@@ -44,9 +44,9 @@ export abstract class Subject {
   abstract readonly pids: readonly number[];
 
   /** Nobody else writes. */
-  isAlone = true;
+  isOnlyWriter = true;
 
-  abstract target(place: Place): Promise<Target>;
+  abstract target(destination: Destination): Promise<Target>;
 
   /** What only shows at the end; throws when it is wrong. */
   abstract check(): Promise<void>;
@@ -79,7 +79,7 @@ export abstract class Subject {
   /** The revision once it rests: h2load leaves requests behind that the server still works on. Others' writes go on. */
   async settledRevision(): Promise<number> {
     let last = await this.revision();
-    while (this.isAlone) {
+    while (this.isOnlyWriter) {
       await sleep(settleMs);
       const revision = await this.revision();
       if (revision === last) return revision;

@@ -1,14 +1,14 @@
 /** Medians of all turns, and what they say about the goals. */
 import type { Histogram } from "hdr-histogram-js";
-import type { ContentTurn } from "./content.js";
+import type { ContentRun } from "./content.js";
 import type { LoadResult } from "./generators.js";
 import type { ResidentMiB } from "./machine.js";
-import type { Scenario, ServerTurn } from "./scenarios.js";
+import type { Scenario, ServerRun } from "./scenarios.js";
 import { latencyOf, median, medianLatency, newHistogram, type Latency } from "./statistics.js";
-import { medianWal, walRatios, type DiskLatency, type WalTurn } from "./wal.js";
+import { medianWal, walRatios, type DiskLatency, type WalRun } from "./wal.js";
 
 /** One server in one scenario; medians of turns. */
-export interface Figures {
+export interface ScenarioResults {
   readonly requestsPerSecond: number;
   readonly cpuUs: number;
   readonly generatorCpuUs: number;
@@ -20,12 +20,12 @@ export interface Figures {
 
 export interface ScenarioSummary {
   readonly scenario: Scenario;
-  readonly ours: Figures;
-  readonly etcd: Figures;
+  readonly ours: ScenarioResults;
+  readonly etcd: ScenarioResults;
 }
 
 /** A goal of the project and whether this run reached it. */
-export interface Verdict {
+export interface GoalResult {
   readonly goal: string;
   readonly value: number;
   readonly limit: number;
@@ -34,29 +34,29 @@ export interface Verdict {
   readonly met: boolean;
 }
 
-export type Side = "ours" | "etcd";
-export type Turns = Readonly<Record<Side, readonly ServerTurn[]>>;
+export type ServerKind = "ours" | "etcd";
+export type RunsByServer = Readonly<Record<ServerKind, readonly ServerRun[]>>;
 
-export function summarize(chosen: readonly Scenario[], turns: Turns): ScenarioSummary[] {
+export function summarize(chosen: readonly Scenario[], runs: RunsByServer): ScenarioSummary[] {
   return chosen.map((scenario) => ({
     scenario,
-    ours: figuresOf(resultsOf(turns.ours, scenario)),
-    etcd: figuresOf(resultsOf(turns.etcd, scenario)),
+    ours: medianResults(resultsOf(runs.ours, scenario)),
+    etcd: medianResults(resultsOf(runs.etcd, scenario)),
   }));
 }
 
-function resultsOf(turns: readonly ServerTurn[], { name }: Scenario): LoadResult[] {
-  return turns.map(({ results }) => results.get(name)!);
+function resultsOf(runs: readonly ServerRun[], { name }: Scenario): LoadResult[] {
+  return runs.map(({ results }) => results.get(name)!);
 }
 
-function figuresOf(results: readonly LoadResult[]): Figures {
-  const of = (pick: (result: LoadResult) => number): number => median(results.map(pick));
+function medianResults(results: readonly LoadResult[]): ScenarioResults {
+  const medianOf = (pick: (result: LoadResult) => number): number => median(results.map(pick));
   return {
-    requestsPerSecond: of((result) => result.requestsPerSecond),
-    cpuUs: of((result) => result.cpuUs),
-    generatorCpuUs: of((result) => result.ownCpuUs),
+    requestsPerSecond: medianOf((result) => result.requestsPerSecond),
+    cpuUs: medianOf((result) => result.cpuUs),
+    generatorCpuUs: medianOf((result) => result.generatorCpuUs),
     failed: results.reduce((sum, { failed }) => sum + failed, 0),
-    foreignCpu: of((result) => result.foreignCpu),
+    foreignCpu: medianOf((result) => result.foreignCpu),
     latency: medianLatency(results.map(latencyOfResult)),
   };
 }
@@ -68,15 +68,19 @@ function latencyOfResult({ latency, latencyMs }: LoadResult): Latency {
 }
 
 /** All turns' latencies of one scenario together. */
-export function mergedLatency(turns: readonly ServerTurn[], scenario: Scenario): Histogram {
+export function mergedLatency(runs: readonly ServerRun[], scenario: Scenario): Histogram {
   const merged = newHistogram();
-  for (const { latency } of resultsOf(turns, scenario)) if (latency !== null) merged.add(latency);
+  for (const { latency } of resultsOf(runs, scenario)) if (latency !== null) merged.add(latency);
   return merged;
 }
 
 /** The goals that this run can tell of. */
-export function verdicts(summaries: readonly ScenarioSummary[], turns: Turns, wal: readonly WalTurn[]): Verdict[] {
-  const found: Verdict[] = [];
+export function evaluateGoals(
+  summaries: readonly ScenarioSummary[],
+  runs: RunsByServer,
+  wal: readonly WalRun[],
+): GoalResult[] {
+  const found: GoalResult[] = [];
   const add = (goal: string, value: number, limit: { min?: number; max?: number; aim?: number }): void => {
     const met = limit.min === undefined ? value <= limit.max! : value >= limit.min;
     found.push({ goal, value, limit: limit.min ?? limit.max!, aim: limit.aim ?? null, met });
@@ -94,16 +98,16 @@ export function verdicts(summaries: readonly ScenarioSummary[], turns: Turns, wa
     }
     if (goals.p99Ms !== undefined) add(`${title}: p99 in ms (NVMe budget, at most)`, ours.latency!.p99, goals.p99Ms);
     if (goals.fastFsyncs !== undefined) {
-      const share = median(turns.ours.map(({ fastFsyncShare }) => fastFsyncShare));
+      const share = median(runs.ours.map(({ fastFsyncShare }) => fastFsyncShare));
       add(`${title}: share of WAL fsyncs within 1 ms (NVMe budget, at least)`, share, goals.fastFsyncs);
     }
   }
   for (const { of, limit } of walLimits) {
-    for (const floor of ["fio", "loop"] as const) {
-      const ratios = wal.length === 0 ? null : walRatios(wal, of, floor);
+    for (const baseline of ["fio", "loop"] as const) {
+      const ratios = wal.length === 0 ? null : walRatios(wal, of, baseline);
       if (ratios === null) continue;
-      add(`WAL from ${of}: p50 relative to the ${floor} baseline (at most)`, ratios.p50, { max: limit });
-      add(`WAL from ${of}: p99 relative to the ${floor} baseline (at most)`, ratios.p99, { max: limit });
+      add(`WAL from ${of}: p50 relative to the ${baseline} baseline (at most)`, ratios.p50, { max: limit });
+      add(`WAL from ${of}: p99 relative to the ${baseline} baseline (at most)`, ratios.p99, { max: limit });
     }
   }
   return found;
@@ -119,34 +123,34 @@ export interface ServerSummary {
   readonly fastFsyncShare: number;
 }
 
-export function summarizeServer(turns: readonly ServerTurn[]): ServerSummary {
-  return { fastFsyncShare: median(turns.map(({ fastFsyncShare }) => fastFsyncShare)) };
+export function summarizeServer(runs: readonly ServerRun[]): ServerSummary {
+  return { fastFsyncShare: median(runs.map(({ fastFsyncShare }) => fastFsyncShare)) };
 }
 
 /** Medians of start and memory. */
-export function summarizeContent(turns: readonly ContentTurn[]): ContentTurn {
-  const of = (pick: (turn: ContentTurn) => number): number => median(turns.map(pick));
-  const memoryOf = (pick: (turn: ContentTurn) => ResidentMiB): ResidentMiB => ({
-    total: of((turn) => pick(turn).total),
-    anonymous: of((turn) => pick(turn).anonymous),
+export function summarizeContent(runs: readonly ContentRun[]): ContentRun {
+  const medianOf = (pick: (run: ContentRun) => number): number => median(runs.map(pick));
+  const memoryOf = (pick: (run: ContentRun) => ResidentMiB): ResidentMiB => ({
+    total: medianOf((run) => pick(run).total),
+    anonymous: medianOf((run) => pick(run).anonymous),
   });
   return {
-    startMs: of((turn) => turn.startMs),
-    fresh: memoryOf((turn) => turn.fresh),
-    revision: of((turn) => turn.revision),
-    loaded: memoryOf((turn) => turn.loaded),
-    restartMs: of((turn) => turn.restartMs),
-    restarted: memoryOf((turn) => turn.restarted),
+    startMs: medianOf((run) => run.startMs),
+    fresh: memoryOf((run) => run.fresh),
+    revision: medianOf((run) => run.revision),
+    loaded: memoryOf((run) => run.loaded),
+    restartMs: medianOf((run) => run.restartMs),
+    restarted: memoryOf((run) => run.restarted),
   };
 }
 
-export type WalSummary = Readonly<Record<keyof WalTurn, DiskLatency | null>>;
+export type WalSummary = Readonly<Record<keyof WalRun, DiskLatency | null>>;
 
-export function summarizeWal(turns: readonly WalTurn[]): WalSummary {
+export function summarizeWal(runs: readonly WalRun[]): WalSummary {
   return {
-    fio: medianWal(turns, "fio"),
-    loop: medianWal(turns, "loop"),
-    rust: medianWal(turns, "rust"),
-    js: medianWal(turns, "js"),
+    fio: medianWal(runs, "fio"),
+    loop: medianWal(runs, "loop"),
+    rust: medianWal(runs, "rust"),
+    js: medianWal(runs, "js"),
   };
 }

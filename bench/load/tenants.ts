@@ -38,7 +38,7 @@ const greedyRate = 1000;
 
 type Readings = Record<string, { readonly value: number; readonly foreignCpu?: number }[]>;
 
-async function set(server: Server, setting: TenantSettingInit, remove = false): Promise<void> {
+async function changeSetting(server: Server, setting: TenantSettingInit, remove = false): Promise<void> {
   const client = new GrpcClient(server.port);
   const reply = await client.unary("/tenantspb.Tenants/Change", encodeTenantChangeRequest({ setting, remove }));
   client.close();
@@ -46,12 +46,12 @@ async function set(server: Server, setting: TenantSettingInit, remove = false): 
 }
 
 async function load(server: Server, settings: Partial<LoadSettings>): Promise<LoadResult> {
-  const folder = mkdtempSync(join(values.folder, "etcd-ts-load-"));
-  const common = { call: "put", warmupMs: 1000, measureMs, keys: 100_000, valueBytes: 256, seed: 1, folder } as const;
+  const dir = mkdtempSync(join(values.folder, "etcd-ts-load-"));
+  const common = { call: "put", warmupMs: 1000, measureMs, keys: 100_000, valueBytes: 256, seed: 1, dir } as const;
   try {
     return await runLoad(values.load, server, { ...common, connections: 100, streams: 10, rate: 0, ...settings });
   } finally {
-    rmSync(folder, { recursive: true });
+    rmSync(dir, { recursive: true });
   }
 }
 
@@ -88,20 +88,20 @@ async function compareCosts(servers: Readonly<Record<string, Server>>, into: Rea
 }
 
 async function cost(into: Readings): Promise<void> {
-  const folder = mkdtempSync(join(values.folder, "etcd-ts-audit-"));
+  const dir = mkdtempSync(join(values.folder, "etcd-ts-audit-"));
   await withServer([], (plain) =>
     withServer([], async (withQuotas) => {
-      for (const prefix of prefixes) await set(withQuotas, { quota: { prefix, keys: 1e9, bytes: 1e12 } });
-      await withServer([`--audit-log=${join(folder, "audit.log")}`], (audited) =>
+      for (const prefix of prefixes) await changeSetting(withQuotas, { quota: { prefix, keys: 1e9, bytes: 1e12 } });
+      await withServer([`--audit-log=${join(dir, "audit.log")}`], (audited) =>
         compareCosts({ plain, "1,000 quotas": withQuotas, "audit log": audited }, into),
       );
     }),
-  ).finally(() => rmSync(folder, { recursive: true }));
+  ).finally(() => rmSync(dir, { recursive: true }));
 }
 
-async function neighbours(server: Server, into: Readings): Promise<void> {
+async function noisyNeighbor(server: Server, into: Readings): Promise<void> {
   const rate = { prefix: Buffer.from("greedy/"), perSecond: greedyRate };
-  const note = async (name: string, isAlone: boolean): Promise<void> => {
+  const measureP99 = async (name: string, isAlone: boolean): Promise<void> => {
     const modest = load(server, { prefix: "modest/", rate: 100, connections: 10, streams: 1 });
     const greedy = isAlone ? null : load(server, { prefix: "greedy/", connections: 50 });
     const [{ latency, foreignCpu }] = await Promise.all([modest, greedy]);
@@ -109,19 +109,19 @@ async function neighbours(server: Server, into: Readings): Promise<void> {
   };
   // Code that is compiled as it runs is compiled by then.
   await load(server, { measureMs: 1000 });
-  await note("p99 ms of 100 puts/s", true);
-  await note("beside a greedy tenant", false);
-  await set(server, { rate });
-  await note("beside one with a rate", false);
-  await set(server, { rate }, true);
+  await measureP99("p99 ms of 100 puts/s", true);
+  await measureP99("beside a greedy tenant", false);
+  await changeSetting(server, { rate });
+  await measureP99("beside one with a rate", false);
+  await changeSetting(server, { rate }, true);
 }
 
 const wants = (part: string): boolean => positionals.length === 0 || positionals.includes(part);
 const readings: Readings = {};
-for (let turn = 0; turn < Number(values.turns); turn++) {
+for (let runIndex = 0; runIndex < Number(values.turns); runIndex++) {
   if (wants("cost")) await cost(readings);
-  if (wants("neighbours")) await withServer([], (server) => neighbours(server, readings));
-  process.stderr.write(`run ${turn + 1} of ${values.turns}\n`);
+  if (wants("neighbours")) await withServer([], (server) => noisyNeighbor(server, readings));
+  process.stderr.write(`run ${runIndex + 1} of ${values.turns}\n`);
 }
 const medians = Object.entries(readings).map(([name, all]) => [name, median(all.map(({ value }) => value))]);
 process.stdout.write(`${JSON.stringify({ medians: Object.fromEntries(medians) as object, readings })}\n`);

@@ -2,20 +2,20 @@
 import { readFileSync } from "node:fs";
 
 /** When each call was due and when it was answered, in µs since the epoch, in the order of the answers. */
-export type Answers = readonly (readonly [due: number, answered: number])[];
+export type Timeline = readonly (readonly [due: number, responded: number])[];
 
-export function readAnswers(path: string): Answers {
+export function readTimeline(path: string): Timeline {
   const bytes = readFileSync(path);
   const times = Array.from({ length: bytes.length / 8 }, (_, i) => Number(bytes.readBigUInt64LE(8 * i)));
   return Array.from({ length: times.length / 2 }, (_, i) => [times[2 * i]!, times[2 * i + 1]!]);
 }
 
 /** The longest time, in ms, in which a call waited and none was answered. */
-export function longestPauseMs(answers: Answers): number {
+export function longestPauseMs(timeline: Timeline): number {
   let [last, longest] = [0, 0];
-  for (const [due, answered] of answers) {
-    longest = Math.max(longest, answered - Math.max(due, last));
-    last = answered;
+  for (const [due, responded] of timeline) {
+    longest = Math.max(longest, responded - Math.max(due, last));
+    last = responded;
   }
   return longest / 1000;
 }

@@ -11,32 +11,32 @@ import { once } from "node:events";
 import { statSync } from "node:fs";
 import { join } from "node:path";
 import { etcdBinaries, packageRoot } from "../../test/support/index.js";
-import { Disturbance } from "./disturbance.js";
+import { InterferenceBench } from "./disturbance.js";
 import { median } from "./statistics.js";
 import { rangeKey } from "./subject.js";
 
-const runs = 21;
+const sampleCount = 21;
 const etcdctl = join(packageRoot, "dist", "bin", "etcdctl");
 const etcdutl = join(packageRoot, "dist", "bin", "etcdutl");
 
 async function firstByteMs(program: string, ...args: string[]): Promise<number> {
   const times: number[] = [];
-  for (let i = 0; i < runs; i++) {
-    const began = performance.now();
+  for (let i = 0; i < sampleCount; i++) {
+    const startMs = performance.now();
     const child = spawn(program, args, { env: {}, stdio: ["ignore", "pipe", "inherit"] });
     const closed = once(child, "close");
     await Promise.race([once(child.stdout, "data"), closed]);
-    times.push(performance.now() - began);
+    times.push(performance.now() - startMs);
     await closed;
   }
   return Number(median(times).toFixed(1));
 }
 
 const cache = await etcdBinaries();
-const disturbance = new Disturbance(["--servers=ours", ...process.argv.slice(2)]);
-await disturbance.run(async (subject) => {
-  const revision = await disturbance.fill(subject);
-  const endpoint = `--endpoints=127.0.0.1:${subject.server.port}`;
+const bench = new InterferenceBench(["--servers=ours", ...process.argv.slice(2)]);
+await bench.run(async (fixture) => {
+  const revision = await bench.fill(fixture);
+  const endpoint = `--endpoints=127.0.0.1:${fixture.server.port}`;
   execFileSync(etcdctl, [endpoint, "put", rangeKey, "value"], { stdio: "ignore" });
   const get = (program: string): Promise<number> => firstByteMs(program, endpoint, "get", rangeKey);
   const getMs = {
@@ -44,15 +44,15 @@ await disturbance.run(async (subject) => {
     etcd: cache.kind === "ready" ? await get(cache.binaries.etcdctl) : null,
     node: await firstByteMs(process.execPath, "--eval", "console.log(0)"),
   };
-  const at = (name: string): string => join(subject.folder, name);
+  const at = (name: string): string => join(fixture.dir, name);
   execFileSync(etcdctl, [endpoint, "snapshot", "save", at("snapshot.db")], { stdio: "ignore" });
   execFileSync(etcdutl, ["snapshot", "restore", at("snapshot.db"), "--data-dir", at("ours")], { stdio: "ignore" });
   const convertRate = (from: string, to: string, kind: string): number => {
-    const began = performance.now();
+    const startMs = performance.now();
     execFileSync(etcdutl, ["convert", "--data-dir", at(from), "--output-dir", at(to), "--to", kind], {
       stdio: "ignore",
     });
-    return Math.round(statSync(at("snapshot.db")).size / 1000 / (performance.now() - began));
+    return Math.round(statSync(at("snapshot.db")).size / 1000 / (performance.now() - startMs));
   };
   return {
     revision,

@@ -8,10 +8,10 @@ import { ourCommand } from "../../test/support/index.js";
 import { describeMachine } from "./machine.js";
 import type { BenchOptions, Grid } from "./options.js";
 import { buildExamples } from "./programs.js";
-import { number, table } from "./report.js";
+import { formatNumber, table } from "./report.js";
 import { ServerCluster } from "./server-cluster.js";
-import { Arena, type Readings } from "./trials/index.js";
-import { outageMs, strikeLeader } from "./trials/failover-trials.js";
+import { WorkloadContext, type Readings } from "./trials/index.js";
+import { outageMs, failLeaderUnderLoad } from "./trials/failover-trials.js";
 
 /** One place of the grid. */
 interface Setting {
@@ -35,23 +35,23 @@ export function settingsOf({ heartbeats, elections, snapshotCounts }: Grid): Set
   );
 }
 
-async function measure(arena: Arena<ServerCluster>, { electionMs }: Setting): Promise<Readings> {
-  await arena.warmUp();
-  const { seconds } = await arena.load<{ seconds: number }>({
+async function measure(context: WorkloadContext<ServerCluster>, { electionMs }: Setting): Promise<Readings> {
+  await context.warmUp();
+  const { seconds } = await context.load<{ seconds: number }>({
     call: "put",
-    total: arena.scaled(puts),
+    total: context.scaled(puts),
     "warmup-ms": 0,
   });
-  const log = arena.server.logMiB();
-  const p99 = await arena.putsP99(arena.scaled(3000));
+  const log = context.server.walMiB();
+  const p99 = await context.putsP99(context.scaled(3000));
   const outage = async (signal: NodeJS.Signals): Promise<number> => {
     // A vote may be split, and is then held anew after another timeout.
     const afterMs = 1000 + 4 * electionMs;
-    const { answers, goneUs } = await strikeLeader(arena, { signal, beforeMs: 500, afterMs });
-    return outageMs(answers, goneUs, goneUs + 1000 * afterMs);
+    const { timeline, failureUs } = await failLeaderUnderLoad(context, { signal, beforeMs: 500, afterMs });
+    return outageMs(timeline, failureUs, failureUs + 1000 * afterMs);
   };
   return {
-    rate: arena.scaled(puts) / seconds,
+    rate: context.scaled(puts) / seconds,
     p99,
     kill: await outage("SIGKILL"),
     pause: await outage("SIGSTOP"),
@@ -66,7 +66,7 @@ export async function tune(options: BenchOptions): Promise<void> {
   const [program] = buildExamples(["load"]) as [string];
   const { cpu, cores, fileSystem } = describeMachine(options.folder);
   console.log(`${members} members on one machine: ${cpu}, ${cores} cores, ${fileSystem}\n`);
-  const folder = mkdtempSync(join(options.folder, "etcd-ts-bench-"));
+  const dir = mkdtempSync(join(options.folder, "etcd-ts-bench-"));
   const { seed, scale } = options;
   const measured: (Setting & Readings)[] = [];
   try {
@@ -77,17 +77,17 @@ export async function tune(options: BenchOptions): Promise<void> {
         `--election-timeout=${electionMs}`,
         `--snapshot-count=${snapshotCount}`,
       ];
-      const contestant = { name: "ours", command: ourCommand() } as const;
-      const cluster = await ServerCluster.start(contestant, { members, folder: options.folder, flags });
-      const trial = { run: (arena: Arena<ServerCluster>) => measure(arena, setting) };
-      const readings = await Arena.run(trial, cluster, { program, folder, seed, scale, curves: [] });
+      const implementation = { name: "ours", command: ourCommand() } as const;
+      const cluster = await ServerCluster.start(implementation, { members, dir: options.folder, flags });
+      const workload = { run: (context: WorkloadContext<ServerCluster>) => measure(context, setting) };
+      const readings = await WorkloadContext.run(workload, cluster, { program, dir, seed, scale, curves: [] });
       measured.push({ ...setting, ...readings });
       // Said at once, for who ends a long run early.
-      const said = Object.entries(readings).map(([name, value]) => `${name} ${number(value, 1)}`);
-      console.error(`bench: ${flags.join(" ")}: ${said.join(", ")}`);
+      const formatted = Object.entries(readings).map(([name, value]) => `${name} ${formatNumber(value, 1)}`);
+      console.error(`bench: ${flags.join(" ")}: ${formatted.join(", ")}`);
     }
   } finally {
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(dir, { recursive: true, force: true });
   }
   console.log(`${tuneTable(measured)}\n\n${JSON.stringify({ bench: "tune", measured })}`);
 }
@@ -105,11 +105,11 @@ function tuneTable(measured: readonly (Setting & Readings)[]): string {
   const row = (each: Setting & Readings): string[] => [
     `${each.heartbeatMs}, ${each.electionMs}`,
     String(each.snapshotCount),
-    number(each["rate"]!, 0),
-    number(each["p99"]!, 1),
-    number(each["kill"]!, 0),
-    number(each["pause"]!, 0),
-    number(each["log"]!, 0),
+    formatNumber(each["rate"]!, 0),
+    formatNumber(each["p99"]!, 1),
+    formatNumber(each["kill"]!, 0),
+    formatNumber(each["pause"]!, 0),
+    formatNumber(each["log"]!, 0),
   ];
   return table([head, ...measured.map(row)]);
 }

@@ -17,13 +17,13 @@ if (dir === undefined || milliseconds === undefined)
 const data = new Uint8Array(entryBytes).fill(7);
 const histogram = newHistogram();
 let token = 0;
-let begin = 0;
-let end = 0;
+let appendStartMs = 0;
+let endMs = 0;
 
 function append(): void {
   token++;
   const batch = EntryBatch.single({ term: 1, index: token, type: EntryType.Normal, data });
-  begin = performance.now();
+  appendStartMs = performance.now();
   wal.append({ batches: [batch], hardState: null, token });
 }
 
@@ -39,8 +39,8 @@ const wal = await Wal.create(
     onDurable: (durable) => {
       if (durable < token || token === 0) return;
       const now = performance.now();
-      recordMs(histogram, now - begin);
-      if (now < end) append();
+      recordMs(histogram, now - appendStartMs);
+      if (now < endMs) append();
       else void finish();
     },
     onFatal: (error) => {
@@ -51,6 +51,6 @@ const wal = await Wal.create(
 );
 // The first spare segment is made meanwhile.
 setTimeout(() => {
-  end = performance.now() + Number(milliseconds);
+  endMs = performance.now() + Number(milliseconds);
   append();
 }, settleMs);

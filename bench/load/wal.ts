@@ -7,7 +7,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import type { BenchOptions } from "./options.js";
-import { output, toolVersion } from "./programs.js";
+import { runForOutput, toolVersion } from "./programs.js";
 import { median } from "./statistics.js";
 
 /** Microseconds. */
@@ -16,7 +16,7 @@ export interface DiskLatency {
   readonly p99: number;
 }
 
-export interface WalTurn {
+export interface WalRun {
   /** Null: fio is not installed. */
   readonly fio: DiskLatency | null;
   readonly loop: DiskLatency;
@@ -24,24 +24,24 @@ export interface WalTurn {
   readonly js: DiskLatency;
 }
 
-const floorFileBytes = 64 << 20;
+const baselineFileBytes = 64 << 20;
 const graceMs = 20_000;
 
 /** One turn: fio, Rust and JavaScript right after one another. */
-export async function measureWal(walBench: string, options: BenchOptions): Promise<WalTurn> {
-  const folder = mkdtempSync(join(options.folder, "etcd-ts-bench-wal-"));
+export async function measureWal(walBench: string, options: BenchOptions): Promise<WalRun> {
+  const dir = mkdtempSync(join(options.folder, "etcd-ts-bench-wal-"));
   const seconds = Math.max(1, Math.round(options.measureMs / 2000));
   try {
-    const fio = toolVersion("fio") === null ? null : await runFio(folder, seconds);
+    const fio = toolVersion("fio") === null ? null : await runFio(dir, seconds);
     const { log, floor } = JSON.parse(
-      await output(walBench, [folder, String(2 * seconds)], 2000 * seconds + graceMs),
+      await runForOutput(walBench, [dir, String(2 * seconds)], 2000 * seconds + graceMs),
     ) as { log: RustLatency; floor: RustLatency };
     const child = fileURLToPath(new URL("wal-append.js", import.meta.url));
-    const args = [child, join(folder, "js"), String(1000 * seconds)];
-    const js = JSON.parse(await output(process.execPath, args, 1000 * seconds + graceMs)) as DiskLatency;
-    return { fio, loop: ofRust(floor), rust: ofRust(log), js };
+    const args = [child, join(dir, "js"), String(1000 * seconds)];
+    const js = JSON.parse(await runForOutput(process.execPath, args, 1000 * seconds + graceMs)) as DiskLatency;
+    return { fio, loop: fromRustLatency(floor), rust: fromRustLatency(log), js };
   } finally {
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(dir, { recursive: true, force: true });
   }
 }
 
@@ -50,17 +50,17 @@ interface RustLatency {
   readonly p99Us: number;
 }
 
-const ofRust = ({ p50Us, p99Us }: RustLatency): DiskLatency => ({ p50: p50Us, p99: p99Us });
+const fromRustLatency = ({ p50Us, p99Us }: RustLatency): DiskLatency => ({ p50: p50Us, p99: p99Us });
 
 type FioPercentiles = { readonly percentile: Readonly<Record<string, number>> };
 
-async function runFio(folder: string, seconds: number): Promise<DiskLatency> {
-  const file = join(folder, "floor");
-  writeFileSync(file, new Uint8Array(floorFileBytes), { flush: true });
-  const shape = ["--name=floor", `--filename=${file}`, `--size=${floorFileBytes}`, "--overwrite=1", "--bs=4k"];
+async function runFio(dir: string, seconds: number): Promise<DiskLatency> {
+  const file = join(dir, "floor");
+  writeFileSync(file, new Uint8Array(baselineFileBytes), { flush: true });
+  const shape = ["--name=floor", `--filename=${file}`, `--size=${baselineFileBytes}`, "--overwrite=1", "--bs=4k"];
   const calls = ["--rw=write", "--ioengine=sync", "--direct=1", "--fdatasync=1"];
   const how = ["--time_based", `--runtime=${seconds}`, "--output-format=json"];
-  const text = await output("fio", [...shape, ...calls, ...how], 1000 * seconds + graceMs);
+  const text = await runForOutput("fio", [...shape, ...calls, ...how], 1000 * seconds + graceMs);
   rmSync(file);
   const { jobs } = JSON.parse(text.slice(text.indexOf("{"))) as {
     jobs: [{ write: { clat_ns: FioPercentiles }; sync: { lat_ns: FioPercentiles } }];
@@ -77,15 +77,16 @@ interface WalRatios {
   readonly p99: number;
 }
 
-export function walRatios(turns: readonly WalTurn[], of: "rust" | "js", floor: "fio" | "loop"): WalRatios | null {
-  if (turns.some((turn) => turn[floor] === null)) return null;
-  const ratio = (name: keyof DiskLatency): number => median(turns.map((turn) => turn[of][name] / turn[floor]![name]));
+export function walRatios(runs: readonly WalRun[], source: "rust" | "js", baseline: "fio" | "loop"): WalRatios | null {
+  if (runs.some((run) => run[baseline] === null)) return null;
+  const ratio = (name: keyof DiskLatency): number =>
+    median(runs.map((run) => run[source][name] / run[baseline]![name]));
   return { p50: ratio("p50"), p99: ratio("p99") };
 }
 
 /** Medians over the turns. */
-export function medianWal(turns: readonly WalTurn[], of: keyof WalTurn): DiskLatency | null {
-  const values = turns.map((turn) => turn[of]).filter((value) => value !== null);
+export function medianWal(runs: readonly WalRun[], source: keyof WalRun): DiskLatency | null {
+  const values = runs.map((run) => run[source]).filter((value) => value !== null);
   if (values.length === 0) return null;
   return { p50: median(values.map(({ p50 }) => p50)), p99: median(values.map(({ p99 }) => p99)) };
 }

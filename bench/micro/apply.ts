@@ -46,7 +46,7 @@ const fromMain = {
 };
 
 let replyBytes = 0;
-let answered = 0;
+let replyCount = 0;
 const progress = emptyProgress();
 const directory = mkdtempSync(join(tmpdir(), "apply-bench-"));
 const thread = await ApplyThread.start(
@@ -79,7 +79,7 @@ const thread = await ApplyThread.start(
     reply: (bytes, length) => {
       replyBytes += length;
       const view = new DataView(bytes.buffer, bytes.byteOffset);
-      for (let at = 0; at < length; at += view.getUint32(at, true)) answered++;
+      for (let at = 0; at < length; at += view.getUint32(at, true)) replyCount++;
     },
     crc32c: () => 0,
     schedule: (run) => void setImmediate(run),
@@ -94,7 +94,7 @@ let nextIndex = 1;
 
 /** `count` entries as ENTRIES messages of a wake-up's size each. */
 function entryMessages(count: number, make: () => InternalRaftRequestInit): Uint8Array[] {
-  const made: Uint8Array[] = [];
+  const encoded: Uint8Array[] = [];
   for (let left = count; left > 0; left -= batchSize) {
     const size = Math.min(left, batchSize);
     const entries = Array.from({ length: size }, () =>
@@ -111,13 +111,13 @@ function entryMessages(count: number, make: () => InternalRaftRequestInit): Uint
     nextIndex += size;
     const callIds = Uint32Array.from({ length: size }, (_, i) => i + 1);
     writer.entries(batch, callIds, 0, 2);
-    made.push(copyOf(writer.bytes, 0, writer.length));
+    encoded.push(copyOf(writer.bytes, 0, writer.length));
   }
-  return made;
+  return encoded;
 }
 
 function readMessages(count: number, make: () => RangeRequestInit): Uint8Array[] {
-  const made: Uint8Array[] = [];
+  const encoded: Uint8Array[] = [];
   for (let left = count; left > 0; left -= batchSize) {
     writer.beginCalls({ raftTerm: 2, minAppliedIndex: 0, commitIndex: 1, leaderId: 1n, startMs: 0 });
     for (let i = Math.min(left, batchSize); i > 0; i--) {
@@ -129,9 +129,9 @@ function readMessages(count: number, make: () => RangeRequestInit): Uint8Array[]
       writer.appendCall(record, 0, record.length);
     }
     writer.finishCalls();
-    made.push(copyOf(writer.bytes, 0, writer.length));
+    encoded.push(copyOf(writer.bytes, 0, writer.length));
   }
-  return made;
+  return encoded;
 }
 
 const key = (): Buffer => Buffer.from(String(prng.below(500_000)).padStart(8, "0"));
@@ -143,22 +143,22 @@ interface Measured {
 }
 
 /** Feeds the messages and waits until all are applied and answered. */
-async function measure(count: number, made: Uint8Array[]): Promise<Measured> {
-  messages.push(...made.reverse());
-  const until = answered + count;
+async function measure(count: number, encoded: Uint8Array[]): Promise<Measured> {
+  messages.push(...encoded.reverse());
+  const until = replyCount + count;
   const cpu = process.cpuUsage();
-  const began = performance.now();
+  const startMs = performance.now();
   let turnMsMax = 0;
-  let last = began;
+  let last = startMs;
   thread.wake();
-  while (answered < until) {
+  while (replyCount < until) {
     await new Promise((resolve) => setImmediate(resolve));
     const now = performance.now();
     turnMsMax = Math.max(turnMsMax, now - last);
     last = now;
   }
   const { user, system } = process.cpuUsage(cpu);
-  return { usEach: ((last - began) * 1000) / count, cpuUsEach: (user + system) / count, turnMsMax };
+  return { usEach: ((last - startMs) * 1000) / count, cpuUsEach: (user + system) / count, turnMsMax };
 }
 
 const put = (): InternalRaftRequestInit => ({ put: { key: key(), value } });

@@ -60,7 +60,7 @@ interface Timed {
 async function timed(numbers: Uint32Array, call: () => void): Promise<Timed> {
   const histogram = new Float64Array(100_000);
   let max = 0;
-  const begin = process.hrtime.bigint();
+  const startNs = process.hrtime.bigint();
   for (let i = 0; i < numbers.length; i++) {
     writeKey(numbers[i]!);
     const start = performance.now();
@@ -70,7 +70,7 @@ async function timed(numbers: Uint32Array, call: () => void): Promise<Timed> {
     histogram[Math.min(99_999, Math.floor(ms * 10_000))]!++;
     if (i % 4096 === 0) await setImmediate();
   }
-  const ns = Number(process.hrtime.bigint() - begin);
+  const ns = Number(process.hrtime.bigint() - startNs);
   let left = numbers.length / 10_000;
   let p9999 = 99_999;
   while (p9999 > 0 && (left -= histogram[p9999]!) > 0) p9999--;
@@ -120,7 +120,7 @@ while (cursor.next(Infinity) === cursorItem) found++;
 const rangeNs = ((performance.now() - rangeStart) * 1e6) / keys;
 cursor.seek(open, 0, 1, open, 0, 1, Infinity);
 const countStart = performance.now();
-cursor.countRest(Infinity);
+cursor.countRemaining(Infinity);
 const countNs = ((performance.now() - countStart) * 1e6) / keys;
 
 const tombstones = await timed(order().subarray(0, keys / 2), () => {

@@ -29,7 +29,7 @@ class Cluster {
   readonly nodes: RawNode[] = [];
   readonly #byId = new Map<bigint, RawNode>();
   readonly #prng = new SeededPrng(seed);
-  readonly #waiting: Message[] = [];
+  readonly #queue: Message[] = [];
   applied = 0;
 
   constructor(count: number) {
@@ -84,18 +84,18 @@ class Cluster {
 
   #process(node: RawNode): void {
     const ready = node.ready();
-    for (const m of ready.messages) this.#waiting.push(m);
-    if (ready.append !== null) for (const m of ready.append.responses) this.#waiting.push(m);
+    for (const m of ready.messages) this.#queue.push(m);
+    if (ready.append !== null) for (const m of ready.append.responses) this.#queue.push(m);
     if (ready.apply !== null) {
       const last = ready.apply.entries.at(-1)!.lastIndex;
       if (node === this.leader) this.applied = last;
-      for (const m of ready.apply.responses) this.#waiting.push(m);
+      for (const m of ready.apply.responses) this.#queue.push(m);
       if (last - node.firstIndex >= 2 * compactEvery) node.compact(last - compactEvery);
     }
   }
 
   #deliver(): void {
-    const messages = this.#waiting.splice(0);
+    const messages = this.#queue.splice(0);
     for (const m of messages) {
       const node = this.#byId.get(m.to)!;
       const local = m.from === m.to || m.from === localAppendThread || m.from === localApplyThread;
@@ -178,7 +178,7 @@ function heartbeat(): number {
 /** The longest pause of the garbage collector since the last call. */
 async function longestPause(): Promise<number> {
   // The observer is told of pauses in a later turn.
-  for (let turn = 0; turn < 3; turn++) await new Promise((resolve) => setImmediate(resolve));
+  for (let i = 0; i < 3; i++) await new Promise((resolve) => setImmediate(resolve));
   const longest = gcPauseMsMax;
   gcPauseMsMax = 0;
   return longest;

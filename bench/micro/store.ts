@@ -34,8 +34,8 @@ const batch = Number(values.batch);
 const rate = Number(values.rate);
 const getsMax = 200_000;
 
-const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
-const folder = mkdtempSync(join(values.folder, "etcd-ts-bench-"));
+const yieldToEventLoop = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
+const dir = mkdtempSync(join(values.folder, "etcd-ts-bench-"));
 const commits: CommitReport[] = [];
 
 function openBackend(): LmdbBackend {
@@ -43,7 +43,7 @@ function openBackend(): LmdbBackend {
     throw error;
   };
   return LmdbBackend.open({
-    dbPath: join(folder, "lmdb"),
+    dbPath: join(dir, "lmdb"),
     ...lmdbBackendDefaults,
     onFatal,
     onCommit: (c) => commits.push(c),
@@ -59,7 +59,7 @@ function writeKey(number: number): void {
 }
 
 /** Milliseconds of single blocks of the thread. */
-class Blocks {
+class BlockingTimes {
   readonly #ms: number[] = [];
   sum = 0;
 
@@ -97,15 +97,15 @@ function putBatch(store: MvccStore, backend: LmdbBackend, from: number): void {
 }
 
 async function measurePuts(store: MvccStore, backend: LmdbBackend): Promise<Record<string, unknown>> {
-  const blocks = new Blocks();
+  const blocks = new BlockingTimes();
   const cpu = process.cpuUsage();
   const start = performance.now();
   for (let i = 0; i < puts; i += batch) {
     blocks.time(() => putBatch(store, backend, i));
     const ahead = rate === 0 ? 0 : start + (i * 1000) / rate - performance.now();
-    if (backend.isFull) await backend.room();
+    if (backend.isFull) await backend.waitForCapacity();
     else if (ahead > 1) await sleep(ahead);
-    else await turn();
+    else await yieldToEventLoop();
   }
   await backend.flush();
   const seconds = (performance.now() - start) / 1000;
@@ -125,10 +125,10 @@ async function measurePuts(store: MvccStore, backend: LmdbBackend): Promise<Reco
 
 async function measureGets(store: MvccStore): Promise<Record<string, unknown>> {
   const found = emptyRecordView();
-  const finds = new Blocks();
+  const finds = new BlockingTimes();
   const target = new Uint8Array(8 + valueBytes + 64);
   const gets = Math.min(keys, getsMax);
-  const blocks = new Blocks();
+  const blocks = new BlockingTimes();
   for (let i = 0; i < gets; i += batch) {
     finds.time(() => {
       for (let j = i; j < Math.min(i + batch, gets); j++) {
@@ -142,29 +142,29 @@ async function measureGets(store: MvccStore): Promise<Record<string, unknown>> {
         if (store.readKey(request, 0, 8, 0, found)) target.set(found.bytes.subarray(found.start, found.end));
       }
     });
-    await turn();
+    await yieldToEventLoop();
   }
   return { findUs: round((finds.sum * 1000) / gets), getUs: round((blocks.sum * 1000) / gets) };
 }
 
 async function measureRange(scan: RangeScan): Promise<Record<string, unknown>> {
   const bytes = new Uint8Array(2);
-  const blocks = new Blocks();
+  const blocks = new BlockingTimes();
   let records = 0;
   const sink = { record: (): void => void records++ };
   const places = { bytes, keyStart: 0, keyEnd: 1, endStart: 1, endEnd: 2 };
   scan.start({ ...places, revision: 0, limit: 0, count: true, countOnly: false, keysOnly: false });
-  while (!blocks.time(() => scan.next(sink, { keys: 1000, bytes: 1 << 20 }))) await turn();
+  while (!blocks.time(() => scan.next(sink, { keys: 1000, bytes: 1 << 20 }))) await yieldToEventLoop();
   return { rangeUsPerKey: round((blocks.sum * 1000) / records), rangeSliceMs: blocks.summary };
 }
 
 async function measureRestore(): Promise<Record<string, unknown>> {
   const backend = openBackend();
-  const blocks = new Blocks();
+  const blocks = new BlockingTimes();
   let since = performance.now();
   const yieldNow = async (): Promise<void> => {
     blocks.add(performance.now() - since);
-    await turn();
+    await yieldToEventLoop();
     since = performance.now();
   };
   const start = performance.now();
@@ -180,7 +180,7 @@ async function measureRestore(): Promise<Record<string, unknown>> {
 }
 
 const backend = openBackend();
-const store = await MvccStore.open({ backend, yield: turn, crc32c: () => 0 });
+const store = await MvccStore.open({ backend, yield: yieldToEventLoop, crc32c: () => 0 });
 console.log(
   `${cpus().length} × ${cpus()[0]?.model}, node ${process.version}, ${puts} puts of ${valueBytes} B, ${keys} keys`,
 );
@@ -191,6 +191,6 @@ const result = {
 };
 await backend.close();
 const all = { bench: "store", options: values, ...result, ...(await measureRestore()) };
-rmSync(folder, { recursive: true, force: true });
+rmSync(dir, { recursive: true, force: true });
 console.table(Object.fromEntries(Object.entries(all).map(([name, value]) => [name, JSON.stringify(value)])));
 console.log(JSON.stringify(all));

@@ -23,14 +23,14 @@ function readValue(field: FieldPlan): string {
     if (field.oneof !== undefined) return `m.${field.oneof} = { case: "${field.property}", value: ${read} };`;
     return field.repeated ? `${target}.push(${read});` : `${target} = ${read};`;
   }
-  const name = nameOf(field.of!);
+  const name = nameOf(field.referencedType!);
   const into = `const stop = r.enter(end); merge${name}(value, r, stop); r.leave();`;
   if (field.repeated) return `const value = new${name}(); ${into} ${target}.push(value);`;
   if (field.oneof === undefined) return `const value = (${target} ??= new${name}()); ${into}`;
-  const held = `m.${field.oneof}`;
+  const oneofAccess = `m.${field.oneof}`;
   return (
-    `const value = ${held}?.case === "${field.property}" ? ${held}.value : new${name}(); ${into}` +
-    ` ${held} = { case: "${field.property}", value };`
+    `const value = ${oneofAccess}?.case === "${field.property}" ? ${oneofAccess}.value : new${name}(); ${into}` +
+    ` ${oneofAccess} = { case: "${field.property}", value };`
   );
 }
 

@@ -12,7 +12,7 @@ function varintLength(value: number): number {
 function sizeValue(field: FieldPlan, value: string): string {
   switch (field.type) {
     case "message":
-      return `wire.sizeDelimited(size${nameOf(field.of!)}(${value}))`;
+      return `wire.sizeDelimited(size${nameOf(field.referencedType!)}(${value}))`;
     case "bytes":
       return `wire.sizeDelimited(${value}.length)`;
     case "string":
@@ -30,7 +30,7 @@ function sizeValue(field: FieldPlan, value: string): string {
 function writeValue(field: FieldPlan, value: string): string {
   switch (field.type) {
     case "message": {
-      const name = nameOf(field.of!);
+      const name = nameOf(field.referencedType!);
       return `at = wire.writeVarint(size${name}(${value}), bytes, at); at = write${name}(${value}, bytes, at);`;
     }
     case "bytes":
@@ -52,7 +52,7 @@ function writeTag(tag: number): string {
 }
 
 /** When a field that is not in a oneof is written at all. */
-function isWritten(field: FieldPlan): string {
+function writeCondition(field: FieldPlan): string {
   const value = `m.${field.property}`;
   if (field.presence || field.type === "message") return `${value} !== undefined`;
   switch (field.type) {
@@ -70,13 +70,14 @@ function isWritten(field: FieldPlan): string {
 }
 
 /** `size` or `write` statements of one field; `one` makes those of a single value. */
-function eachValue(field: FieldPlan, one: (value: string) => string): string {
+function eachValue(field: FieldPlan, forValue: (value: string) => string): string {
   if (field.oneof !== undefined) {
-    const held = `m.${field.oneof}`;
-    return `if (${held}?.case === "${field.property}") { ${one(`${held}.value`)} }`;
+    const oneofAccess = `m.${field.oneof}`;
+    return `if (${oneofAccess}?.case === "${field.property}") { ${forValue(`${oneofAccess}.value`)} }`;
   }
-  if (field.repeated) return `if (m.${field.property}) for (const value of m.${field.property}) { ${one("value")} }`;
-  return `if (${isWritten(field)}) { ${one(`m.${field.property}`)} }`;
+  if (field.repeated)
+    return `if (m.${field.property}) for (const value of m.${field.property}) { ${forValue("value")} }`;
+  return `if (${writeCondition(field)}) { ${forValue(`m.${field.property}`)} }`;
 }
 
 function sizeStatement(field: FieldPlan): string {

@@ -28,7 +28,7 @@ export interface FieldPlan {
   readonly packed: boolean;
   readonly presence: boolean;
   readonly oneof: string | undefined;
-  readonly of: protobuf.Type | protobuf.Enum | undefined;
+  readonly referencedType: protobuf.Type | protobuf.Enum | undefined;
 }
 
 function fieldType(field: protobuf.Field): FieldType {
@@ -62,7 +62,7 @@ function planField(field: protobuf.Field): FieldPlan {
     packed: field.repeated && field.packed && wireTypeOf[type] === 0,
     presence: field.hasPresence === true && type !== "message" && !field.partOf,
     oneof: field.partOf ? lowerCamelCase(field.partOf.name) : undefined,
-    of: (field.resolvedType as protobuf.Type | protobuf.Enum | null) ?? undefined,
+    referencedType: (field.resolvedType as protobuf.Type | protobuf.Enum | null) ?? undefined,
   };
 }
 
@@ -87,7 +87,7 @@ export function fullNameOf(type: protobuf.ReflectionObject): string {
 export function scalarType(field: FieldPlan, suffix: string): string {
   switch (field.type) {
     case "message":
-      return nameOf(field.of!) + suffix;
+      return nameOf(field.referencedType!) + suffix;
     case "bytes":
       return "Uint8Array";
     case "string":

@@ -8,7 +8,7 @@ import {
   AlarmBoard,
   type Logger,
   profileThread,
-  type ProfileQuestion,
+  type ProfileRequest,
 } from "../platform/base/index.js";
 import { addressText, hasFeature, type Config, type EtcdUrl } from "../platform/config/index.js";
 import type { EtcdError } from "../proto/errors/index.js";
@@ -32,7 +32,7 @@ import {
   type HttpWorkerData,
   type ServerState,
 } from "./http/index.js";
-import { listenRules, type TlsFiles } from "../platform/tls/index.js";
+import { listenConfig, type TlsFiles } from "../platform/tls/index.js";
 import { boundUrls, edgeListeners, sharesPort } from "./listeners.js";
 import { RequestLog } from "./request-stats.js";
 import { CallTracer, exporterSettings, SpanExporter } from "./tracing/index.js";
@@ -128,7 +128,7 @@ class ClientApi implements Api {
     this.#edge = startEdge(
       {
         listeners: edgeListeners(config, { clients: this.#sockets.clients.path, metrics: this.#sockets.metrics.path }),
-        ...(tls !== null && { tls: listenRules(tls.settings, tls.material) }),
+        ...(tls !== null && { tls: listenConfig(tls.settings, tls.material) }),
         methods: servedMethods.map((method) => ({
           path: method.path,
           kind: methodKind(method),
@@ -137,9 +137,9 @@ class ClientApi implements Api {
         receiveBytesMax: this.#messageBytesMax,
         maxConcurrentStreams: config.maxConcurrentStreams,
         descriptorsMax: clientDescriptorsMax(),
-        endlessHttpPaths: endlessGatewayPaths,
+        longPollHttpPaths: endlessGatewayPaths,
         reusePort: config.socketReusePort,
-        slowAfterMs: this.#requestLog.fromMs,
+        slowAfterMs: this.#requestLog.thresholdMs,
         ...(this.#spans !== null && { tracedPerMillion: config.distributedTracingSamplingRate }),
         audit: auditRules(config, servedMethods),
         keepalive: {
@@ -151,7 +151,7 @@ class ClientApi implements Api {
       () => this.#dispatcher?.wake(),
     );
     this.#auditLog = this.#isAudited ? new AuditLog(config, logger) : null;
-    tls?.onChange((material) => this.#edge.setTls(listenRules(tls.settings, material)));
+    tls?.onChange((material) => this.#edge.setTls(listenConfig(tls.settings, material)));
   }
 
   dataDirHeld(): void {
@@ -177,12 +177,12 @@ class ClientApi implements Api {
       logger: this.#logger,
       onFailure: fatal,
     });
-    this.#http.listening.then(() => this.#listensForHttp()).catch(fatal);
+    this.#http.listening.then(() => this.#onHttpListening()).catch(fatal);
     this.stateChanged();
     return this.#http;
   }
 
-  #listensForHttp(): void {
+  #onHttpListening(): void {
     this.#sockets.clients.ready();
     if (this.#hasMetricsListeners) this.#sockets.metrics.ready();
   }
@@ -244,7 +244,7 @@ class ClientApi implements Api {
   }
   set logsDebug(logsDebug: boolean) {
     this.#requestLog.logsDebug = logsDebug;
-    this.#edge.setSlowAfter(this.#requestLog.fromMs);
+    this.#edge.setSlowAfter(this.#requestLog.thresholdMs);
     if (this.#http !== null) this.#http.logsDebug = logsDebug;
   }
 
@@ -269,8 +269,8 @@ class ClientApi implements Api {
   #httpData(): HttpWorkerData {
     const config = this.#config;
     return {
-      socketPath: this.#sockets.clients.begin(),
-      metricsSocketPath: this.#hasMetricsListeners ? this.#sockets.metrics.begin() : undefined,
+      socketPath: this.#sockets.clients.prepareListen(),
+      metricsSocketPath: this.#hasMetricsListeners ? this.#sockets.metrics.prepareListen() : undefined,
       mailboxHandle: this.#gateway.handle,
       served: this.methodPaths,
       enableGateway: config.enableGrpcGateway,
@@ -296,12 +296,12 @@ class ClientApi implements Api {
   }
 
   /** Of main and apply; none: one is being made already. */
-  async #profiles(question: ProfileQuestion): Promise<readonly string[]> {
+  async #profiles(request: ProfileRequest): Promise<readonly string[]> {
     if (this.#server === null || this.#isProfiling) return [];
     this.#isProfiling = true;
     const texts = await Promise.all([
-      profileThread("main", question).catch(() => null),
-      this.#server.applyProfile(question),
+      profileThread("main", request).catch(() => null),
+      this.#server.applyProfile(request),
     ]);
     this.#isProfiling = false;
     return texts.every((text) => text !== null) ? texts : [];

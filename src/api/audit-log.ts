@@ -2,7 +2,7 @@
  * Maintenance of the audit log, which native code writes: its metrics, warnings about dropped lines, removal of old
  * files, and the final flush. Thread: main.
  */
-import { tidyBackups, type Logger } from "../platform/base/index.js";
+import { cleanUpRotatedFiles, type Logger } from "../platform/base/index.js";
 import type { Config } from "../platform/config/index.js";
 import { registry } from "../platform/metrics/index.js";
 import { auditCounts, closeAudit } from "../platform/native/index.js";
@@ -53,7 +53,7 @@ export class AuditLog {
     if (this.#isPruning) return;
     this.#isPruning = true;
     try {
-      await tidyBackups(this.#config.auditLog, auditRotation(this.#config));
+      await cleanUpRotatedFiles(this.#config.auditLog, auditRotation(this.#config));
     } catch (error) {
       this.#logger.warn("failed to prune rotated audit logs", { error: (error as Error).message });
     } finally {

@@ -10,7 +10,7 @@ const rules = (...flags: string[]): EdgeAudit | null =>
   auditRules((loadConfig(flags, {}) as { config: Config }).config, servedMethods);
 
 /** Names of the fields that are shown of a method's request. */
-const shownOf = ({ methods, shapes }: EdgeAudit, name: string): string[] => {
+const loggedFieldsOf = ({ methods, shapes }: EdgeAudit, name: string): string[] => {
   const method = methods.find((one) => one?.name === name)!;
   return shapes[method!.shape]!.map((part) => part.name);
 };
@@ -21,10 +21,10 @@ test("never logs values, passwords or hashes", () => {
   assert.ok(all.methods.every((method) => method !== null));
   const names = new Set(all.shapes.flat().map(({ name }) => name));
   for (const secret of ["value", "password", "hashedPassword", "prev_kv"]) assert.ok(!names.has(secret), secret);
-  assert.deepEqual(shownOf(all, "KV/Put"), ["key", "lease"]);
-  assert.deepEqual(shownOf(all, "Auth/Authenticate"), ["name"]);
-  assert.deepEqual(shownOf(all, "KV/Txn"), ["compare", "success", "failure"]);
-  assert.deepEqual(shownOf(all, "Cluster/MemberAdd"), ["peerURLs", "isLearner"]);
+  assert.deepEqual(loggedFieldsOf(all, "KV/Put"), ["key", "lease"]);
+  assert.deepEqual(loggedFieldsOf(all, "Auth/Authenticate"), ["name"]);
+  assert.deepEqual(loggedFieldsOf(all, "KV/Txn"), ["compare", "success", "failure"]);
+  assert.deepEqual(loggedFieldsOf(all, "Cluster/MemberAdd"), ["peerURLs", "isLearner"]);
   const lease = all.shapes.flat().find(({ name }) => name === "lease")!;
   assert.equal(lease.kind, AuditKind.Id);
 });

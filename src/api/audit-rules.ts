@@ -4,7 +4,7 @@
  */
 import type { Rotation } from "../platform/base/index.js";
 import { readRotation, type Config } from "../platform/config/index.js";
-import { AuditKind, type AuditPart, type EdgeAudit } from "../platform/native/index.js";
+import { AuditKind, type AuditField, type EdgeAudit } from "../platform/native/index.js";
 import type { FieldDescriptor, MessageDescriptor, MethodDescriptor } from "../proto/index.js";
 
 /** Numbers that etcd's tools print in hexadecimal. */
@@ -85,21 +85,21 @@ export function auditRotation({ auditRotationConfigJson }: Config): Rotation {
 
 /** The logged fields of each message type. Types refer to each other by index, because they form cycles. */
 class Shapes {
-  readonly all: AuditPart[][] = [];
-  readonly #places = new Map<MessageDescriptor, number>();
+  readonly all: AuditField[][] = [];
+  readonly #indexes = new Map<MessageDescriptor, number>();
 
   of(message: MessageDescriptor): number {
-    const known = this.#places.get(message);
+    const known = this.#indexes.get(message);
     if (known !== undefined) return known;
-    const place = this.all.length;
-    const parts: AuditPart[] = [];
-    this.#places.set(message, place);
+    const index = this.all.length;
+    const parts: AuditField[] = [];
+    this.#indexes.set(message, index);
     this.all.push(parts);
     for (const field of message.fields) if (loggedFields.has(field.name)) parts.push(this.#partOf(field));
-    return place;
+    return index;
   }
 
-  #partOf(field: FieldDescriptor): AuditPart {
+  #partOf(field: FieldDescriptor): AuditField {
     const { number, name, message } = field;
     return { number, name, kind: kindOf(field), shape: message === undefined ? 0 : this.of(message) };
   }

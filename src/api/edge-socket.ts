@@ -7,9 +7,9 @@
 import { closeSync, existsSync, mkdtempSync, openSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
-import { holdSocket } from "../platform/native/index.js";
+import { pinSocketToFd } from "../platform/native/index.js";
 
-const descriptors = "/proc/self/fd";
+const procFdDir = "/proc/self/fd";
 
 export class EdgeSocket {
   /** For the edge, which finds nobody there until the thread listens. */
@@ -18,14 +18,14 @@ export class EdgeSocket {
   /** Leads to the socket; null: there are no such paths. */
   readonly #descriptor: number | null;
   /** Of the file's folder, while the thread begins to listen. */
-  #folder = 0;
+  #dirDescriptor = 0;
 
   /** `file` is in a folder that nobody else reads. */
   constructor(file: string) {
-    const hasPaths = existsSync(descriptors);
-    this.#file = hasPaths ? file : join(mkdtempSync(join(tmpdir(), "etcd-")), basename(file));
-    this.#descriptor = hasPaths ? openSync("/dev/null", "r") : null;
-    this.path = this.#descriptor === null ? this.#file : `${descriptors}/${this.#descriptor}`;
+    const hasProcFd = existsSync(procFdDir);
+    this.#file = hasProcFd ? file : join(mkdtempSync(join(tmpdir(), "etcd-")), basename(file));
+    this.#descriptor = hasProcFd ? openSync("/dev/null", "r") : null;
+    this.path = this.#descriptor === null ? this.#file : `${procFdDir}/${this.#descriptor}`;
   }
 
   /** Removes what a member has left that was killed while it began to listen. */
@@ -34,17 +34,17 @@ export class EdgeSocket {
   }
 
   /** Where the thread is to listen. By way of the folder's descriptor it is short enough for a socket. */
-  begin(): string {
+  prepareListen(): string {
     if (this.#descriptor === null) return this.#file;
-    this.#folder = openSync(dirname(this.#file), "r");
-    return `${descriptors}/${this.#folder}/${basename(this.#file)}`;
+    this.#dirDescriptor = openSync(dirname(this.#file), "r");
+    return `${procFdDir}/${this.#dirDescriptor}/${basename(this.#file)}`;
   }
 
   /** The thread listens. */
   ready(): void {
     if (this.#descriptor === null) return;
-    holdSocket(this.#file, this.#descriptor);
-    closeSync(this.#folder);
+    pinSocketToFd(this.#file, this.#descriptor);
+    closeSync(this.#dirDescriptor);
   }
 
   /** The edge has ended. */

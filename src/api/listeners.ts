@@ -23,7 +23,7 @@ export function boundUrls(
 ): Record<"clients" | "http" | "metrics", EtcdUrl[]> {
   let first = 0;
   const bound = (urls: readonly EtcdUrl[]): EtcdUrl[] => {
-    const listened = withoutRepeats(urls).map(addressText);
+    const listened = uniqueByAddress(urls).map(addressText);
     const own = addresses.slice(first, (first += listened.length));
     return urls.map((url) => {
       if (url.port !== 0 || url.scheme.startsWith("unix")) return url;
@@ -44,8 +44,8 @@ export function sharesPort({ listenClientHttpUrls }: Pick<Config, "listenClientH
 }
 
 export function edgeListeners(options: ListenOptions, paths: HttpSocketPaths): readonly EdgeListener[] {
-  const listenersOf = (urls: readonly EtcdUrl[], spoken: Omit<EdgeListener, "address">): EdgeListener[] =>
-    withoutRepeats(urls).map((url) => ({ address: addressOf(url), ...spoken, ...securityOf(url, urls) }));
+  const listenersOf = (urls: readonly EtcdUrl[], protocols: Omit<EdgeListener, "address">): EdgeListener[] =>
+    uniqueByAddress(urls).map((url) => ({ address: addressOf(url), ...protocols, ...securityOf(url, urls) }));
   const http = { httpSocketPath: paths.clients };
   // As in etcd, where clients' own listeners look at who has signed a certificate, and not at where it comes from.
   const metrics = { httpSocketPath: paths.metrics, checksHosts: !options.clientSkipClientSanVerification };
@@ -57,17 +57,17 @@ export function edgeListeners(options: ListenOptions, paths: HttpSocketPaths): r
 }
 
 /** One address may be asked for with TLS and without: both are served there. */
-function withoutRepeats(urls: readonly EtcdUrl[]): readonly EtcdUrl[] {
+function uniqueByAddress(urls: readonly EtcdUrl[]): readonly EtcdUrl[] {
   const texts = urls.map(addressText);
-  return urls.filter((url, place) => texts.indexOf(addressText(url)) === place);
+  return urls.filter((url, index) => texts.indexOf(addressText(url)) === index);
 }
 
 const isSecure = ({ scheme }: EtcdUrl): boolean => scheme === "https" || scheme === "unixs";
 
 function securityOf(url: EtcdUrl, urls: readonly EtcdUrl[]): Pick<EdgeListener, "tls"> {
-  const here = urls.filter((other) => addressText(other) === addressText(url));
-  if (!here.some(isSecure)) return {};
-  return { tls: here.every(isSecure) ? "only" : "both" };
+  const sameAddress = urls.filter((other) => addressText(other) === addressText(url));
+  if (!sameAddress.some(isSecure)) return {};
+  return { tls: sameAddress.every(isSecure) ? "only" : "both" };
 }
 
 function addressOf({ scheme, hostname, port }: EtcdUrl): EdgeAddress {

@@ -13,8 +13,8 @@ import type { RequestStats } from "./request-facts.js";
 import { RequestLog } from "./request-stats.js";
 
 const key = Buffer.from("k");
-const answer = { field2: 1, field4: 9, messages2: 4, messages3: 2, revision: 7 };
-const noAnswer = { field2: 0, field4: 0, messages2: 0, messages3: 0, revision: 0 };
+const response = { field2: 1, field4: 9, messages2: 4, messages3: 2, revision: 7 };
+const noResponse = { field2: 0, field4: 0, messages2: 0, messages3: 0, revision: 0 };
 const put = { request: { case: "requestPut", value: { key } } } as const;
 const range = { request: { case: "requestRange", value: { key } } } as const;
 const innerRead = { request: { case: "requestTxn", value: { success: [range] } } } as const;
@@ -47,7 +47,7 @@ function linesOf(
       requestBytes: request.length,
       responseBytes: 30,
     };
-    log.add({ ...call, answer, ...one, request });
+    log.add({ ...call, response, ...one, request });
   }
   return lines;
 }
@@ -93,7 +93,7 @@ test("a transaction's trace reports whether it is read-only", () => {
 });
 
 test("traces failed reads but not failed writes", () => {
-  const failed = { responseBytes: 0, answer: noAnswer };
+  const failed = { responseBytes: 0, response: noResponse };
   assert.equal(
     traceOf("Range", encodeRangeRequest({ key }), failed),
     "info trace: range {range_begin:k; range_end:; }",
@@ -149,8 +149,8 @@ test("calls that are not logged do not use up the log sampling budget", () => {
 test("counts all ops and bytes of a truncated transaction", () => {
   const whole = encodeTxnRequest({ success: [put, put], failure: [range] });
   const of = (request: Uint8Array, field2: number, messages3: number): unknown[] => {
-    const facts = { answer: { ...answer, field2, messages3 }, requestBytes: whole.length, milliseconds: 301 };
-    const fields = linesOf({ path: "/etcdserverpb.KV/Txn", request, ...facts })[1]![1];
+    const stats = { response: { ...response, field2, messages3 }, requestBytes: whole.length, milliseconds: 301 };
+    const fields = linesOf({ path: "/etcdserverpb.KV/Txn", request, ...stats })[1]![1];
     return [fields["request count"], fields["request size"]];
   };
   assert.deepEqual(of(whole, 1, 2), [2, 10]);

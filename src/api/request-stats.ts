@@ -38,7 +38,7 @@ export class RequestLog {
   }
 
   /** Calls that took so many milliseconds, or more, are to be told to `add`. */
-  get fromMs(): number {
+  get thresholdMs(): number {
     return this.logsDebug ? 0 : Math.min(this.#options.slowAfterMs, tracedAfterMs);
   }
 
@@ -46,14 +46,14 @@ export class RequestLog {
     const { logger, slowAfterMs } = this.#options;
     const { logsDebug } = this;
     const isTraced = stats.milliseconds >= tracedAfterMs && stats.path.startsWith(kv);
-    const isToldOf = logsDebug || stats.milliseconds >= slowAfterMs;
-    if (!isTraced && !isToldOf) return;
+    const logsStats = logsDebug || stats.milliseconds >= slowAfterMs;
+    if (!isTraced && !logsStats) return;
     // A line costs a hundred times as much as its call: those that the log would leave out are not even made. Who wants one
     // for each call gets it.
-    if (!logsDebug && !this.#sampler.takes("warn", "request stats")) return;
+    if (!logsDebug && !this.#sampler.shouldLog("warn", "request stats")) return;
     if (isMalformed(stats.path, stats.request, stats.requestBytes)) return;
     if (isTraced) logTrace(logger, stats);
-    if (isToldOf) this.#logStats(stats);
+    if (logsStats) this.#logStats(stats);
   }
 
   #logStats(stats: RequestStats): void {
@@ -76,19 +76,19 @@ export class RequestLog {
 }
 
 function countsOf(stats: RequestStats): Counts {
-  const { requestBytes, responseBytes, answer } = stats;
+  const { requestBytes, responseBytes, response } = stats;
   switch (stats.path) {
     case `${kv}Range`:
-      return { requestCount: 0, requestBytes, responseCount: answer.field4, responseBytes };
+      return { requestCount: 0, requestBytes, responseCount: response.field4, responseBytes };
     case `${kv}Put`:
       return { requestCount: 1, requestBytes, responseCount: 0, responseBytes };
     case `${kv}DeleteRange`:
-      return { requestCount: 0, requestBytes, responseCount: answer.field2, responseBytes };
+      return { requestCount: 0, requestBytes, responseCount: response.field2, responseBytes };
     case `${kv}Txn`: {
       const isFailed = responseBytes === 0;
-      const bytes = isFailed ? 0 : txnOpBytes(stats.request, requestBytes, answer.field2 !== 0);
+      const bytes = isFailed ? 0 : txnOpBytes(stats.request, requestBytes, response.field2 !== 0);
       // Each op of the branch that was taken has one response.
-      return { requestCount: answer.messages3, requestBytes: bytes, responseCount: 0, responseBytes };
+      return { requestCount: response.messages3, requestBytes: bytes, responseCount: 0, responseBytes };
     }
     default:
       return { requestCount: -1, requestBytes: -1, responseCount: -1, responseBytes: -1 };

@@ -43,22 +43,22 @@ export function logTrace(logger: Logger, stats: RequestStats): void {
 
 /** As in etcd a write that fails has no trace, and a read that fails has less in it. */
 function traceOf(stats: RequestStats): Trace | undefined {
-  const { path, request, requestBytes, answer } = stats;
-  const revision = ["response_revision", answer.revision] as const;
-  const isAnswered = stats.responseBytes > 0;
+  const { path, request, requestBytes, response } = stats;
+  const revision = ["response_revision", response.revision] as const;
+  const hasResponse = stats.responseBytes > 0;
   switch (path) {
     case "/etcdserverpb.KV/Range": {
       const { key, range_end } = textsOf(RangeRequestDescriptor, stats);
-      const found: Details = isAnswered ? [["response_count", answer.messages2], revision] : [];
+      const found: Details = hasResponse ? [["response_count", response.messages2], revision] : [];
       return { operation: "range", details: [["range_begin", key ?? ""], ["range_end", range_end ?? ""], ...found] };
     }
     case "/etcdserverpb.KV/Put": {
-      if (!isAnswered) return undefined;
+      if (!hasResponse) return undefined;
       const { key } = textsOf(PutRequestDescriptor, stats);
       return { operation: "put", details: [["key", key ?? ""], ["req_size", requestBytes], revision] };
     }
     case "/etcdserverpb.KV/DeleteRange": {
-      if (!isAnswered) return undefined;
+      if (!hasResponse) return undefined;
       const { key, range_end } = textsOf(DeleteRangeRequestDescriptor, stats);
       return {
         operation: "delete_range",
@@ -69,14 +69,14 @@ function traceOf(stats: RequestStats): Trace | undefined {
       };
     }
     case "/etcdserverpb.KV/Txn": {
-      const { isReadonly, hasPut } = txnKinds(request, requestBytes, answer.field2 !== 0);
-      const count = ["number_of_response", answer.messages3] as const;
+      const { isReadonly, hasPut } = txnKinds(request, requestBytes, response.field2 !== 0);
+      const count = ["number_of_response", response.messages3] as const;
       const found: Details = hasPut ? [revision, count] : [count, revision];
-      if (!isAnswered && !isReadonly) return undefined;
-      return { operation: "transaction", details: [["read_only", isReadonly], ...(isAnswered ? found : [])] };
+      if (!hasResponse && !isReadonly) return undefined;
+      return { operation: "transaction", details: [["read_only", isReadonly], ...(hasResponse ? found : [])] };
     }
     case "/etcdserverpb.KV/Compact": {
-      if (!isAnswered) return undefined;
+      if (!hasResponse) return undefined;
       const fields = textsOf(CompactionRequestDescriptor, stats);
       return { operation: "compact", details: [["revision", fields["revision"] ?? "0"], revision] };
     }

@@ -13,7 +13,7 @@ import {
   type TxnRequestInit,
 } from "../proto/index.js";
 import { ApplyLoop } from "./apply-loop.js";
-import { JudgedCallWriter, JudgedOp } from "./leases/judged-calls.js";
+import { InternalCallWriter, InternalOp } from "./leases/judged-calls.js";
 import { appliedBefore } from "./leases/lease-events.js";
 import {
   ApplyMessageKind,
@@ -22,10 +22,10 @@ import {
   readProgress,
   type ApplyProgress,
 } from "./messages/messages.js";
-import { callRecord, parseReplies, raftTerm, Rig, type Reply } from "./rig.test-support.js";
+import { callRecord, parseReplies, raftTerm, Harness, type Reply } from "./rig.test-support.js";
 
 /** A mailbox's receiving side, as the addon frames messages. */
-class StandInMailbox {
+class FakeMailbox {
   readonly messages: Uint8Array[] = [];
   /** Length of the buffer that was received into last. */
   bufferBytes = 0;
@@ -45,14 +45,14 @@ class StandInMailbox {
   }
 }
 
-interface Driven {
-  readonly rig: Rig;
-  readonly inbox: StandInMailbox;
+interface LoopHarness {
+  readonly harness: Harness;
+  readonly inbox: FakeMailbox;
   readonly loop: ApplyLoop;
   readonly replies: Reply[];
   readonly progress: ApplyProgress;
   /** Of each LEASES message, what was applied before it. */
-  readonly leasesBehind: number[];
+  readonly leaseMessageIndexes: number[];
   readonly failures: unknown[];
   /** Runs one scheduled turn. */
   step(): void;
@@ -60,30 +60,30 @@ interface Driven {
   settle(): number;
 }
 
-async function drive(toMainFull: { value: boolean } = { value: false }): Promise<Driven> {
-  const rig = await Rig.open();
-  const inbox = new StandInMailbox();
+async function openLoop(toMainFull: { value: boolean } = { value: false }): Promise<LoopHarness> {
+  const harness = await Harness.open();
+  const inbox = new FakeMailbox();
   const replies: Reply[] = [];
   const progress = emptyProgress();
   const failures: unknown[] = [];
-  const leasesBehind: number[] = [];
+  const leaseMessageIndexes: number[] = [];
   let turns: (() => void)[] = [];
   const loop = new ApplyLoop({
     installer: { install: () => Promise.reject(new Error("no snapshot is expected")) },
-    applier: rig.applier,
-    calls: rig.calls,
-    watches: rig.watches,
-    store: rig.store,
-    backend: rig.backend,
-    leaseEvents: rig.leaseEvents,
-    judge: rig.judge,
-    replies: rig.replies,
+    applier: harness.applier,
+    calls: harness.calls,
+    watches: harness.watches,
+    store: harness.store,
+    backend: harness.backend,
+    leaseEvents: harness.leaseEvents,
+    authorizer: harness.authorizer,
+    replies: harness.replies,
     fromMain: inbox,
     toMain: {
       send: (bytes, length) => {
         if (toMainFull.value) return false;
         const view = new DataView(bytes.buffer, bytes.byteOffset, length);
-        if (view.getUint32(0, true) === ApplyMessageKind.Leases) leasesBehind.push(appliedBefore(view, 0));
+        if (view.getUint32(0, true) === ApplyMessageKind.Leases) leaseMessageIndexes.push(appliedBefore(view, 0));
         else readProgress(view, 0, progress);
         return true;
       },
@@ -102,7 +102,7 @@ async function drive(toMainFull: { value: boolean } = { value: false }): Promise
     for (; turns.length > 0 && count < 1000; count++) step();
     return count;
   };
-  return { rig, inbox, loop, replies, progress, leasesBehind, failures, step, settle };
+  return { harness, inbox, loop, replies, progress, leaseMessageIndexes, failures, step, settle };
 }
 
 function entriesMessage(firstIndex: number, count: number, valueBytes = 1, term = raftTerm): Uint8Array {
@@ -162,7 +162,7 @@ function callMessage(minAppliedIndex: number, callId: number, revision = 0): Uin
 }
 
 test("responds to the entries and reads of one wake-up in one batch, and reports progress", async () => {
-  const { inbox, loop, replies, progress, settle } = await drive();
+  const { inbox, loop, replies, progress, settle } = await openLoop();
   inbox.messages.push(callMessage(2, 50), entriesMessage(1, 3), callMessage(0, 51));
   loop.wake();
   loop.wake();
@@ -173,7 +173,7 @@ test("responds to the entries and reads of one wake-up in one batch, and reports
 });
 
 test("reports a new leader's first entry immediately, and defers progress for other entries", async () => {
-  const { inbox, loop, progress, settle } = await drive();
+  const { inbox, loop, progress, settle } = await openLoop();
   const applied = (message: Uint8Array): number => {
     inbox.messages.push(message);
     loop.wake();
@@ -187,35 +187,35 @@ test("reports a new leader's first entry immediately, and defers progress for ot
 });
 
 test("a lease event carries the preceding applied index, even if no progress was reported", async () => {
-  const { rig, inbox, loop, leasesBehind, settle } = await drive();
+  const { harness, inbox, loop, leaseMessageIndexes, settle } = await openLoop();
   const grant = encodeInternalRaftRequest({ leaseGrant: { ID: 7n, TTL: 60 }, header: { ID: 3n } });
-  const { appliedIndex } = rig.applier;
+  const { appliedIndex } = harness.applier;
   inbox.messages.push(entriesMessage(appliedIndex + 1, 3));
   loop.wake();
   settle();
   inbox.messages.push(singleEntryMessage(appliedIndex + 4, grant));
   loop.wake();
   settle();
-  assert.deepEqual(leasesBehind, [appliedIndex + 3]);
+  assert.deepEqual(leaseMessageIndexes, [appliedIndex + 3]);
 });
 
 test("a barrier waits until the lease events of its entry have been sent to the main thread", async () => {
   const full = { value: true };
-  const { rig, inbox, loop, leasesBehind, settle } = await drive(full);
+  const { harness, inbox, loop, leaseMessageIndexes, settle } = await openLoop(full);
   const grant = encodeInternalRaftRequest({ leaseGrant: { ID: 7n, TTL: 60 }, header: { ID: 3n } });
-  const question = new JudgedCallWriter();
-  question.appendCall(0, JudgedOp.Barrier, 0, 0, 0, 9);
-  inbox.messages.push(singleEntryMessage(1, grant), callsMessage(1, question.bytes.subarray(0, question.length)));
+  const barrier = new InternalCallWriter();
+  barrier.appendCall(0, InternalOp.Barrier, 0, 0, 0, 9);
+  inbox.messages.push(singleEntryMessage(1, grant), callsMessage(1, barrier.bytes.subarray(0, barrier.length)));
   loop.wake();
   settle();
-  assert.deepEqual([rig.applier.appliedIndex, rig.events], [1, []]);
+  assert.deepEqual([harness.applier.appliedIndex, harness.events], [1, []]);
   full.value = false;
   settle();
-  assert.deepEqual([leasesBehind, rig.events], [[0], [{ type: "barrier", token: 9 }]]);
+  assert.deepEqual([leaseMessageIndexes, harness.events], [[0], [{ type: "barrier", token: 9 }]]);
 });
 
 test("receives a message larger than the buffer, and does not retain the enlarged buffer", async () => {
-  const { inbox, loop, replies, settle } = await drive();
+  const { inbox, loop, replies, settle } = await openLoop();
   inbox.messages.push(entriesMessage(1, 4, 1 << 20));
   loop.wake();
   settle();
@@ -229,7 +229,7 @@ test("receives a message larger than the buffer, and does not retain the enlarge
 
 test("resends progress that did not fit in the main thread's mailbox", async () => {
   const full = { value: true };
-  const { inbox, loop, progress, settle } = await drive(full);
+  const { inbox, loop, progress, settle } = await openLoop(full);
   inbox.messages.push(entriesMessage(1, 1));
   loop.wake();
   settle();
@@ -242,7 +242,7 @@ test("resends progress that did not fit in the main thread's mailbox", async () 
 });
 
 test("a failure stops the loop and is reported once", async () => {
-  const { inbox, loop, failures, settle, progress } = await drive();
+  const { inbox, loop, failures, settle, progress } = await openLoop();
   inbox.messages.push(entriesMessage(5, 1), entriesMessage(1, 1));
   loop.wake();
   settle();
@@ -255,20 +255,21 @@ test("a failure stops the loop and is reported once", async () => {
 });
 
 test("drain resolves when all received entries are applied", async () => {
-  const { inbox, loop, rig, settle } = await drive();
+  const { inbox, loop, harness, settle } = await openLoop();
   inbox.messages.push(entriesMessage(1, 2));
   const drained = loop.drain();
   settle();
   await drained;
-  assert.equal(rig.applier.appliedIndex, 2);
+  assert.equal(harness.applier.appliedIndex, 2);
 });
 
 test("a long delete runs in slices: reads see the previous state, and later entries wait", async () => {
-  const { rig, inbox, loop, replies, settle, failures, step } = await drive();
+  const { harness, inbox, loop, replies, settle, failures, step } = await openLoop();
   const keys = 3000;
-  for (let i = 0; i < keys; i++) rig.follow({ put: { key: Buffer.from(`k${i}`), value: Buffer.from("v") } });
-  rig.follow({ put: { key: Buffer.from("a"), value: Buffer.from("old") } });
-  const revision = rig.store.currentRevision;
+  for (let i = 0; i < keys; i++)
+    harness.applyAsFollower({ put: { key: Buffer.from(`k${i}`), value: Buffer.from("v") } });
+  harness.applyAsFollower({ put: { key: Buffer.from("a"), value: Buffer.from("old") } });
+  const revision = harness.store.currentRevision;
   const index = keys + 2;
   inbox.messages.push(
     deleteAllMessage(index),
@@ -290,9 +291,9 @@ test("a long delete runs in slices: reads see the previous state, and later entr
     assert.equal(Buffer.from(kvs[0]!.value).toString(), "old");
     assert.equal(header?.revision, revision);
   }
-  assert.equal(rig.applier.appliedIndex, keys + 1);
+  assert.equal(harness.applier.appliedIndex, keys + 1);
   let slices = 0;
-  for (; rig.store.changeCount < keys; slices++) {
+  for (; harness.store.changeCount < keys; slices++) {
     inbox.messages.push(callMessage(0, 53, revision + 1));
     step();
     assert.equal(replies.pop()?.text, "etcdserver: mvcc: required revision is a future revision");
@@ -313,11 +314,11 @@ test("a long delete runs in slices: reads see the previous state, and later entr
 });
 
 test("serves calls while the backend is too full for more entries", async () => {
-  const { rig, inbox, loop, replies, settle } = await drive();
-  let makeRoom = (): void => {};
-  const room = new Promise<void>((resolve) => (makeRoom = resolve));
+  const { harness, inbox, loop, replies, settle } = await openLoop();
+  let freeCapacity = (): void => {};
+  const capacity = new Promise<void>((resolve) => (freeCapacity = resolve));
   let isFull = true;
-  Object.defineProperties(rig.backend, { isFull: { get: () => isFull }, room: { value: () => room } });
+  Object.defineProperties(harness.backend, { isFull: { get: () => isFull }, room: { value: () => capacity } });
   loop.wake();
   settle();
   inbox.messages.push(entriesMessage(1, 2), callMessage(0, 50), callMessage(1, 51));
@@ -328,8 +329,8 @@ test("serves calls while the backend is too full for more entries", async () => 
     [50],
   );
   isFull = false;
-  makeRoom();
-  await room;
+  freeCapacity();
+  await capacity;
   settle();
   assert.deepEqual(
     replies.map(({ callId }) => callId),
@@ -338,9 +339,9 @@ test("serves calls while the backend is too full for more entries", async () => 
 });
 
 test("skips the reads and the response of a long transaction whose client has disconnected", async () => {
-  const { rig, inbox, loop, replies, settle, failures } = await drive();
+  const { harness, inbox, loop, replies, settle, failures } = await openLoop();
   const keys = 3000;
-  for (let i = 0; i < keys; i++) rig.follow({ put: { key: Buffer.from(`k${i}`) } });
+  for (let i = 0; i < keys; i++) harness.applyAsFollower({ put: { key: Buffer.from(`k${i}`) } });
   const all = { key: Buffer.from([0]), rangeEnd: Buffer.from([0]) };
   const txn: TxnRequestInit = {
     success: [
@@ -356,6 +357,6 @@ test("skips the reads and the response of a long transaction whose client has di
     replies.map(({ callId }) => callId),
     [keys + 2],
   );
-  assert.equal(rig.store.liveKeys, keys + 2);
+  assert.equal(harness.store.liveKeys, keys + 2);
   assert.deepEqual(failures, []);
 });

@@ -13,7 +13,7 @@ import type { Backend } from "../storage/backend/index.js";
 import type { MvccStore } from "../storage/mvcc/index.js";
 import type { Applier } from "./write/applier.js";
 import type { LeaseEvents } from "./leases/lease-events.js";
-import type { Judge } from "./requests/judge.js";
+import type { Authorizer } from "./requests/judge.js";
 import type { InstallMark } from "./messages/control.js";
 import {
   ApplyMessageKind,
@@ -28,7 +28,7 @@ import type { SnapshotInstaller } from "./maintenance/snapshot-installer.js";
 import type { Watches } from "./watch/index.js";
 
 /** So much comes of a few small requests. */
-const fewBytes = 4096;
+const smallReceiveBytes = 4096;
 
 /**
  * Main hears of progress after so many entries, and at each flush of the backend (within --backend-batch-interval):
@@ -53,7 +53,7 @@ interface ApplyLoopOptions {
   readonly store: MvccStore;
   readonly backend: Backend;
   readonly leaseEvents: LeaseEvents;
-  readonly judge: Pick<Judge, "addCaller">;
+  readonly authorizer: Pick<Authorizer, "addCaller">;
   readonly installer: Pick<SnapshotInstaller, "install">;
   readonly replies: ReplyBatchWriter;
   readonly fromMain: Inbox;
@@ -78,19 +78,19 @@ export class ApplyLoop {
   /** A snapshot is being installed: no entry is applied meanwhile. */
   #installing = false;
   /** ENTRIES and INSTALL messages that wait, copied. */
-  readonly #held: Uint8Array[] = [];
+  readonly #queued: Uint8Array[] = [];
   #scheduled = false;
   /** The backend must make room before more is applied. */
   #full = false;
   #progressDue = true;
   /** Of the last entry that main has heard of. */
-  #toldTerm = 0;
+  #reportedTerm = 0;
   #ended = false;
   #drained: (() => void) | null = null;
 
   constructor(options: ApplyLoopOptions) {
     this.#options = options;
-    this.#applied();
+    this.#publishApplied();
   }
 
   /** Something has come, or is to be sent: a turn will run. */
@@ -135,23 +135,23 @@ export class ApplyLoop {
     calls.beginTurn();
     watches.beginTurn();
     this.#resume();
-    const moreWait = this.#takeMessages();
-    this.#applied();
+    const hasMoreMessages = this.#receiveMessages();
+    this.#publishApplied();
     calls.work();
     watches.work();
     this.#sendReplies();
     watches.flush();
     const isFarBehind = applier.appliedIndex - this.#progress.appliedIndex >= progressEntries;
-    const isNewTerm = applier.appliedTerm !== this.#toldTerm;
-    if (isFarBehind || isNewTerm || this.#progressDue) this.tellProgress();
-    if (backend.isFull && !this.#full) this.#waitForRoom();
-    const hasEntries = this.#suspended || (this.#mayBegin && this.#held.length > 0);
-    if (moreWait || hasEntries || calls.hasWork || watches.hasWork) this.wake();
-    else if (this.#installing || this.#held.length === 0) this.#drained?.();
+    const isNewTerm = applier.appliedTerm !== this.#reportedTerm;
+    if (isFarBehind || isNewTerm || this.#progressDue) this.reportProgress();
+    if (backend.isFull && !this.#full) this.#waitForCapacity();
+    const hasEntries = this.#suspended || (this.#canApply && this.#queued.length > 0);
+    if (hasMoreMessages || hasEntries || calls.hasWork || watches.hasWork) this.wake();
+    else if (this.#installing || this.#queued.length === 0) this.#drained?.();
   }
 
   /** Further entries may be applied. */
-  get #mayBegin(): boolean {
+  get #canApply(): boolean {
     return !this.#suspended && !this.#installing && !this.#full;
   }
 
@@ -159,21 +159,21 @@ export class ApplyLoop {
   #resume(): void {
     if (this.#suspended) this.#suspended = !this.#options.applier.resume();
     let done = 0;
-    for (let bytes = 0; this.#mayBegin && done < this.#held.length && bytes < inboxBytesUsual;) {
-      const held = this.#held[done++]!;
-      bytes += held.length;
-      this.#take(this.#message.reset(held, 0));
+    for (let bytes = 0; this.#canApply && done < this.#queued.length && bytes < inboxBytesUsual;) {
+      const queued = this.#queued[done++]!;
+      bytes += queued.length;
+      this.#applyMessage(this.#message.reset(queued, 0));
     }
-    this.#held.splice(0, done);
+    this.#queued.splice(0, done);
   }
 
   /**
    * Handles a buffer of messages; false: no more wait, and the next one will wake this thread. Few mostly come alone, so
    * that is asked at once then, instead of in a turn of its own.
    */
-  #takeMessages(): boolean {
+  #receiveMessages(): boolean {
     const length = this.#receive();
-    return length > fewBytes || (length > 0 && this.#receive() > 0);
+    return length > smallReceiveBytes || (length > 0 && this.#receive() > 0);
   }
 
   /** The same; 0: there were none. */
@@ -196,20 +196,20 @@ export class ApplyLoop {
     const kind = message.reset(bytes, start);
     if (kind === ApplyMessageKind.Caller) {
       const { number, user, revision } = message.caller;
-      this.#options.judge.addCaller(number, user, revision);
+      this.#options.authorizer.addCaller(number, user, revision);
     } else if (kind === ApplyMessageKind.Calls) {
       message.callsHeader(this.#callsHeader);
       this.#options.calls.accept(this.#callsHeader, bytes, message.recordsStart, message.recordsEnd);
-    } else if (!this.#mayBegin || this.#held.length > 0) {
-      this.#held.push(copyOf(bytes, start, start + messageBytes));
+    } else if (!this.#canApply || this.#queued.length > 0) {
+      this.#queued.push(copyOf(bytes, start, start + messageBytes));
     } else {
-      this.#take(kind);
+      this.#applyMessage(kind);
       // The applier goes on reading this buffer.
       if (this.#suspended && bytes === this.#inbox.bytes) this.#inbox.renew();
     }
   }
 
-  #take(kind: ApplyMessageKind): void {
+  #applyMessage(kind: ApplyMessageKind): void {
     if (kind === ApplyMessageKind.Install) this.#install(this.#message.installMark);
     else this.#apply();
   }
@@ -221,7 +221,7 @@ export class ApplyLoop {
       () => {
         this.#installing = false;
         this.#progressDue = true;
-        this.#applied();
+        this.#publishApplied();
         this.wake();
       },
       (error: unknown) => {
@@ -236,11 +236,11 @@ export class ApplyLoop {
     watches.raftTerm = this.#message.raftTerm;
     this.#suspended = !applier.apply(this.#message);
     if (this.#suspended) this.#message = new ApplyMessageReader();
-    this.#applied();
+    this.#publishApplied();
   }
 
   /** Lets calls see what has been applied, once main has been told of leases: a barrier among them says that it has. */
-  #applied(): void {
+  #publishApplied(): void {
     const { applier, calls } = this.#options;
     if (this.#sendLeaseEvents()) calls.applied(applier.appliedIndex);
   }
@@ -248,10 +248,10 @@ export class ApplyLoop {
   /** False: main does not keep up; the next turn tells it. */
   #sendLeaseEvents(): boolean {
     const { applier, leaseEvents, toMain } = this.#options;
-    const isTold = leaseEvents.send(toMain);
-    if (isTold) leaseEvents.comeBehind(applier.appliedIndex);
+    const isSent = leaseEvents.send(toMain);
+    if (isSent) leaseEvents.setAppliedBefore(applier.appliedIndex);
     else this.wake();
-    return isTold;
+    return isSent;
   }
 
   #sendReplies(): void {
@@ -262,7 +262,7 @@ export class ApplyLoop {
   }
 
   /** Tells main how far apply is, and the file's size. */
-  tellProgress(): void {
+  reportProgress(): void {
     const { applier, backend, store, toMain } = this.#options;
     const progress = this.#progress;
     const sizes = backend.sizes();
@@ -275,13 +275,13 @@ export class ApplyLoop {
     writeProgress(this.#progressView, progress);
     // Should main not keep up, the next turn tells it.
     this.#progressDue = !toMain.send(this.#progressBytes, progressMessageBytes);
-    this.#toldTerm = applier.appliedTerm;
+    this.#reportedTerm = applier.appliedTerm;
     if (this.#progressDue) this.wake();
   }
 
-  #waitForRoom(): void {
+  #waitForCapacity(): void {
     this.#full = true;
-    this.#options.backend.room().then(
+    this.#options.backend.waitForCapacity().then(
       () => {
         this.#full = false;
         this.wake();

@@ -10,7 +10,7 @@ import { ReplyBatchWriter } from "../platform/native/index.js";
 import {
   LmdbBackend,
   lmdbBackendDefaults,
-  StoreDamagedError,
+  StoreCorruptError,
   type Backend,
   type CommitReport,
   type StartRebuild,
@@ -25,14 +25,14 @@ import { Compactor, type CompactorOptions } from "./maintenance/compactor.js";
 import { type ApplyInit, defaultQuotaBytes, type FromApply, type ToApply } from "./messages/control.js";
 import { defragmentAtStart, Defragmenter } from "./maintenance/defragmenter.js";
 import { LeaseEvents } from "./leases/lease-events.js";
-import { Judge } from "./requests/judge.js";
+import { Authorizer } from "./requests/judge.js";
 import { ApplyMetrics, type KvCounts } from "./requests/metrics.js";
 import { Calls } from "./calls.js";
 import { HeaderWriter } from "./requests/response.js";
 import { loadCheckpoint, openStore, type OpenedStore } from "./maintenance/open-store.js";
 import { installAtStart, SnapshotInstaller, type SnapshotInstallerOptions } from "./maintenance/snapshot-installer.js";
 import { Watches } from "./watch/index.js";
-import { OneAtATime } from "./maintenance/one-at-a-time.js";
+import { SerialQueue } from "./maintenance/one-at-a-time.js";
 
 /** etcd's defaults, where nothing is said. */
 const progressIntervalMs = 600_000;
@@ -41,7 +41,7 @@ const leaseTtlMin = 2;
 /** gRPC's own share of a message. */
 const grpcOverheadBytes = 512 << 10;
 
-interface ApplySurroundings {
+interface ApplyDependencies {
   readonly post: (message: FromApply) => void;
   readonly fromMain: Inbox;
   readonly toMain: Outbox;
@@ -51,7 +51,7 @@ interface ApplySurroundings {
   /** Bytes of replies that clients have not taken yet. */
   readonly pendingReplyBytes?: () => number;
   /** How often this thread has waited for a page of a mapped file. */
-  readonly pageWaits?: () => number;
+  readonly majorPageFaults?: () => number;
   readonly crc32c: (crc: number, bytes: Uint8Array) => number;
   /** Runs a function after what else waits on this thread. */
   readonly schedule: (run: () => void) => void;
@@ -79,7 +79,7 @@ interface BackendEvents {
 }
 
 /** The state once it is open. */
-interface Opened extends OpenedStore {
+interface OpenedState extends OpenedStore {
   readonly backend: Backend;
   readonly auth: AuthStore;
   readonly tenants: TenantStore;
@@ -87,7 +87,7 @@ interface Opened extends OpenedStore {
 }
 
 export class ApplyThread {
-  readonly #surroundings: ApplySurroundings;
+  readonly #dependencies: ApplyDependencies;
   readonly #backend: Backend;
   readonly #loop: ApplyLoop;
   readonly #compactor: Compactor;
@@ -97,24 +97,24 @@ export class ApplyThread {
   #failed = false;
 
   /** Opens the state, which takes as long as reading all keys; then main hears "ready". */
-  static async start(init: ApplyInit, surroundings: ApplySurroundings): Promise<ApplyThread> {
-    const metrics = new ApplyMetrics(surroundings.registry);
-    const { timeOrigin = 0 } = surroundings.clock;
+  static async start(init: ApplyInit, dependencies: ApplyDependencies): Promise<ApplyThread> {
+    const metrics = new ApplyMetrics(dependencies.registry);
+    const { timeOrigin = 0 } = dependencies.clock;
     metrics.mainClockOffsetMs = (init.mainTimeOrigin ?? timeOrigin) - timeOrigin;
     let thread: ApplyThread | null = null;
-    const mvcc = mvccSurroundings(surroundings);
+    const mvcc = mvccDependencies(dependencies);
     // Before the backend, which has to wait for the check of its file.
-    const isOnDisk = surroundings.openBackend === undefined;
-    const checkpoint = isOnDisk ? await loadCheckpoint(checkpointPathOf(init), mvcc, surroundings.logger) : null;
-    const openBackend = surroundings.openBackend ?? ((events) => openLmdb(init, surroundings.startRebuild, events));
+    const isOnDisk = dependencies.openBackend === undefined;
+    const checkpoint = isOnDisk ? await loadCheckpoint(checkpointPathOf(init), mvcc, dependencies.logger) : null;
+    const openBackend = dependencies.openBackend ?? ((events) => openLmdb(init, dependencies.startRebuild, events));
     const backend = openBackend({
-      onFatal: (error) => (thread === null ? postFatal(surroundings, error, true) : thread.#fail(error, true)),
+      onFatal: (error) => (thread === null ? postFatal(dependencies, error, true) : thread.#fail(error, true)),
       onCommit: (report) => {
         metrics.committed(report);
         thread?.committed();
       },
     });
-    const { clock, logger } = surroundings;
+    const { clock, logger } = dependencies;
     const defragment = { backend, metrics, clock, logger, path: init.backendPath };
     await installAtStart(init.mark, { backend, snapshotDir: init.snapshotDir, logger });
     await defragmentAtStart(init.bootstrapDefragBytes ?? 0, defragment);
@@ -122,54 +122,54 @@ export class ApplyThread {
       backend,
       mvcc,
       leaseTtlMin: init.leaseTtlMin ?? leaseTtlMin,
-      hashBasis: prngOf(surroundings).uint32(),
+      hashBasis: prngOf(dependencies).uint32(),
       checkpoint,
       verifies: init.verifies ?? false,
       logger,
     });
     const auth = new AuthStore(backend, logger.named("auth"));
     const tenants = TenantStore.open({ backend, store: opened.store, auth, logger });
-    thread = new ApplyThread(init, surroundings, { ...opened, backend, auth, tenants, metrics });
+    thread = new ApplyThread(init, dependencies, { ...opened, backend, auth, tenants, metrics });
     return thread;
   }
 
-  private constructor(init: ApplyInit, surroundings: ApplySurroundings, opened: Opened) {
+  private constructor(init: ApplyInit, dependencies: ApplyDependencies, opened: OpenedState) {
     const { warningApplyDurationMs, clusterId, methods } = init;
-    const { post, schedule, reply, fromMain, toMain } = surroundings;
+    const { post, schedule, reply, fromMain, toMain } = dependencies;
     const { store, leases, backend, metrics } = opened;
     const leaseEvents = new LeaseEvents();
-    leases.tellAll(leaseEvents);
-    const restoredLeases = leaseEvents.take();
+    leases.replayGrants(leaseEvents);
+    const restoredLeases = leaseEvents.drainAll();
     leases.observer = leaseEvents;
-    this.#surroundings = surroundings;
+    this.#dependencies = dependencies;
     this.#backend = backend;
     this.#store = store;
-    const shared = sharedParts(init, surroundings, opened);
-    const { auth, judge, replies } = shared;
-    auth.begin();
+    const shared = sharedParts(init, dependencies, opened);
+    const { auth, authorizer, replies } = shared;
+    auth.initialize();
     const wake = (): void => this.#loop.wake();
-    const tellProgress = (): void => this.#loop.tellProgress();
+    const reportProgress = (): void => this.#loop.reportProgress();
     const fatal = (error: unknown): void => this.#fail(error, false);
     const isBusy = (): boolean => applier.isBusy;
     const firstUnread = (): number => watches.firstUnread;
-    const compactor = newCompactor(init, surroundings, shared, { isBusy, firstUnread, wake, fatal });
+    const compactor = newCompactor(init, dependencies, shared, { isBusy, firstUnread, wake, fatal });
     this.#compactor = compactor;
-    const yieldNow = yieldBy(surroundings);
+    const yieldNow = yieldFunction(dependencies);
     const slices = { send: reply, yield: yieldNow, fatal };
-    const applier = newApplier(init, surroundings, { ...shared, compactor });
-    this.#checkpointer = newCheckpointer(init, surroundings, { ...opened, compactor, isBusy });
+    const applier = newApplier(init, dependencies, { ...shared, compactor });
+    this.#checkpointer = newCheckpointer(init, dependencies, { ...opened, compactor, isBusy });
     const { counts } = applier;
-    const watches = newWatches(init, surroundings, { ...shared, counts }, wake);
-    const rebuilds = new OneAtATime();
+    const watches = newWatches(init, dependencies, { ...shared, counts }, wake);
+    const rebuilds = new SerialQueue();
     const defragmenter = new Defragmenter({
       ...shared,
       compactor,
       rebuilds,
       path: init.backendPath,
       post,
-      tellProgress,
+      reportProgress,
     });
-    const installer = newInstaller(init, surroundings, { ...shared, applier, compactor, watches, rebuilds });
+    const installer = newInstaller(init, dependencies, { ...shared, applier, compactor, watches, rebuilds });
     const calls = new Calls({
       ...shared,
       writes: applier,
@@ -182,9 +182,9 @@ export class ApplyThread {
       counts,
       warningApplyDurationMs,
       ...slices,
-      pendingReplyBytes: surroundings.pendingReplyBytes,
-      pageWaits: surroundings.pageWaits,
-      after: surroundings.after,
+      pendingReplyBytes: dependencies.pendingReplyBytes,
+      majorPageFaults: dependencies.majorPageFaults,
+      after: dependencies.after,
       post,
       wake,
     });
@@ -198,7 +198,7 @@ export class ApplyThread {
       store,
       backend,
       leaseEvents,
-      judge,
+      authorizer,
       installer,
       replies,
       fromMain,
@@ -232,14 +232,14 @@ export class ApplyThread {
   async handle(message: ToApply): Promise<boolean> {
     switch (message.type) {
       case "metrics":
-        this.#surroundings.post({ type: "metrics", id: message.id, text: this.#surroundings.registry.text() });
+        this.#dependencies.post({ type: "metrics", id: message.id, text: this.#dependencies.registry.text() });
         return false;
       case "flush":
         this.#flush(message.id);
         return false;
       case "hashAt":
         void this.#calls.hashes
-          .at(message.revision)
+          .hashKvAt(message.revision)
           .then((hash) => this.#postHashes(message.id, hash.status, hash.status === RevisionStatus.Ok ? [hash] : []));
         return false;
       case "keptHashes":
@@ -253,14 +253,14 @@ export class ApplyThread {
 
   #flush(id: number): void {
     this.#backend.flush().then(
-      () => this.#surroundings.post({ type: "flushed", id }),
+      () => this.#dependencies.post({ type: "flushed", id }),
       // The backend has said so to `onFatal`.
       () => {},
     );
   }
 
   #postHashes(id: number, status: RevisionStatus, hashes: readonly KeyValueHash[]): void {
-    this.#surroundings.post({ type: "hashes", id, status, currentRevision: this.#store.currentRevision, hashes });
+    this.#dependencies.post({ type: "hashes", id, status, currentRevision: this.#store.currentRevision, hashes });
   }
 
   async #stop(): Promise<void> {
@@ -270,14 +270,14 @@ export class ApplyThread {
       this.#compactor.stop();
       await this.#checkpointer?.end();
       await this.#backend.close();
-      this.#surroundings.post({ type: "stopped", flushedIndex: this.#backend.flushedIndex });
+      this.#dependencies.post({ type: "stopped", flushedIndex: this.#backend.flushedIndex });
     } catch (error) {
       this.#fail(error, false);
     }
   }
 
   #postReady({ store, membership, alarms, auth, tenants }: SharedParts, leases: Uint8Array): void {
-    this.#surroundings.post({
+    this.#dependencies.post({
       type: "ready",
       consistentIndex: this.#backend.consistentIndex,
       term: this.#backend.term,
@@ -300,21 +300,21 @@ export class ApplyThread {
     this.#failed = true;
     this.#loop.end();
     this.#compactor.stop();
-    postFatal(this.#surroundings, error, kill);
+    postFatal(this.#dependencies, error, kill);
   }
 }
 
 /** What the applier, the compactor, the calls and the watches have in common. */
 type SharedParts = ReturnType<typeof sharedParts>;
 
-function sharedParts(init: ApplyInit, { clock, logger }: ApplySurroundings, opened: Opened) {
+function sharedParts(init: ApplyInit, { clock, logger }: ApplyDependencies, opened: OpenedState) {
   const { memberId: localId, clusterId, maxLearners: learnersMax, quotaBackendBytes } = init;
   const { backend } = opened;
   const membershipLogger = logger.named("membership");
   return {
     ...opened,
     membership: new MembershipStore({ backend, localId, clusterId, learnersMax, logger: membershipLogger }),
-    judge: new Judge(opened.auth, opened.leases),
+    authorizer: new Authorizer(opened.auth, opened.leases),
     alarms: new AlarmStore(backend, init.alarmBoard && new AlarmBoard(init.alarmBoard)),
     replies: new ReplyBatchWriter(),
     header: new HeaderWriter(clusterId, localId),
@@ -327,12 +327,12 @@ function sharedParts(init: ApplyInit, { clock, logger }: ApplySurroundings, open
 
 function newCompactor(
   init: ApplyInit,
-  surroundings: ApplySurroundings,
+  dependencies: ApplyDependencies,
   shared: SharedParts,
   thread: Pick<CompactorOptions, "isBusy" | "firstUnread" | "wake" | "fatal">,
 ): Compactor {
-  const { sleep, logger } = surroundings;
-  const yieldNow = yieldBy(surroundings);
+  const { sleep, logger } = dependencies;
+  const yieldNow = yieldFunction(dependencies);
   return new Compactor({
     ...shared,
     ...thread,
@@ -349,12 +349,12 @@ const checkpointPathOf = ({ backendPath }: ApplyInit): string => `${backendPath}
 /** Null for a store that is not on a disk. */
 function newCheckpointer(
   init: ApplyInit,
-  surroundings: ApplySurroundings,
-  parts: Opened & { readonly compactor: Compactor; readonly isBusy: () => boolean },
+  dependencies: ApplyDependencies,
+  parts: OpenedState & { readonly compactor: Compactor; readonly isBusy: () => boolean },
 ): Checkpointer | null {
   if (parts.backend.recordsDigest === undefined) return null;
-  const { sleep, clock, logger } = surroundings;
-  const mvcc = mvccSurroundings(surroundings);
+  const { sleep, clock, logger } = dependencies;
+  const mvcc = mvccDependencies(dependencies);
   const options = {
     ...parts,
     ...checkpointLimits,
@@ -367,18 +367,18 @@ function newCheckpointer(
   return new Checkpointer(options, parts.checkpointRevision);
 }
 
-function mvccSurroundings(surroundings: ApplySurroundings): Pick<MvccStoreOptions, "yield" | "crc32c"> {
-  return { yield: yieldBy(surroundings), crc32c: surroundings.crc32c };
+function mvccDependencies(dependencies: ApplyDependencies): Pick<MvccStoreOptions, "yield" | "crc32c"> {
+  return { yield: yieldFunction(dependencies), crc32c: dependencies.crc32c };
 }
 
 /** Lets what else waits on this thread run. */
-function yieldBy({ schedule }: ApplySurroundings): () => Promise<void> {
+function yieldFunction({ schedule }: ApplyDependencies): () => Promise<void> {
   return () => new Promise((resolve) => schedule(resolve));
 }
 
 function newApplier(
   { warningApplyDurationMs, leaseCheckpointPersist }: ApplyInit,
-  { reply, post }: ApplySurroundings,
+  { reply, post }: ApplyDependencies,
   parts: SharedParts & { readonly compactor: Compactor },
 ): Applier {
   return new Applier({ ...parts, send: reply, warningApplyDurationMs, leaseCheckpointPersist, post });
@@ -386,39 +386,39 @@ function newApplier(
 
 function newInstaller(
   init: ApplyInit,
-  surroundings: ApplySurroundings,
+  dependencies: ApplyDependencies,
   parts: Omit<SnapshotInstallerOptions, "mvcc" | "leaseTtlMin" | "hashBasis" | "snapshotDir" | "post">,
 ): SnapshotInstaller {
   return new SnapshotInstaller({
     ...parts,
-    mvcc: mvccSurroundings(surroundings),
+    mvcc: mvccDependencies(dependencies),
     leaseTtlMin: init.leaseTtlMin ?? leaseTtlMin,
-    hashBasis: prngOf(surroundings).uint32(),
+    hashBasis: prngOf(dependencies).uint32(),
     snapshotDir: init.snapshotDir,
-    post: surroundings.post,
+    post: dependencies.post,
   });
 }
 
-function prngOf({ prng }: ApplySurroundings): Prng {
+function prngOf({ prng }: ApplyDependencies): Prng {
   return prng ?? new SeededPrng(0);
 }
 
 function newWatches(
   init: ApplyInit,
-  surroundings: ApplySurroundings,
-  { store, backend, judge, clock, localId, counts }: SharedParts & { readonly counts: KvCounts },
+  dependencies: ApplyDependencies,
+  { store, backend, authorizer, clock, localId, counts }: SharedParts & { readonly counts: KvCounts },
   wake: () => void,
 ): Watches {
-  const { reply, replyInBulk, registry, after } = surroundings;
+  const { reply, replyInBulk, registry, after } = dependencies;
   return new Watches({
     store,
     backend,
-    judge,
+    authorizer,
     header: new HeaderWriter(init.clusterId, localId),
     send: replyInBulk ?? reply,
     wake,
     clock,
-    prng: prngOf(surroundings),
+    prng: prngOf(dependencies),
     registry,
     counts,
     fragmentBytesMax: (init.maxRequestBytes ?? maxRequestBytes) + grpcOverheadBytes,
@@ -442,7 +442,13 @@ function openLmdb(init: ApplyInit, startRebuild: StartRebuild | undefined, event
 }
 
 /** Tells main why the member must end. */
-export function postFatal(surroundings: Pick<ApplySurroundings, "post">, error: unknown, kill: boolean): void {
+export function postFatal(dependencies: Pick<ApplyDependencies, "post">, error: unknown, kill: boolean): void {
   const { message, stack } = error instanceof Error ? error : new Error(String(error));
-  surroundings.post({ type: "fatal", message, stack: stack ?? "", kill, isDamage: error instanceof StoreDamagedError });
+  dependencies.post({
+    type: "fatal",
+    message,
+    stack: stack ?? "",
+    kill,
+    isCorruption: error instanceof StoreCorruptError,
+  });
 }

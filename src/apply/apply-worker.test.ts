@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import type { Worker } from "node:worker_threads";
-import { EntryBatch, EntryType, takeThread } from "../platform/base/index.js";
+import { EntryBatch, EntryType, acquireThread } from "../platform/base/index.js";
 import { formatMember } from "../state/membership/index.js";
 import { Mailbox, mailboxPrefixBytes } from "../platform/native/index.js";
 import { encodeRaftConfChange, encodeInternalRaftRequest } from "../proto/index.js";
@@ -17,7 +17,7 @@ import { memberId, methods } from "./rig.test-support.js";
 type Ready = Extract<FromApply, { type: "ready" }>;
 
 /** Main's side, as small as can be. */
-class Main {
+class FakeMainThread {
   readonly toApply = new Mailbox(1 << 20);
   readonly toMain = new Mailbox(1 << 16);
   readonly progress = emptyProgress();
@@ -43,7 +43,7 @@ class Main {
       logLevel: "info",
     };
     this.toMain.onWake(() => this.#receive());
-    const { worker, start } = takeThread("apply/apply.worker.js", "apply");
+    const { worker, start } = acquireThread("apply/apply.worker.js", "apply");
     this.worker = worker;
     start(task);
     this.worker.on("message", (message: FromApply) => {
@@ -107,7 +107,7 @@ test("the worker applies entries, reports progress, stops, and restarts from its
   const directory = mkdtempSync(join(tmpdir(), "apply-worker-"));
   t.after(() => rmSync(directory, { recursive: true }));
   const backendPath = join(directory, "db");
-  const main = new Main(backendPath);
+  const main = new FakeMainThread(backendPath);
   const fresh: Ready = await main.message("ready");
   assert.equal(fresh.consistentIndex, 0);
   assert.equal(fresh.revision, 1);
@@ -128,20 +128,20 @@ test("the worker applies entries, reports progress, stops, and restarts from its
   main.send(put(12, "last"));
   await main.stop();
 
-  const again = new Main(backendPath);
-  const ready = await again.message("ready");
+  const restarted = new FakeMainThread(backendPath);
+  const ready = await restarted.message("ready");
   assert.equal(ready.consistentIndex, 12);
   assert.equal(ready.term, 3);
   assert.equal(ready.revision, 12);
   assert.deepEqual(ready.confState?.voters, [memberId]);
   assert.deepEqual(ready.members, [member]);
-  await again.stop();
+  await restarted.stop();
 });
 
 test("reports a fatal error for an entry that cannot be applied", async (t) => {
   const directory = mkdtempSync(join(tmpdir(), "apply-worker-"));
   t.after(() => rmSync(directory, { recursive: true }));
-  const main = new Main(join(directory, "db"));
+  const main = new FakeMainThread(join(directory, "db"));
   await main.message("ready");
   // An empty message of field 1500.
   const data = Buffer.concat([encodeInternalRaftRequest({ header: { ID: 1n } }), Buffer.of(0xe2, 0x5d, 0)]);
@@ -159,7 +159,7 @@ test("reports a fatal error if the backend cannot be opened", async (t) => {
   const directory = mkdtempSync(join(tmpdir(), "apply-worker-"));
   t.after(() => rmSync(directory, { recursive: true }));
   writeFileSync(join(directory, "file"), "");
-  const main = new Main(join(directory, "file", "db"));
+  const main = new FakeMainThread(join(directory, "file", "db"));
   const fatal = await main.message("fatal");
   assert.notEqual(fatal.message, "");
   await main.worker.terminate();

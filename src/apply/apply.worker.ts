@@ -1,14 +1,21 @@
 /** The apply worker: gives `ApplyThread` its mailboxes, the port to main, a clock and the addon's functions. */
 import { parentPort } from "node:worker_threads";
 import { registry } from "../platform/metrics/index.js";
-import { bulkReplyBatch, crc32c, Mailbox, pageWaits, pendingReplyBytes, replyBatch } from "../platform/native/index.js";
+import {
+  bulkReplyBatch,
+  crc32c,
+  Mailbox,
+  majorPageFaults,
+  pendingReplyBytes,
+  replyBatch,
+} from "../platform/native/index.js";
 import { nameThread, profileThread, sampleHeap, SeededPrng, threadTask } from "../platform/base/index.js";
-import { rebuildOver } from "../jobs/index.js";
+import { createRebuildStarter } from "../jobs/index.js";
 import { ApplyThread, postFatal } from "./apply-thread.js";
 import type {
   ApplyInit,
   FromApply,
-  ProfileAnswer,
+  ProfileResponse,
   RebuildRequest,
   ToApply,
   ToApplyWorker,
@@ -20,13 +27,13 @@ const port = parentPort!;
 const post = (message: FromApply): void => port.postMessage(message);
 
 /** Whether the message is about this thread, and not apply's. */
-function isOwn(message: ToApply | ToApplyWorker, logger: PortLogger): message is ToApplyWorker {
+function handleWorkerMessage(message: ToApply | ToApplyWorker, logger: PortLogger): message is ToApplyWorker {
   if (message.type === "logLevel") logger.level = message.level;
   if (message.type === "profile") {
     const { id, question } = message;
-    const answer = (profile: string | null): void =>
-      port.postMessage({ type: "profile", id, profile } satisfies ProfileAnswer);
-    profileThread("apply", question).then(answer, () => answer(null));
+    const respond = (profile: string | null): void =>
+      port.postMessage({ type: "profile", id, profile } satisfies ProfileResponse);
+    profileThread("apply", question).then(respond, () => respond(null));
   }
   return message.type === "logLevel" || message.type === "profile";
 }
@@ -42,7 +49,7 @@ async function start(init: ApplyInit): Promise<void> {
     reply: replyBatch,
     replyInBulk: bulkReplyBatch,
     pendingReplyBytes,
-    pageWaits,
+    majorPageFaults,
     crc32c,
     schedule: (run) => void setImmediate(run),
     sleep: (milliseconds) => new Promise((resolve) => void setTimeout(resolve, milliseconds)),
@@ -50,7 +57,7 @@ async function start(init: ApplyInit): Promise<void> {
     after: (milliseconds, run) => void setTimeout(run, Math.min(milliseconds, 2 ** 31 - 1)).unref(),
     prng: new SeededPrng(Math.floor(Math.random() * 2 ** 32)),
     registry,
-    startRebuild: rebuildOver((init, job) => {
+    startRebuild: createRebuildStarter((init, job) => {
       const request: RebuildRequest = { type: "rebuild", init, port: job };
       port.postMessage(request, [job]);
     }),
@@ -58,7 +65,7 @@ async function start(init: ApplyInit): Promise<void> {
   });
   fromMain.onWake(() => thread.wake());
   port.on("message", (message: ToApply | ToApplyWorker) => {
-    if (isOwn(message, logger)) return;
+    if (handleWorkerMessage(message, logger)) return;
     void thread.handle(message).then((ended) => {
       if (!ended) return;
       fromMain.clearWake();

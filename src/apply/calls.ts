@@ -21,18 +21,18 @@ import type { Compactor } from "./maintenance/compactor.js";
 import type { FromApply } from "./messages/control.js";
 import type { Defragmenter } from "./maintenance/defragmenter.js";
 import { Hashes } from "./maintenance/hashes.js";
-import { LeaseAnswers } from "./leases/lease-answers.js";
-import { judgedCallMethod } from "./leases/judged-calls.js";
+import { LeaseResponder } from "./leases/lease-answers.js";
+import { internalCallMethod } from "./leases/judged-calls.js";
 import { LeaseKeyLists } from "./leases/lease-key-lists.js";
 import { LeaseLists } from "./leases/lease-lists.js";
 import { Permissions } from "./leases/permissions.js";
 import type { CallsHeader } from "./messages/messages.js";
-import { AuthAnswers, type AuthQuestion } from "./maintenance/auth-answers.js";
-import type { Judge } from "./requests/judge.js";
+import { AuthResponder, type AuthQuery } from "./maintenance/auth-answers.js";
+import type { Authorizer } from "./requests/judge.js";
 import type { ApplyMetrics, KvCounts } from "./requests/metrics.js";
 import { RangeStreams } from "./read/range-streams.js";
-import { diskMsMin, Fetches, type FetchesOptions } from "./read/fetches.js";
-import { Lists } from "./read/lists.js";
+import { diskMsMin, Prefetcher, type PrefetcherOptions } from "./read/fetches.js";
+import { LargeRangeReader } from "./read/lists.js";
 import { ReadCall, ReadMethod, type LongRead } from "./read/read-call.js";
 import { ReplyPressure, type ReplyPressureOptions } from "./read/reply-pressure.js";
 import type { HeaderWriter } from "./requests/response.js";
@@ -44,7 +44,7 @@ import { loggedRequest, RangeFields } from "../proto/index.js";
 const waitingCallsMax = 100_000;
 const waitingBytesMax = 64 << 20;
 /** Of a get that may be put aside while its record is fetched. */
-const fetchedBytesMax = 4096;
+const prefetchRequestBytesMax = 4096;
 /** Responses that are being read in slices at a time. */
 const longReadsMax = 2;
 /** About 1–2 ms: what is read before others get their turn. */
@@ -55,9 +55,9 @@ const turnBytesMax = 512 << 10;
 /** While clients leave too much lying: what a few keys answer. */
 const shortSlice: SliceLimits = { keys: 16, bytes: 64 << 10 };
 /** A call that used a whole slice counts as so many. */
-const sliceCalls = 128;
+const callsPerSlice = 128;
 /** And one that has waited for the disk so many for each millisecond: a turn's answers leave only at its end. */
-const millisecondCalls = 128;
+const callsPerDiskMs = 128;
 
 /** What a call wants of apply. */
 type Handler =
@@ -70,7 +70,7 @@ type Handler =
   | "defragment"
   | "memberList"
   | "tenantList"
-  | AuthQuestion
+  | AuthQuery
   | "watch"
   | "unknown";
 
@@ -96,13 +96,13 @@ const handlers: Readonly<Record<string, Handler>> = {
 /** Answers of one turn, sent at its end; a long read sends its own. */
 type SendReplies = (bytes: Uint8Array, length: number) => void;
 
-interface CallsOptions extends StatusSources, ReplyPressureOptions, Pick<FetchesOptions, "pageWaits"> {
+interface CallsOptions extends StatusSources, ReplyPressureOptions, Pick<PrefetcherOptions, "majorPageFaults"> {
   readonly backend: Backend;
   readonly replies: ReplyBatchWriter;
   readonly header: HeaderWriter;
   readonly leases: LeaseTable;
   readonly auth: AuthStore;
-  readonly judge: Judge;
+  readonly authorizer: Authorizer;
   /** Paths of methods by index. */
   readonly methods: readonly string[];
   readonly send: SendReplies;
@@ -132,11 +132,11 @@ interface CallsOptions extends StatusSources, ReplyPressureOptions, Pick<Fetches
 
 interface Header extends CallsHeader {
   /** Of a get that has waited for its record already. */
-  readonly isFetched?: true;
+  readonly isPrefetched?: true;
 }
 
 /** Records that wait together: `bytes[from, bytes.length)` are left. */
-interface Chunk {
+interface CallGroup {
   readonly header: Header;
   readonly bytes: Uint8Array;
   from: number;
@@ -146,7 +146,7 @@ interface Chunk {
 interface ReadOutcome {
   /** Ranges read; 0: the caller may not read. */
   readonly ranges: number;
-  readonly refused: boolean;
+  readonly rejected: boolean;
 }
 
 export class Calls {
@@ -154,26 +154,26 @@ export class Calls {
   readonly #handlers: readonly Handler[];
   readonly #records = new CallBatchReader();
   /** Counts what is kept. */
-  readonly #kept = new CallBatchReader();
+  readonly #recordCounter = new CallBatchReader();
   /** Answers what one slice suffices for. */
-  readonly #short: ReadCall;
+  readonly #shortRead: ReadCall;
   /** Read in slices now, in turn; each with a reply batch of its own. */
   readonly #active: { read: LongRead; call: ReadCall }[] = [];
   readonly #idle: ReadCall[] = [];
-  readonly #long: LongRead[] = [];
+  readonly #waitingLongReads: LongRead[] = [];
   /** Wait for an index; the lowest comes first. */
-  readonly #waiting: Chunk[] = [];
+  readonly #waiting: CallGroup[] = [];
   /** May be answered. */
-  readonly #ready: Chunk[] = [];
+  readonly #ready: CallGroup[] = [];
   readonly #pressure: ReplyPressure;
   #waitingCalls = 0;
   #waitingBytes = 0;
   readonly hashes: Hashes;
   readonly #streams: RangeStreams;
-  readonly #lists: Lists;
-  readonly #fetches: Fetches;
-  readonly #leases: LeaseAnswers;
-  readonly #auth: AuthAnswers;
+  readonly #largeRanges: LargeRangeReader;
+  readonly #prefetcher: Prefetcher;
+  readonly #leases: LeaseResponder;
+  readonly #auth: AuthResponder;
   readonly #permissions: Permissions;
   readonly #range = new RangeFields();
   readonly #leaseLists: LeaseLists;
@@ -181,7 +181,7 @@ export class Calls {
   #appliedIndex = 0;
   #turnCalls = 0;
   /** Records that the last `#answer` has answered. */
-  #answered = 0;
+  #handledCount = 0;
 
   constructor(options: CallsOptions) {
     this.#options = options;
@@ -189,33 +189,34 @@ export class Calls {
     this.#pressure = new ReplyPressure(options);
     this.hashes = new Hashes(options);
     this.#streams = new RangeStreams(options, new ReplyBatchWriter());
-    this.#lists = new Lists({
+    this.#largeRanges = new LargeRangeReader({
       ...options,
       pressure: this.#pressure,
-      onEnd: (read, length, refused) => void this.#ended(read, { ranges: 1, refused }, length, read.request),
+      onEnd: (read, length, rejected) => void this.#recordRead(read, { ranges: 1, rejected }, length, read.request),
     });
-    this.#fetches = new Fetches(options);
+    this.#prefetcher = new Prefetcher(options);
     this.#leaseLists = new LeaseLists(options);
     this.#leaseKeyLists = new LeaseKeyLists(options);
-    this.#leases = new LeaseAnswers(options, this.#leaseLists, this.#leaseKeyLists);
-    this.#auth = new AuthAnswers(options);
+    this.#leases = new LeaseResponder(options, this.#leaseLists, this.#leaseKeyLists);
+    this.#auth = new AuthResponder(options);
     this.#permissions = new Permissions(options);
-    this.#short = new ReadCall(options.store, options.replies, options.header);
+    this.#shortRead = new ReadCall(options.store, options.replies, options.header);
   }
 
   get pendingCalls(): number {
-    const inSlices = this.#long.length + this.#active.length + this.hashes.pending + this.#leaseLists.pending;
-    const inParts = this.#leaseKeyLists.pending + this.#streams.pending + this.#lists.pending;
-    return this.#waitingCalls + this.#fetches.pending + inSlices + inParts;
+    const inSlices =
+      this.#waitingLongReads.length + this.#active.length + this.hashes.pending + this.#leaseLists.pending;
+    const inParts = this.#leaseKeyLists.pending + this.#streams.pending + this.#largeRanges.pending;
+    return this.#waitingCalls + this.#prefetcher.pending + inSlices + inParts;
   }
   get pendingBytes(): number {
     return this.#waitingBytes;
   }
   /** A further turn has something to do. */
   get hasWork(): boolean {
-    const mayBegin = this.#pressure.mayBegin(this.#long, this.#active.length);
-    const isReading = this.#active.length > 0 || this.#streams.hasWork || this.#lists.hasWork;
-    return this.#ready.length > 0 || mayBegin || isReading;
+    const canStart = this.#pressure.canStart(this.#waitingLongReads, this.#active.length);
+    const isReading = this.#active.length > 0 || this.#streams.hasWork || this.#largeRanges.hasWork;
+    return this.#ready.length > 0 || canStart || isReading;
   }
 
   /**
@@ -225,11 +226,11 @@ export class Calls {
     if (header.minAppliedIndex > this.#appliedIndex) {
       let at = this.#waiting.length;
       while (at > 0 && this.#waiting[at - 1]!.header.minAppliedIndex > header.minAppliedIndex) at--;
-      this.#keep(this.#waiting, at, header, bytes, from, end);
+      this.#enqueueOrReject(this.#waiting, at, header, bytes, from, end);
       return;
     }
-    if (this.#ready.length === 0) from = this.#answer(header, bytes, from, end);
-    if (from < end) this.#keep(this.#ready, this.#ready.length, header, bytes, from, end);
+    if (this.#ready.length === 0) from = this.#handleRecords(header, bytes, from, end);
+    if (from < end) this.#enqueueOrReject(this.#ready, this.#ready.length, header, bytes, from, end);
   }
 
   /** Entries up to this index have been applied. */
@@ -247,97 +248,104 @@ export class Calls {
 
   /** Goes on with what is ready, then with one slice of a long read. */
   work(): void {
-    if (this.hasWork) this.#pressure.feel();
-    while (this.#ready.length > 0 && this.#mayGoOn) {
-      const chunk = this.#ready[0]!;
-      const before = chunk.from;
-      chunk.from = this.#answer(chunk.header, chunk.bytes, chunk.from, chunk.bytes.length);
-      this.#waitingBytes -= chunk.from - before;
-      this.#waitingCalls -= this.#answered;
-      if (chunk.from === chunk.bytes.length) this.#ready.shift();
+    if (this.hasWork) this.#pressure.poll();
+    while (this.#ready.length > 0 && this.#hasTurnBudget) {
+      const group = this.#ready[0]!;
+      const before = group.from;
+      group.from = this.#handleRecords(group.header, group.bytes, group.from, group.bytes.length);
+      this.#waitingBytes -= group.from - before;
+      this.#waitingCalls -= this.#handledCount;
+      if (group.from === group.bytes.length) this.#ready.shift();
     }
-    this.#workLong();
-    this.#workStream();
-    this.#lists.work();
+    this.#stepLongRead();
+    this.#stepStream();
+    this.#largeRanges.work();
   }
 
-  get #mayGoOn(): boolean {
+  get #hasTurnBudget(): boolean {
     return this.#turnCalls < turnCallsMax && this.#options.replies.length < turnBytesMax;
   }
 
-  #keep(queue: Chunk[], at: number, header: CallsHeader, bytes: Uint8Array, from: number, end: number): void {
+  #enqueueOrReject(
+    queue: CallGroup[],
+    at: number,
+    header: CallsHeader,
+    bytes: Uint8Array,
+    from: number,
+    end: number,
+  ): void {
     const isFull = this.#waitingBytes + end - from > waitingBytesMax || this.#waitingCalls >= waitingCallsMax;
-    if (!isFull) return this.#add(queue, at, header, bytes, from, end);
+    if (!isFull) return this.#enqueue(queue, at, header, bytes, from, end);
     const records = this.#records;
     for (records.reset(bytes, end, from); records.next();) {
       const { kind, callId, recordStart, recordEnd } = records;
       const isRequest = kind === CallKind.Call || kind === CallKind.Message;
       // Nobody hears of the refusal of main's own questions. Other records must not overtake the calls they are about.
-      if (isRequest && callId !== 0) this.#refuse(callId);
-      else this.#add(queue, at++, header, bytes, recordStart, recordEnd);
+      if (isRequest && callId !== 0) this.#reject(callId);
+      else this.#enqueue(queue, at++, header, bytes, recordStart, recordEnd);
     }
   }
 
-  #add(queue: Chunk[], at: number, header: Header, bytes: Uint8Array, from: number, end: number): void {
+  #enqueue(queue: CallGroup[], at: number, header: Header, bytes: Uint8Array, from: number, end: number): void {
     // A slice's own offset 0 keeps the records 8-byte aligned.
     queue.splice(at, 0, { header: { ...header }, bytes: copyOf(bytes, from, end), from: 0 });
     this.#waitingBytes += end - from;
-    for (this.#kept.reset(bytes, end, from); this.#kept.next();) this.#waitingCalls++;
+    for (this.#recordCounter.reset(bytes, end, from); this.#recordCounter.next();) this.#waitingCalls++;
   }
 
-  #refuse(callId: number, error: EtcdErrorClass = ErrTooManyRequests): void {
+  #reject(callId: number, error: EtcdErrorClass = ErrTooManyRequests): void {
     this.#options.replies.status(callId, error.code, error.message);
   }
 
   /** A record that is no call: its client is gone, or takes more. */
-  #sideRecord(): void {
+  #handleControlRecord(): void {
     if (this.#records.kind === CallKind.Cancel) this.#cancel(this.#records.callId);
-    else if (this.#handlers[this.#records.method] === "watch") this.#options.watches.take(this.#records);
+    else if (this.#handlers[this.#records.method] === "watch") this.#options.watches.handleRecord(this.#records);
     else if (this.#records.kind === CallKind.Writable) this.#streams.writable(this.#records.callId);
   }
 
   /** Answers records until the turn is used up; returns where the first unanswered one starts. */
-  #answer(header: Header, bytes: Uint8Array, from: number, end: number): number {
+  #handleRecords(header: Header, bytes: Uint8Array, from: number, end: number): number {
     const records = this.#records;
-    this.#answered = 0;
+    this.#handledCount = 0;
     this.#options.header.raftTerm = header.raftTerm;
     records.reset(bytes, end, from);
-    while (this.#mayGoOn && records.next()) {
+    while (this.#hasTurnBudget && records.next()) {
       this.#turnCalls++;
-      this.#answered++;
-      if (records.kind === CallKind.Call) this.#call(header);
-      else this.#sideRecord();
+      this.#handledCount++;
+      if (records.kind === CallKind.Call) this.#handleCall(header);
+      else this.#handleControlRecord();
       from = records.recordEnd;
     }
     return from;
   }
 
   /** Answers the current record. */
-  #call(header: Header): void {
+  #handleCall(header: Header): void {
     const { callId, method, caller, bytes, messageStart, messageEnd } = this.#records;
-    const { judge, replies } = this.#options;
-    if (judge.isOn) judge.caller(caller);
-    if (method === judgedCallMethod) {
-      if (!this.#permissions.take(caller, bytes, messageStart, messageEnd))
-        this.#leases.answer(callId, header.raftTerm, bytes, messageStart, messageEnd);
+    const { authorizer, replies } = this.#options;
+    if (authorizer.isEnabled) authorizer.setCaller(caller);
+    if (method === internalCallMethod) {
+      if (!this.#permissions.handleQuery(caller, bytes, messageStart, messageEnd))
+        this.#leases.respond(callId, header.raftTerm, bytes, messageStart, messageEnd);
       return;
     }
     const handler = this.#handlers[method] ?? "unknown";
-    if (handler === "range" && this.#fetches.isWanted && this.#fetch(header)) return;
+    if (handler === "range" && this.#prefetcher.shouldPrefetch && this.#prefetch(header)) return;
     if (handler === "range") return this.#read(ReadMethod.Range, callId, header, bytes, messageStart, messageEnd);
     if (handler === "txn") return this.#read(ReadMethod.Txn, callId, header, bytes, messageStart, messageEnd);
-    const refusal = judge.isOn ? this.#refusalOf(handler) : null;
-    if (refusal !== null) return this.#refuse(callId, refusal);
+    const rejection = authorizer.isEnabled ? this.#authorize(handler) : null;
+    if (rejection !== null) return this.#reject(callId, rejection);
     switch (handler) {
       case "rangeStream":
-        if (this.#streams.isFull) this.#refuse(callId);
+        if (this.#streams.isFull) this.#reject(callId);
         else {
           const stream = { callId, raftTerm: header.raftTerm, authRevision: this.#authRevision };
-          this.#streams.ask(stream, bytes, messageStart, messageEnd);
+          this.#streams.enqueue(stream, bytes, messageStart, messageEnd);
         }
         break;
       case "hash":
-        this.hashes.askWhole(callId, header.raftTerm);
+        this.hashes.enqueueHash(callId, header.raftTerm);
         break;
       case "status":
         replies.message(callId, ReplyKind.MessageAndEnd, encodeStatus(this.#options, header, this.#appliedIndex));
@@ -354,17 +362,17 @@ export class Calls {
       case "userList":
       case "roleGet":
       case "roleList":
-        this.#auth.answer(handler, callId, bytes, messageStart, messageEnd);
+        this.#auth.respond(handler, callId, bytes, messageStart, messageEnd);
         break;
       case "hashKv":
-        this.hashes.ask(callId, header.raftTerm, bytes, messageStart, messageEnd);
+        this.hashes.enqueueHashKv(callId, header.raftTerm, bytes, messageStart, messageEnd);
         break;
       case "defragment":
-        if (!this.#options.defragmenter.ask(callId)) this.#refuse(callId);
+        if (!this.#options.defragmenter.enqueue(callId)) this.#reject(callId);
         break;
       case "watch":
         this.#options.watches.raftTerm = header.raftTerm;
-        this.#options.watches.take(this.#records);
+        this.#options.watches.handleRecord(this.#records);
         break;
       case "unknown":
         this.#options.fatal(new Error(`apply: a call of the method ${this.#options.methods[method] ?? method}`));
@@ -372,21 +380,21 @@ export class Calls {
   }
 
   /** Whether the caller of the current record, whom the judge knows, may have the answer. `ReadCall` asks of its own. */
-  #refusalOf(handler: Exclude<Handler, "range" | "txn">): EtcdErrorClass | null {
-    const { judge } = this.#options;
+  #authorize(handler: Exclude<Handler, "range" | "txn">): EtcdErrorClass | null {
+    const { authorizer } = this.#options;
     const { caller, bytes, messageStart, messageEnd } = this.#records;
     switch (handler) {
       case "rangeStream":
         this.#range.read(bytes, messageStart, messageEnd);
-        return judge.read(this.#range);
+        return authorizer.checkRead(this.#range);
       case "status":
       case "memberList":
-        return judge.anything(caller);
+        return authorizer.checkAuthenticated(caller);
       case "hash":
       case "hashKv":
       case "defragment":
       case "tenantList":
-        return judge.administration();
+        return authorizer.checkAdmin();
       default:
         // A watch is judged request by request, and what is about users by what it names.
         return null;
@@ -394,40 +402,40 @@ export class Calls {
   }
 
   /** Puts the current record, a Range, aside until the disk has given what it asks for; false: it is to be read now. */
-  #fetch(header: Header): boolean {
+  #prefetch(header: Header): boolean {
     const { bytes, messageStart, messageEnd, recordStart, recordEnd } = this.#records;
-    if (header.isFetched === true || recordEnd - recordStart > fetchedBytesMax) return false;
+    if (header.isPrefetched === true || recordEnd - recordStart > prefetchRequestBytesMax) return false;
     this.#range.read(bytes, messageStart, messageEnd);
-    if (this.#options.judge.read(this.#range) !== null) return false;
+    if (this.#options.authorizer.checkRead(this.#range) !== null) return false;
     const record = copyOf(bytes, recordStart, recordEnd);
-    const fetched: Header = { ...header, isFetched: true };
-    return this.#fetches.begin(this.#range, () => {
-      this.#add(this.#ready, this.#ready.length, fetched, record, 0, record.length);
+    const prefetched: Header = { ...header, isPrefetched: true };
+    return this.#prefetcher.begin(this.#range, () => {
+      this.#enqueue(this.#ready, this.#ready.length, prefetched, record, 0, record.length);
       this.#options.wake();
     });
   }
 
   #read(method: ReadMethod, callId: number, header: CallsHeader, bytes: Uint8Array, start: number, end: number): void {
-    const call = this.#short;
+    const call = this.#shortRead;
     const { raftTerm, startMs } = header;
-    const began = this.#options.clock.now();
-    if (!call.start(method, callId, bytes, start, end, this.#options.judge)) {
-      const isList = this.#lists.wants(call.wholeRecords);
-      if (isList || !call.step(this.#pressure.isOn ? shortSlice : slice)) {
+    const startedAt = this.#options.clock.now();
+    if (!call.start(method, callId, bytes, start, end, this.#options.authorizer)) {
+      const isLargeRange = this.#largeRanges.shouldHandle(call.estimatedFullRecords);
+      if (isLargeRange || !call.step(this.#pressure.isActive ? shortSlice : slice)) {
         call.abandon();
         const authRevision = this.#authRevision;
         const request = copyOf(bytes, start, end);
         const limit = method === ReadMethod.Range ? this.#limitOf(request) : 0;
-        const read = { method, callId, raftTerm, request, limit, began, startMs, authRevision };
-        if (isList) return this.#lists.ask(read);
-        this.#turnCalls += sliceCalls;
-        this.#long.push(read);
+        const read = { method, callId, raftTerm, request, limit, startedAt, startMs, authRevision };
+        if (isLargeRange) return this.#largeRanges.enqueue(read);
+        this.#turnCalls += callsPerSlice;
+        this.#waitingLongReads.push(read);
         return;
       }
     }
-    const milliseconds = this.#ended({ method, began, startMs }, call, null, bytes, start, end);
-    if (milliseconds > diskMsMin && this.#fetches.hasWaited())
-      this.#turnCalls += Math.ceil(milliseconds * millisecondCalls);
+    const milliseconds = this.#recordRead({ method, startedAt, startMs }, call, null, bytes, start, end);
+    if (milliseconds > diskMsMin && this.#prefetcher.detectPageFault())
+      this.#turnCalls += Math.ceil(milliseconds * callsPerDiskMs);
   }
 
   #limitOf(request: Uint8Array): number {
@@ -436,8 +444,8 @@ export class Calls {
   }
 
   /** The request is `bytes[start, end)`; `length`: of the answer, where it is known. Returns how long it took, in ms. */
-  #ended(
-    { method, began, startMs }: Pick<LongRead, "method" | "startedAt" | "startMs">,
+  #recordRead(
+    { method, startedAt, startMs }: Pick<LongRead, "method" | "startedAt" | "startMs">,
     outcome: ReadOutcome,
     length: number | null,
     bytes: Uint8Array,
@@ -446,11 +454,11 @@ export class Calls {
   ): number {
     const { counts, metrics, clock, warningApplyDurationMs, logger } = this.#options;
     const now = clock.now();
-    const milliseconds = now - began;
+    const milliseconds = now - startedAt;
     counts.ranges += outcome.ranges;
     if (outcome.ranges > 1) counts.txns++;
-    metrics.requested(method === ReadMethod.Range ? "Range" : "ReadonlyTxn", !outcome.refused, startMs, now);
-    if (method === ReadMethod.Range && outcome.ranges > 0) metrics.ranged(!outcome.refused, milliseconds);
+    metrics.observeRequest(method === ReadMethod.Range ? "Range" : "ReadonlyTxn", !outcome.rejected, startMs, now);
+    if (method === ReadMethod.Range && outcome.ranges > 0) metrics.observeRange(!outcome.rejected, milliseconds);
     if (milliseconds <= warningApplyDurationMs) return milliseconds;
     metrics.slowApply();
     logger.warn("apply request took too long", {
@@ -464,26 +472,26 @@ export class Calls {
   }
 
   /** One slice of the long read whose turn it is. */
-  #workLong(): void {
+  #stepLongRead(): void {
     this.#activate();
     const active = this.#active.shift();
     if (active === undefined) return;
     const { read, call } = active;
     this.#options.header.raftTerm = read.raftTerm;
     // As in etcd, who may read is not asked again while it reads: it is to come again.
-    if (read.authRevision !== 0 && read.authRevision !== this.#options.auth.revision) call.refuse(ErrAuthOldRevision);
+    if (read.authRevision !== 0 && read.authRevision !== this.#options.auth.revision) call.reject(ErrAuthOldRevision);
     else if (!call.step(slice)) {
       this.#active.push(active);
       return;
     }
-    this.#ended(read, call, call.replies.length, read.request);
+    this.#recordRead(read, call, call.replies.length, read.request);
     this.#options.send(call.replies.bytes, call.replies.length);
     call.replies.clear();
     this.#idle.push(call);
   }
 
   /** One slice of the streamed message in hand. */
-  #workStream(): void {
+  #stepStream(): void {
     const { writer } = this.#streams;
     if (!this.#streams.work(slice)) return;
     this.#options.send(writer.bytes, writer.length);
@@ -492,7 +500,7 @@ export class Calls {
 
   #activate(): void {
     while (this.#active.length < longReadsMax) {
-      const read = this.#pressure.takeNext(this.#long, this.#active.length);
+      const read = this.#pressure.takeNext(this.#waitingLongReads, this.#active.length);
       if (read === undefined) return;
       const call = this.#idle.pop() ?? this.#newCall();
       this.#options.header.raftTerm = read.raftTerm;
@@ -521,9 +529,9 @@ export class Calls {
     this.#options.watches.cancel(callId);
     this.#streams.cancel(callId);
     this.#leaseKeyLists.cancel(callId);
-    this.#lists.cancel(callId);
-    const waiting = this.#long.findIndex((read) => read.callId === callId);
-    if (waiting !== -1) this.#long.splice(waiting, 1);
+    this.#largeRanges.cancel(callId);
+    const waiting = this.#waitingLongReads.findIndex((read) => read.callId === callId);
+    if (waiting !== -1) this.#waitingLongReads.splice(waiting, 1);
     const at = this.#active.findIndex(({ read }) => read.callId === callId);
     if (at === -1) return;
     const { call } = this.#active[at]!;

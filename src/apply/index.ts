@@ -26,12 +26,12 @@ export {
   ApplyMessageKind,
   ApplyMessageWriter,
   emptyProgress,
-  nobodysCall,
+  noWaiterCallId,
   readProgress,
   type ApplyProgress,
   type CallsHeader,
 } from "./messages/messages.js";
-export { JudgedCallWriter, JudgedOp, Permission } from "./leases/judged-calls.js";
+export { InternalCallWriter, InternalOp, Permission } from "./leases/judged-calls.js";
 export { appliedBefore, leaseMessageBytesMax, readLeaseEvents } from "./leases/lease-events.js";
 export type {
   ActiveAlarm,
@@ -39,11 +39,11 @@ export type {
   TenantState,
   ApplyInit,
   FromApply,
-  ProfileAnswer,
+  ProfileResponse,
   RebuildRequest,
   InstallMark,
   ToApplyWorker,
 } from "./messages/control.js";
 export { ApplyThread } from "./apply-thread.js";
-export { anonymous, callersMax, impostor } from "./requests/judge.js";
+export { anonymousCaller, callersMax, invalidTokenCaller } from "./requests/judge.js";
 export { Quota, requestCost } from "./write/quota.js";

@@ -117,7 +117,7 @@ export class Model {
     return { kvs: kvs.map(toMessage), more, count, revision: this.#visible };
   }
 
-  #refusePut(request: PutRequest): void {
+  #checkPut(request: PutRequest): void {
     if (request.lease !== 0n && !this.leases.has(request.lease))
       throw new ModelError("etcdserver: requested lease not found");
     if ((request.ignoreValue || request.ignoreLease) && !this.#keys.has(text(request.key)))
@@ -142,24 +142,24 @@ export class Model {
 
   put(request: PutRequest): { prevKv: KeyValueInit | undefined; revision: number } {
     this.#begin();
-    this.#refusePut(request);
-    const answer = this.#put(request);
+    this.#checkPut(request);
+    const response = this.#put(request);
     this.#end();
-    return answer;
+    return response;
   }
 
   #delete(request: DeleteRangeRequest): { deleted: number; prevKvs: KeyValueInit[]; revision: number } {
-    const gone = this.#select(this.#keys, request.key, request.rangeEnd);
-    for (const kv of gone) this.#keys.delete(kv.key);
-    this.#changed ||= gone.length > 0;
-    return { deleted: gone.length, prevKvs: request.prevKv ? gone.map(toMessage) : [], revision: this.#visible };
+    const deleted = this.#select(this.#keys, request.key, request.rangeEnd);
+    for (const kv of deleted) this.#keys.delete(kv.key);
+    this.#changed ||= deleted.length > 0;
+    return { deleted: deleted.length, prevKvs: request.prevKv ? deleted.map(toMessage) : [], revision: this.#visible };
   }
 
   deleteRange(request: DeleteRangeRequest): { deleted: number; prevKvs: KeyValueInit[]; revision: number } {
     this.#begin();
-    const answer = this.#delete(request);
+    const response = this.#delete(request);
     this.#end();
-    return answer;
+    return response;
   }
 
   #compares(compare: Compare): boolean {
@@ -202,7 +202,7 @@ export class Model {
 
   #check(request: TxnRequest, path: boolean[]): void {
     for (const { request: op } of path.shift() ? request.success : request.failure) {
-      if (op?.case === "requestPut") this.#refusePut(op.value);
+      if (op?.case === "requestPut") this.#checkPut(op.value);
       if (op?.case === "requestTxn") this.#check(op.value, path);
       if (op?.case !== "requestRange" || op.value.revision === 0) continue;
       if (op.value.revision > this.revision)
@@ -243,7 +243,7 @@ export class Model {
     this.#begin();
     const path = this.#path(request);
     this.#check(request, [...path]);
-    const answer = this.#execute(request, path);
-    return { ...answer, revision: this.#end() };
+    const response = this.#execute(request, path);
+    return { ...response, revision: this.#end() };
   }
 }

@@ -37,13 +37,13 @@ import { Compactor } from "./maintenance/compactor.js";
 import type { FromApply } from "./messages/control.js";
 import { LeaseEvents } from "./leases/lease-events.js";
 import { ApplyMessageReader, ApplyMessageWriter, type CallsHeader } from "./messages/messages.js";
-import { Judge } from "./requests/judge.js";
+import { Authorizer } from "./requests/judge.js";
 import { ApplyMetrics } from "./requests/metrics.js";
 import { Calls } from "./calls.js";
 import { Defragmenter } from "./maintenance/defragmenter.js";
 import { HeaderWriter } from "./requests/response.js";
 import { Watches } from "./watch/index.js";
-import { OneAtATime } from "./maintenance/one-at-a-time.js";
+import { SerialQueue } from "./maintenance/one-at-a-time.js";
 
 export const clusterId = 0xcdf818194e3a8c32n;
 export const memberId = 0x8e9e05c52164694dn;
@@ -110,7 +110,7 @@ export function concat(parts: readonly Uint8Array[]): Uint8Array {
   return new Uint8Array(Buffer.concat(parts));
 }
 
-export interface RigOptions {
+export interface HarnessOptions {
   readonly backend?: Backend;
   /** Leases that are there from the start. */
   readonly leaseIds?: readonly bigint[];
@@ -125,7 +125,7 @@ export interface RigOptions {
   /** Hears of every request as of one that took too long. */
   readonly slowLogger?: Logger;
   readonly streamMessageBytes?: number;
-  readonly pageWaits?: () => number;
+  readonly majorPageFaults?: () => number;
   readonly responseBytesMax?: number;
   readonly writeSlice?: SliceLimits;
   /** Of answers that clients have not taken. */
@@ -134,7 +134,7 @@ export interface RigOptions {
 
 const yieldTurn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-export class Rig {
+export class Harness {
   /** How often the compactor has let others run. */
   compactorTurns = 0;
   readonly backend: Backend;
@@ -146,7 +146,7 @@ export class Rig {
   readonly leases: LeaseTable;
   readonly tenants: TenantStore;
   readonly auth: AuthStore;
-  readonly judge: Judge;
+  readonly authorizer: Authorizer;
   readonly leaseEvents = new LeaseEvents();
   readonly applier: Applier;
   readonly compactor: Compactor;
@@ -169,7 +169,7 @@ export class Rig {
   pauses = 0;
   #nextCall = 1;
 
-  static async open(options: RigOptions = {}): Promise<Rig> {
+  static async open(options: HarnessOptions = {}): Promise<Harness> {
     const backend = options.backend ?? new MemoryBackend();
     const yieldNow = (): Promise<void> => Promise.resolve();
     const leases = new LeaseTable(backend, 2, 1);
@@ -177,12 +177,12 @@ export class Rig {
     const store = await MvccStore.open({ backend, keyLeases: leases, yield: yieldNow, crc32c });
     const auth = new AuthStore(backend, silentLogger);
     const tenants = TenantStore.open({ backend, store, auth, logger: silentLogger });
-    return new Rig({ backend, store, leases, auth, tenants }, options);
+    return new Harness({ backend, store, leases, auth, tenants }, options);
   }
 
   private constructor(
-    { backend, store, leases, auth, tenants }: Pick<Rig, "backend" | "store" | "leases" | "auth" | "tenants">,
-    options: RigOptions,
+    { backend, store, leases, auth, tenants }: Pick<Harness, "backend" | "store" | "leases" | "auth" | "tenants">,
+    options: HarnessOptions,
   ) {
     this.tenants = tenants;
     this.leases = leases;
@@ -200,7 +200,7 @@ export class Rig {
     this.alarms = new AlarmStore(backend, this.alarmBoard);
     const header = new HeaderWriter(clusterId, memberId);
     this.auth = auth;
-    this.judge = new Judge(this.auth, leases);
+    this.authorizer = new Authorizer(this.auth, leases);
     const metrics = new ApplyMetrics(this.registry);
     let time = 0;
     const shared = {
@@ -211,7 +211,7 @@ export class Rig {
       alarms: this.alarms,
       tenants,
       auth: this.auth,
-      judge: this.judge,
+      authorizer: this.authorizer,
       replies: this.replies,
       header,
       localId: memberId,
@@ -264,15 +264,15 @@ export class Rig {
       defragmenter: new Defragmenter({
         ...shared,
         compactor: this.compactor,
-        rebuilds: new OneAtATime(),
+        rebuilds: new SerialQueue(),
         path: "",
         post: (event) => this.events.push(event),
-        tellProgress: () => {},
+        reportProgress: () => {},
         logger: silentLogger,
       }),
       streamMessageBytes: options.streamMessageBytes,
       pendingReplyBytes: options.pendingReplyBytes,
-      pageWaits: options.pageWaits,
+      majorPageFaults: options.majorPageFaults,
       after: () => {},
       clusterId,
       methods,
@@ -343,7 +343,7 @@ export class Rig {
   }
 
   /** Applies one request that nobody waits for, as on another member. */
-  follow(request: InternalRaftRequestInit): void {
+  applyAsFollower(request: InternalRaftRequestInit): void {
     const replies = this.applyEntries(
       [encodeInternalRaftRequest({ ...request, header: { ...request.header, ID: 77n } })],
       [0],

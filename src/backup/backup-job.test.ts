@@ -43,7 +43,7 @@ test("stores a snapshot and all later entries, in few files", async () => {
   await assertCurrent(cluster);
   assert.ok(cluster.store.files.size < 65, `${cluster.store.files.size} files`);
   assert.equal(cluster.state.restorableMs, cluster.clock.wallMs);
-  assert.deepEqual([cluster.failures, cluster.damage], [[], []]);
+  assert.deepEqual([cluster.failures, cluster.fileProblems], [[], []]);
 });
 
 test("stores the last entries when it is stopped", async () => {
@@ -125,7 +125,7 @@ describe("the same history", () => {
     cluster.put(5);
     cluster.replace(1);
     await write(cluster.elect(1), 8, hour);
-    assert.equal(cluster.state.conflict?.isRefused, false);
+    assert.equal(cluster.state.conflict?.isBlocked, false);
     for (const [name, bytes] of before) assert.equal(cluster.store.files.get(name), bytes);
     await assert.rejects(
       restore(cluster.store),
@@ -138,7 +138,7 @@ describe("the same history", () => {
 });
 
 describe("another history", () => {
-  const strangers: Record<string, (cluster: ModelCluster) => ModelCluster | Promise<ModelCluster>> = {
+  const foreignClusters: Record<string, (cluster: ModelCluster) => ModelCluster | Promise<ModelCluster>> = {
     "an empty restart": (cluster) => sibling(cluster),
     "a restore of the newest state": (cluster) => sibling(cluster, cluster.last),
     "another cluster": (cluster) => Object.assign(sibling(cluster), { id: "1234" }),
@@ -153,17 +153,17 @@ describe("another history", () => {
       return copy;
     },
   };
-  for (const [name, create] of Object.entries(strangers)) {
+  for (const [name, create] of Object.entries(foreignClusters)) {
     test(`changes nothing, even after it has overtaken the backup: ${name}`, async () => {
       const cluster = await backedUp();
-      const stranger = (await create(cluster)).start();
+      const foreign = (await create(cluster)).start();
       const before = new Map(cluster.store.files);
-      await stranger.sync();
-      assert.equal(stranger.state.conflict?.isRefused, true);
-      stranger.put(100);
-      stranger.overflow();
-      await write(stranger.elect(2), 5, hour);
-      assert.deepEqual([stranger.state.conflict?.isRefused, stranger.state.restorableMs], [true, null]);
+      await foreign.sync();
+      assert.equal(foreign.state.conflict?.isBlocked, true);
+      foreign.put(100);
+      foreign.overflow();
+      await write(foreign.elect(2), 5, hour);
+      assert.deepEqual([foreign.state.conflict?.isBlocked, foreign.state.restorableMs], [true, null]);
       assert.deepEqual(cluster.store.files, before);
     });
   }
@@ -171,19 +171,19 @@ describe("another history", () => {
   test("is recognized by a lower term at a higher index, without a record of earlier entries", async () => {
     const cluster = await backedUp();
     await write(cluster.elect(1).elect(2), 1);
-    const stranger = sibling(cluster).start();
-    stranger.put(100);
-    stranger.replace(1);
-    await stranger.elect(1).sync();
-    assert.equal(stranger.state.conflict?.isRefused, true);
+    const foreign = sibling(cluster).start();
+    foreign.put(100);
+    foreign.replace(1);
+    await foreign.elect(1).sync();
+    assert.equal(foreign.state.conflict?.isBlocked, true);
   });
 
   test("starts its backup once the location has been emptied", async () => {
-    const stranger = sibling(await backedUp()).start();
-    await stranger.sync();
-    stranger.store.files.clear();
-    await stranger.sync();
-    await assertCurrent(stranger);
+    const foreign = sibling(await backedUp()).start();
+    await foreign.sync();
+    foreign.store.files.clear();
+    await foreign.sync();
+    await assertCurrent(foreign);
   });
 
   test("when two clones continue one backup, the first to write keeps it", async () => {
@@ -192,7 +192,7 @@ describe("another history", () => {
     await clone.poll(0);
     await write(cluster, 1);
     await write(clone, 2);
-    assert.equal(clone.state.conflict?.isRefused, true);
+    assert.equal(clone.state.conflict?.isBlocked, true);
     await assertCurrent(cluster);
   });
 });
@@ -316,7 +316,7 @@ describe("store faults", () => {
       for (const name of details) cluster.store.files.delete(name);
       await cluster.poll(60_000);
       assert.deepEqual(
-        cluster.damage.map((damage) => [damage.kind, damage.details.toSorted()]),
+        cluster.fileProblems.map((damage) => [damage.kind, damage.details.toSorted()]),
         [["missing", details]],
       );
       assert.equal(cluster.state.restorableMs === null, suffix !== ".json");
@@ -324,7 +324,7 @@ describe("store faults", () => {
       await assertCurrent(cluster);
       await write(cluster, 10, 60_000);
       await assertCurrent(cluster);
-      assert.deepEqual([cluster.damage.length, (await verified(cluster)).errors], [1, []]);
+      assert.deepEqual([cluster.fileProblems.length, (await verified(cluster)).errors], [1, []]);
     });
   }
 
@@ -339,7 +339,7 @@ describe("store faults", () => {
       await write(cluster.elect(1), 4, 60_000);
       await write(cluster.elect(2), 1);
       const { errors, warnings } = await verified(cluster);
-      assert.deepEqual([cluster.damage.length, errors], [1, []]);
+      assert.deepEqual([cluster.fileProblems.length, errors], [1, []]);
       assert.match(warnings.join(), warning);
       await assertCurrent(cluster);
     }
@@ -350,9 +350,9 @@ describe("store faults", () => {
     const [corrupt = ""] = cluster.store.named(".db");
     cluster.store.flipByte(corrupt);
     await cluster.elect(1).sync();
-    assert.equal(cluster.damage.length, 0);
+    assert.equal(cluster.fileProblems.length, 0);
     await cluster.start().sync();
-    assert.deepEqual(cluster.damage, [
+    assert.deepEqual(cluster.fileProblems, [
       { kind: "corrupt", details: [`${corrupt} is corrupt: its SHA-256 does not match`] },
     ]);
     await assertCurrent(cluster);

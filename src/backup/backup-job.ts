@@ -38,7 +38,7 @@ const logBytesMax = 16 << 20;
 /** Number of small log files that are merged into one. */
 const filesMergedMax = 60;
 /** Time between listings of the location, which reveal missing files and other histories. */
-const surveyMs = { writing: 45_000, refused: 10_000, max: 5 * 60_000 };
+const surveyMs = { writing: 45_000, blocked: 10_000, max: 5 * 60_000 };
 /** A slow listing is repeated less often, so that listings take at most this share of the time. */
 const surveyShareMax = 1 / 20;
 const retryMs = 5000;
@@ -51,7 +51,7 @@ const failedDeletesMax = 100;
 
 /** A snapshot file that is being produced. */
 export interface SnapshotStream extends Point {
-  readonly pieces: AsyncIterable<Uint8Array>;
+  readonly chunks: AsyncIterable<Uint8Array>;
 }
 
 /** The member, as a backup needs it. */
@@ -63,12 +63,12 @@ export interface BackupSource extends MemberLog {
 /** The location holds histories that are not the member's. */
 export interface BackupConflict {
   /** true: the member stores nothing. false: it keeps its own history next to the others. */
-  readonly isRefused: boolean;
+  readonly isBlocked: boolean;
   readonly histories: readonly { readonly id: string; readonly covers: string }[];
 }
 
 /** Stored files that the leader has found missing or corrupt. */
-export interface BackupDamage {
+export interface BackupFileProblem {
   readonly kind: "missing" | "corrupt";
   readonly details: readonly string[];
 }
@@ -93,7 +93,7 @@ interface BackupOptions {
   /** How far back states can be restored. */
   readonly retentionMs: number;
   readonly onState: (state: BackupState) => void;
-  readonly onDamage: (damage: BackupDamage) => void;
+  readonly onFileProblem: (problem: BackupFileProblem) => void;
   /** If given, the job verifies the newest snapshot that it resumes from, and calls this once that is settled. */
   readonly onSnapshotChecked?: (() => void) | undefined;
   /** Returns a random ID in hex for a new history. */
@@ -217,19 +217,19 @@ export class BackupJob {
 
   /** Reads the location, and decides whether and where to write. */
   async #survey(): Promise<void> {
-    const { monotonicMs, onDamage } = this.#options;
+    const { monotonicMs, onFileProblem } = this.#options;
     const startMs = monotonicMs();
     const survey = await this.#store.survey();
     const { vanished } = survey;
-    if (vanished.length > 0) onDamage({ kind: "missing", details: vanished });
+    if (vanished.length > 0) onFileProblem({ kind: "missing", details: vanished });
     this.#isSnapshotLost ||= vanished.includes(this.#snapshot?.name ?? "");
     const ownership = await this.#ownership.run(survey.histories, this.#claim?.id ?? null);
     const writingMs = Math.min(Math.max(surveyMs.writing, (monotonicMs() - startMs) / surveyShareMax), surveyMs.max);
-    const { others, isRefused } = ownership;
+    const { others, isBlocked } = ownership;
     const histories = others.map((history) => ({ id: history.id, covers: coverageText(history) }));
-    this.#conflict = others.length === 0 ? null : { isRefused, histories };
-    this.#surveyAtMs = monotonicMs() + (isRefused ? surveyMs.refused : writingMs);
-    if (!isRefused) return this.#resume(ownership, survey);
+    this.#conflict = others.length === 0 ? null : { isBlocked, histories };
+    this.#surveyAtMs = monotonicMs() + (isBlocked ? surveyMs.blocked : writingMs);
+    if (!isBlocked) return this.#resume(ownership, survey);
     this.#claim = this.#snapshot = null;
     this.#pending = [];
     this.#recent = [];
@@ -262,7 +262,7 @@ export class BackupJob {
     const { snapshots, entries } = head.recordLosses();
     const details = [...snapshots, ...entries.map((gap) => `entries ${gap.firstIndex} to ${gap.lastIndex}`)];
     this.#isHeadDue ||= details.length > 0;
-    if (details.length > 0 && reported.length === 0) this.#options.onDamage({ kind: "missing", details });
+    if (details.length > 0 && reported.length === 0) this.#options.onFileProblem({ kind: "missing", details });
   }
 
   #startSnapshotCheck(history: History): void {
@@ -281,7 +281,7 @@ export class BackupJob {
       if (!(error instanceof CorruptFileError)) throw error;
       this.#isSnapshotLost = true;
       this.#restorableMs = null;
-      this.#options.onDamage({ kind: "corrupt", details: [error.message] });
+      this.#options.onFileProblem({ kind: "corrupt", details: [error.message] });
     }
   }
 
@@ -416,13 +416,13 @@ export class BackupJob {
   async #storeSnapshot(history: string): Promise<void> {
     const { source, monotonicMs } = this.#options;
     const lastEntryMs = this.#pending.at(-1)?.timeMs ?? this.#claim!.head.endTimeMs;
-    const { pieces, index, revision, timeMs } = await source.snapshot();
+    const { chunks, index, revision, timeMs } = await source.snapshot();
     // Even if the clock has gone back, a snapshot must not look older than the entries in it.
     const point = { index, revision, timeMs: Math.max(timeMs, lastEntryMs) };
     const takenMs = monotonicMs();
     const name = snapshotName(history, point);
     const hash = createHash("sha256");
-    await this.#writer.write(name, this.#snapshotFile(history, index, pieces, hash), true);
+    await this.#writer.write(name, this.#snapshotFile(history, index, chunks, hash), true);
     if (this.#claim?.id !== history) return;
     this.#snapshot = { ...point, name, takenMs };
     this.#isSnapshotLost = false;

@@ -35,8 +35,8 @@ export interface History {
 }
 
 /** Matches the name of a history's directory. */
-export const seriesForm = /^\d{8}T\d{6}\.\d{3}Z-[0-9a-f]+$/;
-const fileForm = /^(?:(\d{16})-)?(\d{16})-(\d+)-(\d{8}T\d{6}\.\d{3}Z)\.(db|log)$/;
+export const historyNamePattern = /^\d{8}T\d{6}\.\d{3}Z-[0-9a-f]+$/;
+const fileNamePattern = /^(?:(\d{16})-)?(\d{16})-(\d+)-(\d{8}T\d{6}\.\d{3}Z)\.(db|log)$/;
 /** It sorts first, so that a copy which was cut short has a head that reveals the missing files. */
 const headFile = "0-head.json";
 
@@ -103,7 +103,7 @@ function filesByDirectory(names: readonly string[]): Map<string, (StoredSnapshot
   for (const name of names) {
     const [directory = "", file = "", ...rest] = name.split("/");
     const stored = parseFileName(name);
-    if (rest.length > 0 || !seriesForm.test(directory) || (stored === null && file !== headFile)) continue;
+    if (rest.length > 0 || !historyNamePattern.test(directory) || (stored === null && file !== headFile)) continue;
     const files = found.get(directory) ?? [];
     found.set(directory, files);
     if (stored !== null) files.push(stored);
@@ -113,7 +113,7 @@ function filesByDirectory(names: readonly string[]): Map<string, (StoredSnapshot
 
 /** Parses the last component of a name. Returns null unless it is a snapshot's or a log file's. */
 export function parseFileName(name: string): StoredSnapshot | StoredLog | null {
-  const [, first, last, revision, time, kind] = fileForm.exec(name.slice(name.lastIndexOf("/") + 1)) ?? [];
+  const [, first, last, revision, time, kind] = fileNamePattern.exec(name.slice(name.lastIndexOf("/") + 1)) ?? [];
   if (time === undefined || (kind === "db") !== (first === undefined)) return null;
   const point = { name, index: Number(last), revision: Number(revision), timeMs: parseNameTime(time) };
   return first === undefined ? point : { ...point, firstIndex: Number(first) };
@@ -122,7 +122,7 @@ export function parseFileName(name: string): StoredSnapshot | StoredLog | null {
 /** Returns the directories that hold a backup's files but are ignored, because they are not named like a history. */
 export function renamedDirectoriesOf(names: readonly string[]): string[] {
   const directories = names.filter((name) => parseFileName(name) !== null).map((name) => name.split("/"));
-  const renamed = directories.filter((parts) => parts.length === 2 && !seriesForm.test(parts[0]!));
+  const renamed = directories.filter((parts) => parts.length === 2 && !historyNamePattern.test(parts[0]!));
   return [...new Set(renamed.map((parts) => parts[0]!))];
 }
 

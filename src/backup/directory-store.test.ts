@@ -4,14 +4,14 @@ import { chmodSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmdirSync
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
-import { shrinkingOf } from "../platform/native/large-files.test-support.js";
+import { watchTruncation } from "../platform/native/large-files.test-support.js";
 import { readWhole } from "./backup-store.js";
 import { DirectoryStore } from "./directory-store.js";
 
 /** Some other file systems have no disk, or a cache of their own. */
 const ext4 = 0xef53;
 
-function directoryOf(t: TestContext): string {
+function makeTempDir(t: TestContext): string {
   const directory = mkdtempSync(join(tmpdir(), "etcd-ts-backup-"));
   t.after(() => rmSync(directory, { recursive: true }));
   return directory;
@@ -22,7 +22,7 @@ async function* chunksOf(...texts: readonly string[]): AsyncGenerator<Uint8Array
 }
 
 test("writes a file atomically, and deletes a directory with its last file", async (t) => {
-  const directory = directoryOf(t);
+  const directory = makeTempDir(t);
   const store = new DirectoryStore(join(directory, "made"), "writer");
   assert.deepEqual(await store.list(), []);
   await store.write("series/a", chunksOf("whole", " file"));
@@ -39,7 +39,7 @@ test("writes a file atomically, and deletes a directory with its last file", asy
 });
 
 test("members with the same ID do not mix up concurrent writes to different histories", async (t) => {
-  const directory = directoryOf(t);
+  const directory = makeTempDir(t);
   const [a, b] = ["20260101T000000.000Z-a/1.log", "20260101T000000.000Z-b/1.log"] as const;
   const store = new DirectoryStore(directory, "writer");
   const interrupted = async function* (): AsyncGenerator<Uint8Array, void> {
@@ -53,7 +53,7 @@ test("members with the same ID do not mix up concurrent writes to different hist
 });
 
 test("ignores an unreadable directory that is not a history", async (t) => {
-  const directory = directoryOf(t);
+  const directory = makeTempDir(t);
   const store = new DirectoryStore(directory, "writer");
   await store.write("series/a", chunksOf("a"));
   mkdirSync(join(directory, "lost+found"), { mode: 0 });
@@ -73,7 +73,7 @@ test("ignores an unreadable directory that is not a history", async (t) => {
 });
 
 test("overwrites the partial file that a killed process left", async (t) => {
-  const directory = directoryOf(t);
+  const directory = makeTempDir(t);
   const module = new URL("directory-store.js", import.meta.url).href;
   const program = `
     const { DirectoryStore } = await import(${JSON.stringify(module)});
@@ -88,7 +88,7 @@ test("overwrites the partial file that a killed process left", async (t) => {
 });
 
 test("reads a large file back from the disk, and deletes it incrementally", async (t) => {
-  const directory = directoryOf(t);
+  const directory = makeTempDir(t);
   const store = new DirectoryStore(directory, "writer");
   const megabytes = Array.from({ length: 40 }, (_, i) => `${i % 10}`.repeat(1 << 20));
   await store.write("series/a", chunksOf(...megabytes));
@@ -96,7 +96,7 @@ test("reads a large file back from the disk, and deletes it incrementally", asyn
   const before = fromDisk();
   assert.ok(Buffer.from(megabytes.join("")).equals(await readWhole(store, "series/a")));
   if (statfsSync(directory).type === ext4) assert.ok(fromDisk() - before > 30 << 20, `${fromDisk() - before} bytes`);
-  const shrunk = shrinkingOf(join(directory, "series", "a"));
+  const shrunk = watchTruncation(join(directory, "series", "a"));
   await store.remove("series/a");
   await shrunk();
 });

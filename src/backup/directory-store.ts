@@ -6,12 +6,12 @@ import { mkdir, open, readdir, rename, rmdir, stat } from "node:fs/promises";
 import { dirname, extname, join } from "node:path";
 import { removeLargeFile, writeThrough } from "../platform/native/index.js";
 import type { BackupStore } from "./backup-store.js";
-import { seriesForm } from "./catalog.js";
+import { historyNamePattern } from "./catalog.js";
 
 /** Bytes between two flushes. Where `writeThrough` has no effect, a larger flush would delay a WAL on the same disk. */
 const flushBytes = 32 << 20;
 /** Bytes between two calls of `writeThrough`. The amount grows with a call's latency, to sustain 100 MB/s. */
-const throughBytes = { min: 128 << 10, perMs: 100_000, max: 2 << 20 };
+const writeThroughBytes = { min: 128 << 10, perMs: 100_000, max: 2 << 20 };
 const readBytes = 256 << 10;
 
 /** Returns an error handler that treats these error codes as an empty listing. */
@@ -35,7 +35,7 @@ export class DirectoryStore implements BackupStore {
     const entries = await readdir(this.#directory).catch(emptyOn("ENOENT"));
     const names = entries.map(async (entry) => {
       // An unreadable lost+found is normal, but an unreadable history must not look empty.
-      const ignored = seriesForm.test(entry) ? [] : ["EACCES"];
+      const ignored = historyNamePattern.test(entry) ? [] : ["EACCES"];
       // The leader may delete a directory during the listing.
       const inner = await readdir(join(this.#directory, entry)).catch(emptyOn("ENOENT", "ENOTDIR", ...ignored));
       return inner.map((name) => `${entry}/${name}`);
@@ -49,7 +49,7 @@ export class DirectoryStore implements BackupStore {
       for (let [bytes, dropped] = [0, 0]; ;) {
         const { buffer, bytesRead } = await file.read(Buffer.allocUnsafeSlow(readBytes));
         bytes += bytesRead;
-        if (bytesRead === 0 || bytes - dropped >= throughBytes.max) await writeThrough(file.fd, (dropped = bytes));
+        if (bytesRead === 0 || bytes - dropped >= writeThroughBytes.max) await writeThrough(file.fd, (dropped = bytes));
         if (bytesRead === 0) return;
         yield buffer.subarray(0, bytesRead);
       }
@@ -87,7 +87,9 @@ export class DirectoryStore implements BackupStore {
    */
   async #partialPath(name: string): Promise<string> {
     const history = dirname(name);
-    const isShared = (await readdir(this.#directory)).some((entry) => entry !== history && seriesForm.test(entry));
+    const isShared = (await readdir(this.#directory)).some(
+      (entry) => entry !== history && historyNamePattern.test(entry),
+    );
     return join(this.#directory, `${this.#writer}${isShared ? `-${history}` : ""}${extname(name)}.partial`);
   }
 }
@@ -110,15 +112,15 @@ async function removeFile(path: string): Promise<void> {
 async function writeFlushed(path: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
   const file = await open(path, "w", 0o600);
   try {
-    let [bytes, throughAt, flushAt] = [0, throughBytes.min, flushBytes];
+    let [bytes, writeThroughAt, flushAt] = [0, writeThroughBytes.min, flushBytes];
     for await (const chunk of chunks) {
       await file.writeFile(chunk);
       bytes += chunk.length;
-      if (bytes < throughAt) continue;
-      const began = performance.now();
+      if (bytes < writeThroughAt) continue;
+      const startMs = performance.now();
       await writeThrough(file.fd, bytes);
-      const { min, perMs, max } = throughBytes;
-      throughAt = bytes + Math.min(max, Math.max(min, (performance.now() - began) * perMs));
+      const { min, perMs, max } = writeThroughBytes;
+      writeThroughAt = bytes + Math.min(max, Math.max(min, (performance.now() - startMs) * perMs));
       if (bytes < flushAt) continue;
       await file.datasync();
       flushAt = bytes + flushBytes;

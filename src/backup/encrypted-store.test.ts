@@ -79,13 +79,13 @@ test("rejects a file that is truncated, extended, reordered or modified", async 
   const payload = intact.length - 3 * chunkBytes;
   const chunk = (i: number): Buffer => intact.subarray(payload + i * chunkBytes, payload + (i + 1) * chunkBytes);
   const flipped = (at: number): Buffer => Buffer.from(intact).fill(intact[at]! ^ 1, at, at + 1);
-  const damaged = [
+  const corrupted = [
     ...[22, 60, payload - 8, payload, payload + chunkBytes, intact.length - 1].map((end) => intact.subarray(0, end)),
     ...[payload - 30, payload - 1, payload, intact.length - 1].map(flipped),
     Buffer.concat([intact, Buffer.of(0)]),
     Buffer.concat([intact.subarray(0, payload), chunk(1), chunk(0), chunk(2)]),
   ];
-  for (const [i, bytes] of damaged.entries()) {
+  for (const [i, bytes] of corrupted.entries()) {
     writeFileSync(join(directory, "a/file"), bytes);
     await assert.rejects(readWhole(open(first), "a/file"), /a\/file is corrupt: decryption failed/, `case ${i}`);
   }

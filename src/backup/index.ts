@@ -17,7 +17,7 @@ export { BackupError } from "./backup-error.js";
 export {
   BackupJob,
   type BackupConflict,
-  type BackupDamage,
+  type BackupFileProblem,
   type BackupSource,
   type BackupState,
   type SnapshotStream,
@@ -30,7 +30,7 @@ export {
   isHeadLost,
   rangesOf,
   renamedDirectoriesOf,
-  seriesForm,
+  historyNamePattern,
   timeText,
   type History,
 } from "./catalog.js";

@@ -33,7 +33,7 @@ class StoreProcess {
   #nextId = 0;
   #stderr = "";
 
-  constructor(place: string, options: StoreOptions) {
+  constructor(location: string, options: StoreOptions) {
     const child = fork(threadFile("backup/store.worker.js"), [], {
       // Standard error is kept to explain a crash, which the SDK's notice would obscure.
       env: { ...options.environment, AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED: "true" },
@@ -50,14 +50,14 @@ class StoreProcess {
     );
     child.on("message", (response: FromStoreProcess) => this.#handleResponse(response));
     this.exited = new Promise((resolve) => {
-      const ended = (reason: string): void => {
+      const onExit = (reason: string): void => {
         this.kill(new BackupError(`the backup store process ${reason}`));
         resolve();
       };
-      child.on("error", (error) => ended(`failed to start: ${error.message}`));
-      child.on("exit", (code, signal) => ended(`exited with ${signal ?? code} ${this.#stderr}`.trim()));
+      child.on("error", (error) => onExit(`failed to start: ${error.message}`));
+      child.on("exit", (code, signal) => onExit(`exited with ${signal ?? code} ${this.#stderr}`.trim()));
     });
-    this.#send({ type: "open", place, options });
+    this.#send({ type: "open", location, options });
   }
 
   request(request: StoreRequest): Promise<unknown> {
@@ -96,7 +96,7 @@ class StoreProcess {
 }
 
 export class IsolatedStore implements BackupStore {
-  readonly #place: string;
+  readonly #location: string;
   readonly #options: StoreOptions;
   readonly #requestMsMax: number;
   /** Null before the first request, and after the process has exited. */
@@ -104,10 +104,10 @@ export class IsolatedStore implements BackupStore {
   #nextStream = 0;
   #isClosed = false;
 
-  constructor(place: string, options: StoreOptions) {
-    this.#place = place;
+  constructor(location: string, options: StoreOptions) {
+    this.#location = location;
     this.#options = options;
-    this.#requestMsMax = requestMsMax[place.startsWith("s3://") ? "s3" : "directory"];
+    this.#requestMsMax = requestMsMax[location.startsWith("s3://") ? "s3" : "directory"];
   }
 
   async list(): Promise<string[]> {
@@ -161,7 +161,7 @@ export class IsolatedStore implements BackupStore {
   #current(): StoreProcess {
     if (this.#isClosed) throw new BackupError("the backup store is closed");
     if (this.#process === null) {
-      this.#process = new StoreProcess(this.#place, this.#options);
+      this.#process = new StoreProcess(this.#location, this.#options);
       void this.#process.exited.then(() => (this.#process = null));
     }
     return this.#process;
@@ -169,7 +169,7 @@ export class IsolatedStore implements BackupStore {
 
   async #request(child: StoreProcess, request: StoreRequest): Promise<unknown> {
     const timer = setTimeout(() => {
-      child.kill(new StoreTimeoutError(`${this.#place} did not respond within ${this.#requestMsMax / 1000} s`));
+      child.kill(new StoreTimeoutError(`${this.#location} did not respond within ${this.#requestMsMax / 1000} s`));
     }, this.#requestMsMax);
     try {
       return await child.request(request);

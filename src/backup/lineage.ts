@@ -89,8 +89,8 @@ export class Lineage {
 
   /** Returns the summary of the entries up to `index`. */
   upTo(index: number): Lineage {
-    const begun = this.#segments.filter(({ firstIndex }) => firstIndex <= index);
-    return new Lineage(begun.map((segment) => ({ ...segment, lastIndex: Math.min(segment.lastIndex, index) })));
+    const started = this.#segments.filter(({ firstIndex }) => firstIndex <= index);
+    return new Lineage(started.map((segment) => ({ ...segment, lastIndex: Math.min(segment.lastIndex, index) })));
   }
 
   /** Returns the term of an entry, or null if it is unknown. */

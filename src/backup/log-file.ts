@@ -23,10 +23,10 @@ export interface EntriesPart extends Point {
 }
 
 const prefixBytes = 8;
-const headBytes = 28;
+const headerBytes = 28;
 
 export function encodeBatches(batches: readonly TimedBatch[]): Uint8Array<ArrayBuffer> {
-  const lengthOf = ({ batch }: TimedBatch): number => prefixBytes + headBytes + 5 * batch.count + batch.bytes.length;
+  const lengthOf = ({ batch }: TimedBatch): number => prefixBytes + headerBytes + 5 * batch.count + batch.bytes.length;
   const bytes = new Uint8Array(batches.reduce((sum, each) => sum + lengthOf(each), 0));
   const view = new DataView(bytes.buffer);
   let start = 0;
@@ -56,15 +56,15 @@ export function* readBatches(name: string, bytes: Uint8Array): Generator<TimedBa
   for (let start = 0; start < bytes.length;) {
     const end = start + prefixBytes + (start + prefixBytes <= bytes.length ? view.getUint32(start, true) : 0);
     const at = start + prefixBytes;
-    const isWhole = end <= bytes.length && end >= at + headBytes;
-    if (!isWhole || crc32c(0, bytes.subarray(at, end)) !== view.getUint32(start + 4, true))
+    const isComplete = end <= bytes.length && end >= at + headerBytes;
+    if (!isComplete || crc32c(0, bytes.subarray(at, end)) !== view.getUint32(start + 4, true))
       throw new CorruptFileError(`${name} is corrupt at byte ${start}`);
     const count = view.getUint32(at + 24, true);
-    const typesAt = at + headBytes + 4 * count;
+    const typesAt = at + headerBytes + 4 * count;
     const batch = new EntryBatch({
       firstIndex: view.getFloat64(at + 8, true),
       term: view.getFloat64(at + 16, true),
-      ends: Uint32Array.from({ length: count }, (_, i) => view.getUint32(at + headBytes + 4 * i, true)),
+      ends: Uint32Array.from({ length: count }, (_, i) => view.getUint32(at + headerBytes + 4 * i, true)),
       types: bytes.subarray(typesAt, typesAt + count),
       bytes: bytes.subarray(typesAt + count, end),
     });

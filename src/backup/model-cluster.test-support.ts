@@ -2,11 +2,18 @@
 import { createHash } from "node:crypto";
 import { setImmediate as settle } from "node:timers/promises";
 import { EntryBatch, EntryType } from "../platform/base/index.js";
-import { BoltFile, drive, PageOutput, sizeBuckets, writeBuckets, type BucketSource } from "../storage/bolt/index.js";
+import {
+  BoltFile,
+  runToCompletion,
+  PageOutput,
+  sizeBuckets,
+  writeBuckets,
+  type BucketSource,
+} from "../storage/bolt/index.js";
 import { Bucket, metaKey, revisionKey } from "../storage/backend/index.js";
 import {
   BackupJob,
-  type BackupDamage,
+  type BackupFileProblem,
   type BackupSource,
   type BackupState,
   type SnapshotStream,
@@ -126,7 +133,7 @@ export function snapshotOf(state: ModelState, term: number, records = 0): Uint8A
     ]),
   ];
   const output = new PageOutput();
-  drive(writeBuckets(buckets, drive(sizeBuckets(buckets)), output, Infinity));
+  runToCompletion(writeBuckets(buckets, runToCompletion(sizeBuckets(buckets)), output, Infinity));
   return output.bytes.subarray(0, output.length);
 }
 
@@ -168,7 +175,7 @@ export class ModelCluster implements BackupSource {
   job!: BackupJob;
   state = noState;
   readonly failures: string[] = [];
-  readonly damage: BackupDamage[] = [];
+  readonly fileProblems: BackupFileProblem[] = [];
 
   /** Bootstraps a cluster; `elect` starts it. `initial` is the state of a snapshot that it was restored from. */
   constructor(clock: ModelClock, store: MemoryStore, settings: ModelSettings, initial?: ModelState) {
@@ -215,7 +222,7 @@ export class ModelCluster implements BackupSource {
         this.state = state;
         if (state.failure !== null) this.failures.push(state.failure);
       },
-      onDamage: (damage) => this.damage.push(damage),
+      onFileProblem: (problem) => this.fileProblems.push(problem),
       onSnapshotChecked: checksSnapshot ? () => {} : undefined,
       randomId: () => clock.nextId().padStart(2 * historyIdBytes, "0"),
       wallMs: () => clock.wallMs,
@@ -281,10 +288,10 @@ export class ModelCluster implements BackupSource {
   async snapshot(): Promise<SnapshotStream> {
     const { last } = this;
     const file = snapshotOf(last, this.log.at(-1)!.batch.term);
-    async function* pieces(): AsyncGenerator<Uint8Array, void> {
+    async function* chunks(): AsyncGenerator<Uint8Array, void> {
       yield file;
     }
-    return { index: last.index, revision: last.revision, timeMs: this.clock.wallMs, pieces: pieces() };
+    return { index: last.index, revision: last.revision, timeMs: this.clock.wallMs, chunks: chunks() };
   }
 }
 

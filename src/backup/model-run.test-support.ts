@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { SeededPrng } from "../platform/base/index.js";
 import { BackupError } from "./backup-error.js";
-import type { BackupDamage } from "./backup-job.js";
+import type { BackupFileProblem } from "./backup-job.js";
 import {
   MemoryStore,
   ModelClock,
@@ -35,13 +35,14 @@ export async function runModel(seed: number): Promise<ModelCounts> {
 /** What a run exercised. */
 interface ModelCounts {
   restored: number;
-  refused: number;
+  rejected: number;
   deleted: number;
   conflicts: number;
 }
 
 /** Entries can also be missing because a leader stopped before it had recorded an outage. */
-const isFileDamage = ({ details }: BackupDamage): boolean => details.some((detail) => !detail.startsWith("entries"));
+const isAboutFiles = ({ details }: BackupFileProblem): boolean =>
+  details.some((detail) => !detail.startsWith("entries"));
 
 const directoryOf = (name: string): string => name.split("/")[0]!;
 
@@ -52,7 +53,7 @@ function indexesOf(name: string): readonly [number, number] {
 }
 
 class ModelRun {
-  readonly counts: ModelCounts = { restored: 0, refused: 0, deleted: 0, conflicts: 0 };
+  readonly counts: ModelCounts = { restored: 0, rejected: 0, deleted: 0, conflicts: 0 };
   readonly #prng: SeededPrng;
   readonly #clock = new ModelClock();
   /** The location, without faults. */
@@ -69,13 +70,13 @@ class ModelRun {
   readonly #copies: ModelCluster[] = [];
   /** The job catches what a store throws, so the store's hooks record violations here. */
   #violation: string | null = null;
-  #weather: "calm" | "lossy" | "down" | "no-delete" = "calm";
+  #storeMode: "calm" | "lossy" | "down" | "no-delete" = "calm";
   /** Each seed enables some kinds of fault only, so that the others do not mask them. */
-  readonly #enabled: { readonly damage: boolean; readonly strangers: boolean; readonly jumps: boolean };
+  readonly #enabled: { readonly corruption: boolean; readonly foreignClusters: boolean; readonly jumps: boolean };
 
   constructor(seed: number) {
     this.#prng = new SeededPrng(seed);
-    this.#enabled = { damage: this.#chance(50), strangers: this.#chance(60), jumps: this.#chance(50) };
+    this.#enabled = { corruption: this.#chance(50), foreignClusters: this.#chance(60), jumps: this.#chance(50) };
   }
 
   #chance(percent: number): boolean {
@@ -99,35 +100,35 @@ class ModelRun {
     else if (draw < 61) cluster.elect(this.#prng.below(3));
     else if (draw < 63) cluster.replace((cluster.leader + 1) % 3);
     else if (draw < 65) cluster.overflow();
-    else if (draw < 71) this.#weather = this.#pick(["calm", "calm", "calm", "lossy", "down", "no-delete"] as const)!;
+    else if (draw < 71) this.#storeMode = this.#pick(["calm", "calm", "calm", "lossy", "down", "no-delete"] as const)!;
     else if (draw < 74 && this.#enabled.jumps) this.#jumpClock();
-    else if (draw >= 74 && draw < 79 && this.#enabled.damage) this.#damageFile();
+    else if (draw >= 74 && draw < 79 && this.#enabled.corruption) this.#corruptFile();
     else if (draw >= 79 && draw < 82) this.#copies.push(this.#newCluster((store) => cluster.copy(store)));
-    else if (draw >= 82 && draw < 85 && this.#enabled.strangers) await this.#startStranger();
+    else if (draw >= 82 && draw < 85 && this.#enabled.foreignClusters) await this.#startForeignCluster();
     else await this.#checkRestores();
     await this.#pollAll(200 + this.#prng.below(6000));
   }
 
   /** Ends all faults. Every cluster must then either have a current backup or report a conflict. */
   async heal(): Promise<void> {
-    this.#weather = "calm";
+    this.#storeMode = "calm";
     for (let i = 0; i < 12; i++) await this.#pollAll(i < 2 ? 30 * 60_000 : 15_000);
     for (const cluster of this.#running) {
       const own = [...this.#writers].findLast(([name, writer]) => writer === cluster && this.#directories().has(name));
       const { conflict } = cluster.state;
       if (conflict !== null) this.counts.conflicts++;
       const hasOthers = [...this.#directories()].some((name) => this.#writers.get(name) !== cluster);
-      const isHealthy = !this.#enabled.damage && !this.#enabled.strangers;
+      const isHealthy = !this.#enabled.corruption && !this.#enabled.foreignClusters;
       if (isHealthy)
         assert.deepEqual(
-          cluster.damage.filter(isFileDamage),
+          cluster.fileProblems.filter(isAboutFiles),
           [],
           "file problems are reported although no fault was injected",
         );
       assert.ok(!hasOthers || conflict !== null || own !== undefined, "a conflict is not reported");
-      if (!this.#enabled.strangers)
-        assert.ok(conflict?.isRefused !== true, "the only cluster is blocked from writing its backup");
-      if (conflict?.isRefused === true) continue;
+      if (!this.#enabled.foreignClusters)
+        assert.ok(conflict?.isBlocked !== true, "the only cluster is blocked from writing its backup");
+      if (conflict?.isBlocked === true) continue;
       const { state } = await restore(this.#disk, {}, own![0]);
       assert.deepEqual(state, cluster.last, "the backup does not catch up");
     }
@@ -156,7 +157,7 @@ class ModelRun {
   }
 
   /** Deletes, truncates, corrupts or replaces a file; often the newest of its kind. */
-  #damageFile(): void {
+  #corruptFile(): void {
     const names = this.#disk.named(this.#pick([".db", ".db", ".log", ".log", ".log", ".json"])!);
     const name = this.#chance(40) ? names.at(-1) : this.#pick(names);
     if (name === undefined || this.#corrupt.has(name)) return;
@@ -182,7 +183,7 @@ class ModelRun {
   }
 
   /** Starts a cluster with the same flags: empty, restored, from an older copy, or an unrelated one. */
-  async #startStranger(): Promise<void> {
+  async #startForeignCluster(): Promise<void> {
     const kind = this.#prng.below(4);
     const initial = kind === 1 ? (await this.#tryRestore({}, undefined))?.state : undefined;
     const copy = kind === 2 ? this.#copies.splice(this.#prng.below(this.#copies.length + 1), 1)[0] : undefined;
@@ -204,9 +205,9 @@ class ModelRun {
   }
 
   #beforeCall(cluster: ModelCluster, call: StoreCall, name: string): void {
-    const weather = this.#weather;
-    if (weather === "down" || (weather === "lossy" && this.#chance(10))) throw new Error("connection refused");
-    if (weather === "no-delete" && call === "remove") throw new Error("access denied");
+    const storeMode = this.#storeMode;
+    if (storeMode === "down" || (storeMode === "lossy" && this.#chance(10))) throw new Error("connection refused");
+    if (storeMode === "no-delete" && call === "remove") throw new Error("access denied");
     if (call === "write" || call === "remove") this.#checkOwnership(cluster, directoryOf(name));
     if (call === "remove") this.#checkRetention(cluster, name);
   }
@@ -220,7 +221,7 @@ class ModelRun {
     if (call === "remove") this.counts.deleted++;
     else if (name.endsWith(".json")) this.#confirmed.set(directory, this.#lastListed(directory));
     else if (name.endsWith(".log")) this.#countUpload(cluster, name);
-    if (this.#weather === "lossy" && this.#chance(20)) throw new Error("the response was lost");
+    if (this.#storeMode === "lossy" && this.#chance(20)) throw new Error("the response was lost");
   }
 
   #filesIn(directory: string): string[] {
@@ -261,7 +262,7 @@ class ModelRun {
 
   /** An entry is uploaded once, and once more in a merged file. Only a lost response justifies another upload. */
   #countUpload(cluster: ModelCluster, name: string): void {
-    if (this.#weather === "lossy" || this.#enabled.damage) return;
+    if (this.#storeMode === "lossy" || this.#enabled.corruption) return;
     const uploads = this.#uploads.get(cluster.job) ?? new Map<number, number>();
     this.#uploads.set(cluster.job, uploads);
     const [first] = indexesOf(name);
@@ -276,7 +277,7 @@ class ModelRun {
       return restored;
     } catch (error) {
       if (!(error instanceof BackupError)) throw error;
-      this.counts.refused++;
+      this.counts.rejected++;
       return null;
     }
   }
@@ -341,7 +342,7 @@ class ModelRun {
     );
     const isBetween = last.timeMs <= timeMs && timeMs <= (next?.timeMs ?? Infinity);
     assert.ok(wasCurrent || isBetween, "a restore returned the state of another time");
-    if (this.#enabled.damage) return;
+    if (this.#enabled.corruption) return;
     const later = [...this.#restorable(directory)].filter((index) => index > state.index);
     const isAmbiguous = later.some((index) => source.log[index - 1]!.timeMs < timeMs);
     assert.ok(!isAmbiguous, "a restore omitted a write from before its time");

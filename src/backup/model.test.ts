@@ -10,16 +10,16 @@ import { pathToFileURL } from "node:url";
 import { packageRoot } from "../platform/base/index.js";
 import { runModel } from "./model-run.test-support.js";
 
-const given = Number(process.env["SEED"]);
+const seedOverride = Number(process.env["SEED"]);
 const seedCount = process.env["LONG"] === "1" ? 2000 : 32;
 /** 1570: the clock goes back within a log file that no head records. */
 const regressionSeeds = [1570];
-const seeds = Number.isNaN(given)
+const seeds = Number.isNaN(seedOverride)
   ? [...Array.from({ length: seedCount }, (_, i) => i + 1), ...regressionSeeds]
-  : [given];
+  : [seedOverride];
 
 test("every restore equals the source or fails, and retention keeps the window", async () => {
-  const totals = { restored: 0, refused: 0, deleted: 0, conflicts: 0 };
+  const totals = { restored: 0, rejected: 0, deleted: 0, conflicts: 0 };
   for (const seed of seeds) {
     const counts = await runModel(seed).catch((error: Error) => {
       throw new Error(`SEED=${seed}: ${error.message}`, { cause: error });
@@ -35,7 +35,7 @@ type Edit = readonly [module: string, find: string, replace: string];
 interface Mutation {
   readonly bug: string;
   readonly edits: readonly Edit[];
-  readonly foundAs: RegExp;
+  readonly detectedAs: RegExp;
   /** The first seed that detected it. The search starts there, to save time. */
   readonly firstSeed: number;
 }
@@ -53,7 +53,7 @@ const mutations: readonly Mutation[] = [
            if (other.id !== id) await this.#delete(other.snapshots.map(({ name }) => name));`,
       ],
     ],
-    foundAs: /changed the backup of another history/,
+    detectedAs: /changed the backup of another history/,
     firstSeed: 1,
   },
   {
@@ -66,31 +66,31 @@ const mutations: readonly Mutation[] = [
         "if (matches.length > 1) return matches.at(-1); if (matches.length === 1)",
       ],
     ],
-    foundAs: /one history hides another/,
+    detectedAs: /one history hides another/,
     firstSeed: 1,
   },
   {
     bug: "cluster ID and index are accepted as proof of the same history",
     edits: [["ownership", "|| own.contradicts(tail.lineage))", ') return "foreign"; else return "own"; if (false)']],
-    foundAs: /changed the backup of another history/,
+    detectedAs: /changed the backup of another history/,
     firstSeed: 1,
   },
   {
     bug: "a restore stops at a gap",
     edits: [["restore", "const end = endOf(history);", "const end = reachOf(history, history.snapshots.at(-1));"]],
-    foundAs: /returned an older one/,
+    detectedAs: /returned an older one/,
     firstSeed: 5,
   },
   {
     bug: "files missing at the end go unnoticed",
     edits: [["catalog", "return isTailMissing(history) ?", "return false ?"]],
-    foundAs: /returned an older one/,
+    detectedAs: /returned an older one/,
     firstSeed: 5,
   },
   {
     bug: "a corrupt snapshot has no fallback",
     edits: [["restore", "return usable.toReversed();", "return usable.slice(-1);"]],
-    foundAs: /failed although intact files/,
+    detectedAs: /failed although intact files/,
     firstSeed: 1,
   },
   {
@@ -99,7 +99,7 @@ const mutations: readonly Mutation[] = [
       ["snapshot-check", "if (fault !== null)", "if (false)"],
       ["snapshot-check", "if (recorded !== undefined &&", "if (false &&"],
     ],
-    foundAs: /differs from the source|misreports its state|failed although intact files/,
+    detectedAs: /differs from the source|misreports its state|failed although intact files/,
     firstSeed: 1,
   },
   {
@@ -111,19 +111,19 @@ const mutations: readonly Mutation[] = [
         "new SnapshotAges(history, retentionMs, wallMs)",
       ],
     ],
-    foundAs: /retention removed a restorable state/,
+    detectedAs: /retention removed a restorable state/,
     firstSeed: 10,
   },
   {
     bug: "retention relies on a corrupt snapshot",
     edits: [["backup-job", "await checkSnapshot(history, base, this.#writer.read(base.name));", ""]],
-    foundAs: /retention removed a restorable state/,
+    detectedAs: /retention removed a restorable state/,
     firstSeed: 35,
   },
   {
     bug: "a restore by time ignores that the clock went back",
     edits: [["restore", "if (step === undefined)", "if (true)"]],
-    foundAs: /omitted a write from before its time/,
+    detectedAs: /omitted a write from before its time/,
     firstSeed: 32,
   },
   {
@@ -136,7 +136,7 @@ const mutations: readonly Mutation[] = [
         "this.#recent = recent; await this.#delete(recent.map(({ name }) => name)); this.#recent = [];",
       ],
     ],
-    foundAs: /uploaded more than twice/,
+    detectedAs: /uploaded more than twice/,
     firstSeed: 7,
   },
 ];
@@ -159,7 +159,7 @@ async function mutatedModel(directory: string, edits: readonly Edit[]): Promise<
 
 const mutationSeedsMax = 200;
 
-for (const [i, { bug, edits, foundAs, firstSeed }] of mutations.entries()) {
+for (const [i, { bug, edits, detectedAs, firstSeed }] of mutations.entries()) {
   test(`the model detects that ${bug}`, async (t) => {
     const directory = join(packageRoot(), ".build", `backup-mutant-${process.pid}-${i}`);
     t.after(() => rmSync(directory, { recursive: true, force: true }));
@@ -169,7 +169,7 @@ for (const [i, { bug, edits, foundAs, firstSeed }] of mutations.entries()) {
         () => "",
         (error: Error) => error.message,
       );
-      if (foundAs.test(failure)) return t.diagnostic(`seed ${seed}`);
+      if (detectedAs.test(failure)) return t.diagnostic(`seed ${seed}`);
     }
     assert.fail(`not detected in ${mutationSeedsMax} seeds`);
   });

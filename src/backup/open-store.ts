@@ -6,13 +6,13 @@ import type { BackupStore, StoreOptions } from "./backup-store.js";
 import { S3Store } from "./s3-store.js";
 
 /** `place` is a directory or s3://bucket/prefix. Does no I/O. Throws BackupError. */
-export function openBackupStore(place: string, options: StoreOptions): BackupStore {
-  return new EncryptedStore(openPlainStore(place, options), options.keys ?? []);
+export function openBackupStore(location: string, options: StoreOptions): BackupStore {
+  return new EncryptedStore(openPlainStore(location, options), options.keys ?? []);
 }
 
-function openPlainStore(place: string, options: StoreOptions): BackupStore {
-  if (place.startsWith("s3://")) return new S3Store(place, options);
-  if (place.includes("://"))
-    throw new BackupError(`${place} is neither a directory nor of the form s3://bucket/prefix`);
-  return new DirectoryStore(place, options.writer ?? "reader");
+function openPlainStore(location: string, options: StoreOptions): BackupStore {
+  if (location.startsWith("s3://")) return new S3Store(location, options);
+  if (location.includes("://"))
+    throw new BackupError(`${location} is neither a directory nor of the form s3://bucket/prefix`);
+  return new DirectoryStore(location, options.writer ?? "reader");
 }

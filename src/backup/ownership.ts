@@ -21,7 +21,7 @@ export interface Ownership {
   /** Histories that the member must not touch. */
   readonly others: readonly History[];
   /** The location belongs to another history: the member must not write to it at all. */
-  readonly isRefused: boolean;
+  readonly isBlocked: boolean;
 }
 
 /** `unproven`: nothing contradicts the member's log, but its record does not reach back to the end of the backup. */
@@ -55,11 +55,12 @@ export class OwnershipCheck {
       verdicts.set(history, verdict === "unproven" && history.id === current ? "own" : verdict);
     }
     this.#tails = new Map([...tails].map(([history, tail]) => [tailKey(history), tail]));
-    const having = (verdict: Verdict): History[] => histories.filter((history) => verdicts.get(history) === verdict);
-    const own = having("own").toSorted((a, b) => (b.head?.end.index ?? 0) - (a.head?.end.index ?? 0));
+    const withVerdict = (verdict: Verdict): History[] =>
+      histories.filter((history) => verdicts.get(history) === verdict);
+    const own = withVerdict("own").toSorted((a, b) => (b.head?.end.index ?? 0) - (a.head?.end.index ?? 0));
     const others = histories.filter((history) => !own.includes(history));
     // Directories without a head may be leftovers: early versions started a new one for every history and every gap.
-    const foreign = having("foreign");
+    const foreign = withVerdict("foreign");
     const isTaken =
       foreign.some(({ head }) => head !== null) || (foreign.length > 0 && foreign.length === histories.length);
     const clockSteps = own.flatMap((history) => tails.get(history)!.clockSteps);
@@ -67,7 +68,7 @@ export class OwnershipCheck {
       own,
       clockSteps,
       others,
-      isRefused: isTaken && !own.some(({ id, head }) => head !== null || id === current),
+      isBlocked: isTaken && !own.some(({ id, head }) => head !== null || id === current),
     };
   }
 

@@ -147,16 +147,16 @@ test("a valid snapshot of another state counts as corrupt", async () => {
   const { store, log, last, term } = await backedUp();
   const [older = "", newer = ""] = store.named(".db");
   const { state } = log.find((entry) => entry.state.revision === 7)!;
-  const impostors = {
+  const wrongSnapshots = {
     "it holds the state at entry 3, not 9": store.files.get(older)!,
     "it holds revision 6, not 7": withDigest(snapshotOf({ ...state, revision: 6 }, term)),
     "it holds a state of term 9, not 2": withDigest(snapshotOf(state, 9)),
     "it is not the file that the leader stored": withDigest(snapshotOf({ ...state, hash: "another cluster" }, term)),
     "bolt: the file has no sound meta page": withDigest(new Uint8Array(100)),
   };
-  for (const [fault, bytes] of Object.entries(impostors)) {
+  for (const [problem, bytes] of Object.entries(wrongSnapshots)) {
     store.files.set(newer, bytes);
-    assert.equal(await errorsOf(store), `${newer} is corrupt: ${fault}`);
+    assert.equal(await errorsOf(store), `${newer} is corrupt: ${problem}`);
     assert.deepEqual((await restore(store, { revision: 7 })).state, state);
     assert.deepEqual((await restore(store)).state, last);
   }

@@ -60,7 +60,7 @@ export function chooseHistory(histories: readonly History[], id: string | undefi
 /** Builds the target state in `builder`, and returns which state that is. Throws BackupError. */
 export async function restoreState(options: RestoreOptions): Promise<Point> {
   const { store, history, target, builder, onUnusable } = options;
-  if (target.timeMs !== undefined) await refuseAmbiguous(store, history, target.timeMs);
+  if (target.timeMs !== undefined) await checkTimeIsUnambiguous(store, history, target.timeMs);
   let failure: Error | undefined;
   for (const snapshot of usableSnapshots(history, target)) {
     try {
@@ -106,7 +106,7 @@ function usableSnapshots(history: History, target: RestoreTarget): StoredSnapsho
   throw fail(`${missing}; ${covers}; choose one with --to-revision`);
 }
 
-async function refuseAmbiguous(store: BackupStore, history: History, timeMs: number): Promise<void> {
+async function checkTimeIsUnambiguous(store: BackupStore, history: History, timeMs: number): Promise<void> {
   const steps = [...clockStepsOf(history), ...(await readTail(store, history)).clockSteps];
   const step = steps.find(({ fromMs, toMs }) => toMs <= timeMs && timeMs < fromMs);
   if (step === undefined) return;

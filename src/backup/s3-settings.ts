@@ -25,9 +25,9 @@ interface StaticCredentials {
 }
 
 /** Throws BackupError if the location or a variable is malformed. */
-export function s3SettingsOf(place: string, environment: Environment): S3Settings {
-  const [, bucket, prefix = ""] = /^s3:\/\/([^/]+)(?:\/(.*?))?\/?$/.exec(place) ?? [];
-  if (bucket === undefined) throw new BackupError(`${place} is not of the form s3://bucket/prefix`);
+export function s3SettingsOf(location: string, environment: Environment): S3Settings {
+  const [, bucket, prefix = ""] = /^s3:\/\/([^/]+)(?:\/(.*?))?\/?$/.exec(location) ?? [];
+  if (bucket === undefined) throw new BackupError(`${location} is not of the form s3://bucket/prefix`);
   const endpoint = endpointOf(environment);
   const credentials = staticCredentialsOf(environment);
   const isSelfContained = credentials !== undefined && !environment["AWS_PROFILE"];

@@ -8,8 +8,8 @@ import { s3SettingsOf } from "./s3-settings.js";
 
 let bucket: Bucket;
 
-const open = (place = "s3://bucket/of (etcd)", options: Partial<StoreOptions> = {}): BackupStore =>
-  openBackupStore(place, { ...options, environment: { ...bucket.variables, ...options.environment } });
+const open = (location = "s3://bucket/of (etcd)", options: Partial<StoreOptions> = {}): BackupStore =>
+  openBackupStore(location, { ...options, environment: { ...bucket.variables, ...options.environment } });
 
 async function* chunked(bytes: Buffer): AsyncGenerator<Uint8Array, void> {
   for (let at = 0; at < bytes.length; at += 700_001) yield bytes.subarray(at, at + 700_001);

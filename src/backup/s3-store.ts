@@ -30,8 +30,8 @@ export class S3Store implements BackupStore {
   readonly #encryption: Pick<PutObjectRequest, "ServerSideEncryption" | "SSEKMSKeyId">;
 
   /** `place` is s3://bucket/prefix. Does no I/O. */
-  constructor(place: string, { environment, sse, sseKmsKeyId }: StoreOptions) {
-    this.#settings = s3SettingsOf(place, environment);
+  constructor(location: string, { environment, sse, sseKmsKeyId }: StoreOptions) {
+    this.#settings = s3SettingsOf(location, environment);
     this.#connection = new S3Connection(this.#settings, environment);
     this.#encryption = {
       ServerSideEncryption: sse || (sseKmsKeyId ? "aws:kms" : undefined),
@@ -151,17 +151,17 @@ const urlOf = ({ Bucket, Key }: ObjectId): string => `s3://${Bucket}/${Key}`;
 
 /** Regroups chunks into parts. All but the last have the same size, which some stores require. */
 async function* partsOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Part, void> {
-  let held: Uint8Array[] = [];
+  let buffered: Uint8Array[] = [];
   let length = 0;
   for await (const chunk of chunks) {
-    held.push(chunk);
+    buffered.push(chunk);
     length += chunk.length;
     if (length <= partBytes) continue;
-    let rest = Buffer.concat(held, length);
+    let rest = Buffer.concat(buffered, length);
     for (; rest.length > partBytes; rest = rest.subarray(partBytes))
       yield { bytes: rest.subarray(0, partBytes), isLast: false };
-    held = [rest];
+    buffered = [rest];
     ({ length } = rest);
   }
-  yield { bytes: Buffer.concat(held, length), isLast: true };
+  yield { bytes: Buffer.concat(buffered, length), isLast: true };
 }

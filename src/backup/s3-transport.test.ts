@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pipeline, Readable } from "node:stream";
 import { test, type TestContext } from "node:test";
-import { Authority } from "../platform/tls/authority.test-support.js";
+import { CertificateAuthority } from "../platform/tls/authority.test-support.js";
 import { readWhole } from "./backup-store.js";
 import { openBackupStore } from "./open-store.js";
 import { Bucket } from "./bucket.test-support.js";
@@ -37,14 +37,14 @@ async function startProxy(t: TestContext, bucket: Bucket): Promise<{ address: st
 test("tunnels through HTTPS_PROXY unless NO_PROXY matches, and verifies the certificate with AWS_CA_BUNDLE", async (t) => {
   const directory = mkdtempSync(join(tmpdir(), "etcd-ts-aws-"));
   t.after(() => rmSync(directory, { recursive: true }));
-  const authority = new Authority(directory);
-  const { key, certificate: cert } = authority.issue("s3");
+  const ca = new CertificateAuthority(directory);
+  const { key, certificate: cert } = ca.issue("s3");
   const bucket = new Bucket({ key, cert });
   await bucket.open();
   t.after(() => bucket.close());
   const { address, seen } = await startProxy(t, bucket);
   const untrusting = { ...bucket.variables, HTTPS_PROXY: `http://user:password@${address}` };
-  const environment = { ...untrusting, AWS_CA_BUNDLE: authority.certFile };
+  const environment = { ...untrusting, AWS_CA_BUNDLE: ca.certFile };
   await openBackupStore("s3://bucket", { environment: { ...environment, NO_PROXY: "127.0.0.0/8" } }).list();
   assert.equal(seen.length, 0);
   const store = openBackupStore("s3://bucket", { environment });

@@ -11,17 +11,17 @@ import { CorruptFileError } from "./store-errors.js";
 const digestBytes = 32;
 
 /** What is known about the history of a snapshot. */
-interface Known {
+interface HistoryMetadata {
   readonly head: Pick<Head, "segments" | "digests"> | null;
 }
 
 /** Passes a snapshot's chunks through. Throws CorruptFileError after the last one if the file is corrupt or another. */
 export async function* checkedChunks(
-  { head }: Known,
+  { head }: HistoryMetadata,
   snapshot: StoredSnapshot,
   chunks: AsyncIterable<Uint8Array>,
 ): AsyncGenerator<Uint8Array, void> {
-  const corrupt = (fault: string): Error => new CorruptFileError(`${snapshot.name} is corrupt: ${fault}`);
+  const corrupt = (problem: string): Error => new CorruptFileError(`${snapshot.name} is corrupt: ${problem}`);
   const hash = createHash("sha256");
   const ends = new FileEnds();
   let tail: Uint8Array = new Uint8Array(0);
@@ -35,8 +35,8 @@ export async function* checkedChunks(
   }
   const digest = hash.digest();
   if (!digest.equals(tail)) throw corrupt("its SHA-256 does not match");
-  const fault = contentFault(ends, snapshot, new Lineage(head?.segments).termAt(snapshot.index));
-  if (fault !== null) throw corrupt(fault);
+  const problem = contentMismatch(ends, snapshot, new Lineage(head?.segments).termAt(snapshot.index));
+  if (problem !== null) throw corrupt(problem);
   const recorded = head?.digests?.find(({ index, timeMs }) => index === snapshot.index && timeMs === snapshot.timeMs);
   if (recorded !== undefined && recorded.sha256 !== digest.toString("hex"))
     throw corrupt("it is not the file that the leader stored");
@@ -44,7 +44,7 @@ export async function* checkedChunks(
 
 /** Reads a snapshot to its end. Throws CorruptFileError. */
 export async function checkSnapshot(
-  history: Known,
+  history: HistoryMetadata,
   snapshot: StoredSnapshot,
   chunks: AsyncIterable<Uint8Array>,
 ): Promise<void> {
@@ -52,7 +52,7 @@ export async function checkSnapshot(
 }
 
 /** Returns how the database differs from the expected one, or null. `term` is null if it is unknown. */
-function contentFault(ends: FileEnds, { index, revision }: StoredSnapshot, term: number | null): string | null {
+function contentMismatch(ends: FileEnds, { index, revision }: StoredSnapshot, term: number | null): string | null {
   try {
     const file = new BoltFile(ends);
     const found = positionOf(file);

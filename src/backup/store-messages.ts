@@ -16,7 +16,7 @@ export type StoreRequest =
 
 export type ToStoreProcess =
   /** Always the first message. */
-  | { readonly type: "open"; readonly place: string; readonly options: StoreOptions }
+  | { readonly type: "open"; readonly location: string; readonly options: StoreOptions }
   | { readonly type: "request"; readonly id: number; readonly request: StoreRequest };
 
 const errorClasses = {

@@ -31,7 +31,7 @@ if (!process.connected) killGroup();
 
 let service: StoreService;
 process.on("message", (message: ToStoreProcess) => {
-  if (message.type === "open") service = new StoreService(openBackupStore(message.place, message.options));
+  if (message.type === "open") service = new StoreService(openBackupStore(message.location, message.options));
   else
     service.handle(message.request).then(
       (value) => respond({ id: message.id, value }),

@@ -28,7 +28,7 @@ export class VerifiedWriter {
   async write(name: string, chunks: Chunks, isThrottled: boolean): Promise<void> {
     const written = new Checksum();
     try {
-      await this.#store.write(name, this.#summed(chunks, written, isThrottled));
+      await this.#store.write(name, this.#checksummed(chunks, written, isThrottled));
     } catch (error) {
       // If only the response was lost, the file is there and need not be sent again.
       if (written.isComplete && (await this.#matches(name, written, isThrottled).catch(() => false))) return;
@@ -42,27 +42,27 @@ export class VerifiedWriter {
 
   /** Reads a file at the pace of a throttled write. */
   read(name: string): AsyncIterable<Uint8Array> {
-    return this.#summed(this.#store.read(name), new Checksum(), true);
+    return this.#checksummed(this.#store.read(name), new Checksum(), true);
   }
 
   async #matches(name: string, written: Checksum, isThrottled: boolean): Promise<boolean> {
     const read = new Checksum();
-    for await (const _ of this.#summed(this.#store.read(name), read, isThrottled));
+    for await (const _ of this.#checksummed(this.#store.read(name), read, isThrottled));
     return read.bytes === written.bytes && read.crc === written.crc;
   }
 
   /** Throttling pauses after each chunk for as long as the chunk took, which leaves half of the disk to the member. */
-  async *#summed(chunks: Chunks, sum: Checksum, isThrottled: boolean): AsyncGenerator<Uint8Array, void> {
+  async *#checksummed(chunks: Chunks, sum: Checksum, isThrottled: boolean): AsyncGenerator<Uint8Array, void> {
     let [pauseAt, tookMs] = [chunkBytes, 0];
     for await (const whole of chunks) {
       const step = isThrottled ? chunkBytes : whole.length;
       for (let at = 0; at < whole.length; at += step) {
-        const began = performance.now();
+        const startMs = performance.now();
         const chunk = whole.subarray(at, at + step);
         sum.bytes += chunk.length;
         sum.crc = crc32c(sum.crc, chunk);
         yield chunk;
-        tookMs += performance.now() - began;
+        tookMs += performance.now() - startMs;
         // Reads from a network arrive in smaller chunks.
         if (!isThrottled || sum.bytes < pauseAt) continue;
         await this.#pause(Math.min(tookMs, pauseMsMax));

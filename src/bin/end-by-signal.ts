@@ -4,7 +4,7 @@
  */
 import { exitNow } from "../platform/native/index.js";
 
-export function endBySignal(signal: NodeJS.Signals): void {
+export function exitBySignal(signal: NodeJS.Signals): void {
   if (process.pid === 1) exitNow(0);
   process.removeAllListeners(signal);
   process.kill(process.pid, signal);

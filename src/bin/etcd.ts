@@ -34,18 +34,18 @@ import {
 import { memberIdText, serverVersionText } from "../state/membership/index.js";
 import {
   EdgeListenError,
-  endByNameOnFaults,
+  installCrashHandler,
   exitNow,
   notifyServiceManager,
   sendDatagram,
   WalError,
-  writeWhatFits,
+  writeBounded,
 } from "../platform/native/index.js";
 import { registry } from "../platform/metrics/index.js";
 import { listenToPeers, PeerListenError } from "../peer/index.js";
 import { addServerMetrics, BootstrapError, DataDirError, EtcdServer } from "../server/index.js";
 import { CertificateExpiry, openClientTls, openPeerTls, TlsError } from "../platform/tls/index.js";
-import { endBySignal } from "./end-by-signal.js";
+import { exitBySignal } from "./end-by-signal.js";
 import { productVersion } from "./version.js";
 
 /** How long a stop may take, beside handing leadership over, before the process ends all the same. */
@@ -69,7 +69,7 @@ const goArch: Readonly<Record<string, string>> = { x64: "amd64", ia32: "386" };
 
 /** All of it before it returns, however slow its reader. */
 function print(to: "stdout" | "stderr", text: string): void {
-  writeWhatFits(to === "stdout" ? 1 : 2, Buffer.from(text), -1);
+  writeBounded(to === "stdout" ? 1 : 2, Buffer.from(text), -1);
 }
 
 function printVersion(): void {
@@ -94,7 +94,7 @@ function readCommandLine(): { config: Config; warnings: readonly ConfigWarning[]
       print("stderr", `${error.message}\n${usageText}`);
       exitNow(2);
     }
-    if (error instanceof ConfigError) refuse(error);
+    if (error instanceof ConfigError) exitWithConfigError(error);
     if (error instanceof LoadError) stderrLogger().fatal(error.message, error.fields);
     else throw error;
     exitNow(1);
@@ -103,11 +103,11 @@ function readCommandLine(): { config: Config; warnings: readonly ConfigWarning[]
 
 /** Until the outputs that are asked for are known. */
 function stderrLogger(): RootLogger {
-  return createLogger({ level: "info", format: "json", outputs: ["stderr"], write: writeWhatFits });
+  return createLogger({ level: "info", format: "json", outputs: ["stderr"], write: writeBounded });
 }
 
 /** The configuration can be read but not used. */
-function refuse(error: Error): never {
+function exitWithConfigError(error: Error): never {
   const logger = stderrLogger();
   logger.warn("failed to verify flags", { error: error.message });
   logger.flush();
@@ -131,11 +131,11 @@ function makeLogger(config: Config): RootLogger {
       format,
       outputs: logOutputs,
       rotation,
-      write: writeWhatFits,
+      write: writeBounded,
       send: sendDatagram,
     });
   } catch (error) {
-    if (error instanceof LogOutputError) refuse(error);
+    if (error instanceof LogOutputError) exitWithConfigError(error);
     throw error;
   }
 }
@@ -153,9 +153,9 @@ class Member {
 
   async start(config: Config): Promise<void> {
     const fatal = (message: string, fields: Readonly<Record<string, unknown>>): never => this.fail(message, fields);
-    const surroundings = { logger: this.#logger, expiry: new CertificateExpiry(registry) };
-    const peerTls = openPeerTls(config, surroundings);
-    const tls = openClientTls(config, surroundings);
+    const dependencies = { logger: this.#logger, expiry: new CertificateExpiry(registry) };
+    const peerTls = openPeerTls(config, dependencies);
+    const tls = openClientTls(config, dependencies);
     const api = startApi(config, {
       logger: this.#logger,
       commandLine: process.argv.slice(1),
@@ -187,7 +187,7 @@ class Member {
       verifies: process.env["ETCD_VERIFY"] === "all",
       unblocked: () => api.wake(),
       stateChanged: () => api.stateChanged(),
-      removed: () => void this.#removed(),
+      removed: () => void this.#handleRemoval(),
     });
     // All threads that a member needs have started. Heaps are collected when they have grown by 0.6; see process.ts.
     setFlagsFromString("--heap-growing-percent=60");
@@ -199,11 +199,11 @@ class Member {
       "cluster-id": memberIdText(server.clusterId),
     });
     await api.serve(server);
-    this.#tellServiceManager();
+    this.#notifyReady();
   }
 
   /** For systemd, where the unit has Type=notify. As in etcd, the server goes on when nobody takes it. */
-  #tellServiceManager(): void {
+  #notifyReady(): void {
     const socket = process.env["NOTIFY_SOCKET"];
     if (socket === undefined || socket === "") return;
     try {
@@ -234,16 +234,16 @@ class Member {
     this.#stopping = true;
     this.#logger.info("received signal; shutting down", { signal: signal === "SIGINT" ? "interrupt" : "terminated" });
     this.#logger.info("closing etcd server");
-    const leaveMsMax = this.#server?.core.cluster.transfer.leaveMsMax ?? 0;
-    const end = (): void => {
+    const leaveMsMax = this.#server?.core.cluster.transfer.shutdownTransferMsMax ?? 0;
+    const exit = (): void => {
       this.#logger.flush();
-      endBySignal(signal);
+      exitBySignal(signal);
     };
     const storeGiB = (this.#server?.applied.dbSizeInUse ?? 0) / 2 ** 30;
-    const limit = setTimeout(end, stopMsMax + leaveMsMax + storeGiB * stopMsMaxPerGiB);
+    const deadlineTimer = setTimeout(exit, stopMsMax + leaveMsMax + storeGiB * stopMsMaxPerGiB);
     await this.#close();
-    clearTimeout(limit);
-    end();
+    clearTimeout(deadlineTimer);
+    exit();
   }
 
   async #close(): Promise<void> {
@@ -253,7 +253,7 @@ class Member {
   }
 
   /** The cluster goes on without this member, which stops once others have had time to hear of that from it. */
-  async #removed(): Promise<void> {
+  async #handleRemoval(): Promise<void> {
     if (this.#stopping) return;
     this.#stopping = true;
     await new Promise((resolve) => setTimeout(resolve, removedDelayMs));
@@ -274,7 +274,7 @@ async function main(): Promise<void> {
   process.on("uncaughtException", (error) =>
     member.fail("unexpected error", { error: error.message, stack: error.stack }),
   );
-  endByNameOnFaults();
+  installCrashHandler();
   for (const signal of ["SIGTERM", "SIGINT"] as const) process.on(signal, () => void member.stop(signal));
   const { level: levelAtStart } = logger;
   process.on("SIGUSR1", () => member.setLogLevel("debug"));

@@ -7,25 +7,26 @@
  */
 import { closeSync, createWriteStream, openSync, readFileSync, writeFileSync, writeSync } from "node:fs";
 import { setFlagsFromString } from "node:v8";
-import { beginThread } from "../platform/base/index.js";
+import { prestartThread } from "../platform/base/index.js";
 
 /**
  * Without effect on a Go program that does not ask for them. Node would end, or open its debugger's port. A member's log
  * level follows the first two (src/bin/etcd.ts).
  */
-const ignored = ["SIGUSR1", "SIGUSR2", "SIGALRM", "SIGVTALRM", "SIGXCPU", "SIGIO", "SIGPWR"] as const;
+const ignoredSignals = ["SIGUSR1", "SIGUSR2", "SIGALRM", "SIGVTALRM", "SIGXCPU", "SIGIO", "SIGPWR"] as const;
 
 function ignoreSignals(): void {
-  const nothing = (): void => {};
-  for (const signal of ignored) process.on(signal, nothing);
-  if (process.env["NOHUP"] !== undefined) process.on("SIGHUP", nothing);
+  const noop = (): void => {};
+  for (const signal of ignoredSignals) process.on(signal, noop);
+  if (process.env["NOHUP"] !== undefined) process.on("SIGHUP", noop);
 }
 
 /** Shows the command line as it was typed, without Node and its flags: for `pidof`, and who reads etcd's flags there. */
-function showCommandLine(): void {
+function rewriteCommandLine(): void {
   const line = readFileSync("/proc/self/cmdline");
-  let typed = 0;
-  for (let skipped = 0; skipped <= process.execArgv.length; skipped++) typed = line.indexOf(0, typed) + 1;
+  let userArgsStart = 0;
+  for (let skipped = 0; skipped <= process.execArgv.length; skipped++)
+    userArgsStart = line.indexOf(0, userArgsStart) + 1;
   // Field 48 of proc(5), counted from behind the name, which may hold spaces.
   const argStart = Number(
     readFileSync("/proc/self/stat", "latin1")
@@ -33,7 +34,13 @@ function showCommandLine(): void {
       .split(" ")[45],
   );
   const memory = openSync("/proc/self/mem", "r+");
-  writeSync(memory, Buffer.concat([line.subarray(typed), Buffer.alloc(typed)]), 0, line.length, argStart);
+  writeSync(
+    memory,
+    Buffer.concat([line.subarray(userArgsStart), Buffer.alloc(userArgsStart)]),
+    0,
+    line.length,
+    argStart,
+  );
   closeSync(memory);
 }
 
@@ -50,7 +57,7 @@ function resetV8(): void {
  * Node's own streams, which it opens for each thread's output, make a pipe non-blocking for all processes that share it:
  * the script that started this one would lose what it prints. These carry only what Node or a library has to say.
  */
-function leavePipesAlone(): void {
+function keepStdioBlocking(): void {
   for (const [name, fd] of [
     ["stdout", 1],
     ["stderr", 2],
@@ -61,17 +68,18 @@ function leavePipesAlone(): void {
 }
 
 /** What asks for a text or another command, and not for a member. */
-const otherwise = /^(--?(h|help|version)|gateway|grpc-proxy)$/;
+const nonServerArgument = /^(--?(h|help|version)|gateway|grpc-proxy)$/;
 
 resetV8();
-leavePipesAlone();
+keepStdioBlocking();
 ignoreSignals();
 try {
   // For `pgrep -x` and `ps -C`. Threads that the main thread makes later have this name, too, until they take their own.
   writeFileSync("/proc/self/comm", "etcd");
-  showCommandLine();
+  rewriteCommandLine();
 } catch {
   // Not Linux, or /proc is closed to the process: it goes by Node's name.
 }
 // The longest part of a start that can be done beside the rest.
-if (!process.argv.slice(2).some((argument) => otherwise.test(argument))) beginThread("apply/apply.worker.js", "apply");
+if (!process.argv.slice(2).some((argument) => nonServerArgument.test(argument)))
+  prestartThread("apply/apply.worker.js", "apply");

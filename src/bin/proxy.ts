@@ -2,9 +2,9 @@
 import { AsyncResource } from "node:async_hooks";
 import { createLogger, type RootLogger } from "../platform/base/index.js";
 import { exactArguments, execute } from "../tools/cli/index.js";
-import { notifyServiceManager, writeWhatFits } from "../platform/native/index.js";
+import { notifyServiceManager, writeBounded } from "../platform/native/index.js";
 import { proxies } from "../tools/proxy/index.js";
-import { endBySignal } from "./end-by-signal.js";
+import { exitBySignal } from "./end-by-signal.js";
 
 /**
  * Node's HTTP/2 client binds a function for each request, for tools that follow asynchronous calls. Node 20 does that by
@@ -35,11 +35,11 @@ const stopped = new Promise<void>((resolve) => {
 });
 const root = proxies({
   commandLine: process.argv.slice(1),
-  openLogger: (level) => createLogger({ level, format: "json", outputs: ["stderr"], write: writeWhatFits }),
+  openLogger: (level) => createLogger({ level, format: "json", outputs: ["stderr"], write: writeBounded }),
   ready,
   stopped,
 });
 void execute(root, exactArguments(process.argv.slice(2)), process.env).then((code) => {
   if (received === undefined) process.exit(code);
-  endBySignal(received);
+  exitBySignal(received);
 });

@@ -7,30 +7,30 @@ import { after, test } from "node:test";
 import { Script } from "node:vm";
 import { compileBundles, runBundle } from "./run-bundle.js";
 
-const folder = mkdtempSync(join(tmpdir(), "etcd-ts-bundle-"));
-after(() => rmSync(folder, { recursive: true }));
+const dir = mkdtempSync(join(tmpdir(), "etcd-ts-bundle-"));
+after(() => rmSync(dir, { recursive: true }));
 
-const file = join(folder, "sum.code.js");
+const file = join(dir, "sum.code.js");
 writeFileSync(
   file,
   "(function (exports, require, module, bundleUrl) { module.exports = { add: (a, b) => a + b, bundleUrl }; })",
 );
 
 function load(): { add: (a: number, b: number) => number; bundleUrl: string } {
-  const module = { filename: join(folder, "sum.js"), exports: {} };
+  const module = { filename: join(dir, "sum.js"), exports: {} };
   runBundle(module as unknown as NodeJS.Module, createRequire(import.meta.url));
   return module.exports as ReturnType<typeof load>;
 }
 
 const cacheFile = (): string =>
   join(
-    folder,
-    readdirSync(folder).find((name) => name.endsWith(".cache"))!,
+    dir,
+    readdirSync(dir).find((name) => name.endsWith(".cache"))!,
   );
 
 test("runs a bundle with and without a code cache", () => {
   assert.equal(load().add(2, 3), 5);
-  compileBundles(folder);
+  compileBundles(dir);
   const cachedData = readFileSync(cacheFile());
   assert.equal(new Script(readFileSync(file, "latin1"), { cachedData }).cachedDataRejected, false);
   assert.equal(load().add(2, 3), 5);

@@ -36,12 +36,12 @@ export function runBundle(module: NodeJS.Module, require: NodeJS.Require): void 
 }
 
 /** Compiles all functions of the bundles in `folder`: scripts/setup.mjs has a process of its own do it. */
-export function compileBundles(folder: string): void {
+export function compileBundles(dir: string): void {
   // Loaded here: it brings Node's streams, which most commands do without.
   const { setFlagsFromString } = process.getBuiltinModule("node:v8");
-  for (const name of readdirSync(folder, { recursive: true, encoding: "utf8" })) {
+  for (const name of readdirSync(dir, { recursive: true, encoding: "utf8" })) {
     if (!name.endsWith(".code.js")) continue;
-    const file = join(folder, name);
+    const file = join(dir, name);
     setFlagsFromString("--no-lazy");
     const script = compile(file);
     // The cache names the flags under which it is written. They must be those of a start, which are V8's own.

@@ -10,13 +10,13 @@ interface ProductVersion {
   readonly revision: string;
 }
 
-let known: ProductVersion | undefined;
+let cached: ProductVersion | undefined;
 
 export function productVersion(): ProductVersion {
-  return (known ??= read());
+  return (cached ??= readVersion());
 }
 
-function read(): ProductVersion {
+function readVersion(): ProductVersion {
   const root = packageRoot();
   const { name, version } = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as ProductVersion;
   return { name, version, revision: revisionOf(root) };

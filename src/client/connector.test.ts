@@ -14,7 +14,7 @@ async function listening(t: TestContext, server: Server): Promise<string> {
 
 test("skips an endpoint that accepts connections but stays silent, and closes its connection", async (t) => {
   const silent = createServer();
-  const held = once(silent, "connection") as Promise<[Socket]>;
+  const accepted = once(silent, "connection") as Promise<[Socket]>;
   const closing = createServer((socket) => socket.destroy());
   // An HTTP/2 server is one of node:net.
   const serving = createHttp2Server() as unknown as Server;
@@ -22,7 +22,7 @@ test("skips an endpoint that accepts connections but stays silent, and closes it
   const { endpoint, session } = await new Connector(endpoints, undefined).connect();
   assert.equal(endpoint, endpoints[2]);
   session.destroy();
-  const [socket] = await held;
+  const [socket] = await accepted;
   socket.on("error", () => {}).resume();
   await once(socket, "close");
 });

@@ -92,11 +92,11 @@ export class Connector {
           session.setLocalWindowSize(windowBytes);
           resolve({ endpoint, session });
         });
-        let fault = "error reading server preface: EOF";
-        session.once("error", (error: Error) => (fault = dialText(error)));
+        let errorText = "error reading server preface: EOF";
+        session.once("error", (error: Error) => (errorText = dialText(error)));
         session.once("close", () => {
           if (isDone) return;
-          this.#lastError = fault;
+          this.#lastError = errorText;
           if (++failed === order.length) resolve(null);
           else startNext();
         });
@@ -138,8 +138,8 @@ function dialText(error: Error): string {
   const { code, syscall, address, port } = error as NodeJS.ErrnoException & { address?: string; port?: number };
   if (error.message.startsWith("tls: ")) return `authentication handshake failed: ${error.message}`;
   if (syscall !== "connect" || address === undefined) return error.message;
-  const words = { ECONNREFUSED: "connection refused", EHOSTUNREACH: "no route to host", ETIMEDOUT: "i/o timeout" };
-  const place =
+  const goMessages = { ECONNREFUSED: "connection refused", EHOSTUNREACH: "no route to host", ETIMEDOUT: "i/o timeout" };
+  const target =
     port === undefined ? `unix ${address}` : `tcp ${address.includes(":") ? `[${address}]` : address}:${port}`;
-  return `dial ${place}: connect: ${words[code as keyof typeof words] ?? error.message}`;
+  return `dial ${target}: connect: ${goMessages[code as keyof typeof goMessages] ?? error.message}`;
 }

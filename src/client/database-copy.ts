@@ -19,10 +19,10 @@ export async function copyDatabase(client: GrpcClient, path: string): Promise<vo
     const request = encodeSnapshotRequest({});
     for await (const message of client.stream("/etcdserverpb.Maintenance/Snapshot", request)) {
       held = Buffer.concat([held, decodeSnapshotResponse(message).blob]);
-      const known = held.subarray(0, Math.max(0, held.length - digestBytes));
-      hash.update(known);
-      await file.writeFile(known);
-      held = held.subarray(known.length);
+      const content = held.subarray(0, Math.max(0, held.length - digestBytes));
+      hash.update(content);
+      await file.writeFile(content);
+      held = held.subarray(content.length);
     }
     if (!held.equals(hash.digest())) throw new Error("the snapshot does not match its SHA-256 digest");
     await file.sync();

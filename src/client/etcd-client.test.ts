@@ -7,7 +7,7 @@ import { EtcdClient } from "./etcd-client.js";
 import { framed } from "./grpc-frames.js";
 
 /** Only ends what hangs. */
-const within = { timeout: 600_000 };
+const hangTimeout = { timeout: 600_000 };
 
 async function listening(t: TestContext, server: Server): Promise<string> {
   t.after(() => server.close());
@@ -16,7 +16,7 @@ async function listening(t: TestContext, server: Server): Promise<string> {
   return `127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 
-test("drops the connection to a silently dead server after a call is canceled", within, async (t) => {
+test("drops the connection to a silently dead server after a call is canceled", hangTimeout, async (t) => {
   const emptySettings = Buffer.from([0, 0, 0, 4, 0, 0, 0, 0, 0]);
   const gone = createServer((socket) => socket.on("error", () => {}).write(emptySettings));
   const serving = createHttp2Server().on("stream", (stream) => {
@@ -32,10 +32,10 @@ test("drops the connection to a silently dead server after a call is canceled", 
   gone.close();
   client.endpoints = [endpoint, await listening(t, serving as unknown as Server)];
   const aborter = new AbortController();
-  const givenUp = client.call("/Put", Buffer.alloc(0), { signal: aborter.signal });
+  const canceledCall = client.call("/Put", Buffer.alloc(0), { signal: aborter.signal });
   // By then it has been sent.
   setImmediate(() => aborter.abort());
-  await assert.rejects(givenUp, /context canceled/);
-  const answer = await client.call("/Range", Buffer.alloc(0), { isRepeatable: true });
-  assert.equal(Buffer.from(answer).toString(), "here");
+  await assert.rejects(canceledCall, /context canceled/);
+  const response = await client.call("/Range", Buffer.alloc(0), { isRepeatable: true });
+  assert.equal(Buffer.from(response).toString(), "here");
 });

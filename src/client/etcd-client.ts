@@ -19,7 +19,7 @@ export interface EtcdClientOptions {
   readonly token?: string | undefined;
   readonly keepAlive?: KeepAliveOptions | undefined;
   readonly requestBytesMax?: number | undefined;
-  readonly answerBytesMax?: number | undefined;
+  readonly responseBytesMax?: number | undefined;
   /** Hears of each attempt that failed, whether or not another follows. */
   readonly onFailure?: ((failure: Failure) => void) | undefined;
 }
@@ -31,30 +31,30 @@ export interface Failure {
   readonly error: EtcdError;
 }
 
-interface Patience {
+interface WaitOptions {
   /** In `performance.now()`'s milliseconds. */
   readonly deadline?: number | undefined;
   /** Gives the call up. */
   readonly signal?: AbortSignal | undefined;
 }
 
-interface CallOptions extends Patience {
+interface CallOptions extends WaitOptions {
   /** It does no harm to ask again after a connection broke. */
   readonly isRepeatable?: boolean;
   /** Whose call this is, if not this client's own user's. */
   readonly token?: string | undefined;
   /** Nothing else happens meanwhile: the call may hold the thread, and then takes half the time (lone-call.ts). */
-  readonly isAlone?: boolean;
+  readonly mayBlock?: boolean;
 }
 
-interface OpenOptions extends Patience {
+interface OpenOptions extends WaitOptions {
   readonly headers?: Readonly<Record<string, string>>;
 }
 
 const attemptsMax = 100;
 const pauseMs = 25;
 const requestBytesMax = 2 << 20;
-const answerBytesMax = 2 ** 31 - 1;
+const responseBytesMax = 2 ** 31 - 1;
 /** As in grpc-go. */
 const keepAliveDefault: KeepAliveOptions = { everyMs: 0, timeoutMs: 20_000 };
 const apiVersion = "3.7";
@@ -75,9 +75,9 @@ class DeadlineError extends EtcdError {
 }
 
 /** A server counts the time, too, and may be the first to say that it is up. */
-function withOwnDeadline(error: EtcdError, { deadline = Infinity }: Patience): EtcdError {
-  const isTold = error.code === GrpcCode.DeadlineExceeded && !(error instanceof DeadlineError);
-  return isTold && deadline !== Infinity ? new DeadlineError("") : error;
+function withOwnDeadline(error: EtcdError, { deadline = Infinity }: WaitOptions): EtcdError {
+  const isFromServer = error.code === GrpcCode.DeadlineExceeded && !(error instanceof DeadlineError);
+  return isFromServer && deadline !== Infinity ? new DeadlineError("") : error;
 }
 
 const canceled = (): EtcdError => errorOf(GrpcCode.Canceled, "context canceled");
@@ -86,7 +86,7 @@ const canceled = (): EtcdError => errorOf(GrpcCode.Canceled, "context canceled")
 export function clientText(error: unknown): string {
   if (error instanceof DeadlineError) return "context deadline exceeded";
   if (!(error instanceof EtcdError)) return error instanceof Error ? error.message : String(error);
-  return isEtcdsOwn(error) ? error.message : rpcText(error);
+  return isEtcdServerError(error) ? error.message : rpcText(error);
 }
 
 /** Returns whether the server rejected a token that has expired or predates a change of permissions. */
@@ -99,7 +99,7 @@ export function rpcText(error: EtcdError): string {
   return `rpc error: code = ${grpcCodeNames[error.code]} desc = ${error.message}`;
 }
 
-function isEtcdsOwn(error: EtcdError): boolean {
+function isEtcdServerError(error: EtcdError): boolean {
   return error.name !== "EtcdError" && error.message.startsWith("etcdserver: ");
 }
 
@@ -107,16 +107,16 @@ function isEtcdsOwn(error: EtcdError): boolean {
 export class GrpcStream {
   readonly #call: ClientHttp2Stream;
   readonly #endpoint: string;
-  readonly #answerBytesMax: number;
-  #head: IncomingHttpHeaders = {};
+  readonly #responseBytesMax: number;
+  #headers: IncomingHttpHeaders = {};
 
   constructor(call: ClientHttp2Stream, endpoint: string, bytesMax: number) {
     this.#call = call;
     this.#endpoint = endpoint;
-    this.#answerBytesMax = bytesMax;
-    const heard = (headers: IncomingHttpHeaders): void => void (this.#head = headers);
-    call.on("response", heard);
-    call.on("trailers", heard);
+    this.#responseBytesMax = bytesMax;
+    const onHeaders = (headers: IncomingHttpHeaders): void => void (this.#headers = headers);
+    call.on("response", onHeaders);
+    call.on("trailers", onHeaders);
     call.on("error", () => {});
   }
 
@@ -140,17 +140,17 @@ export class GrpcStream {
   /** The messages of the answer. Throws EtcdError when it ends with one. */
   async *messages(): AsyncGenerator<Uint8Array, void, undefined> {
     try {
-      yield* messagesOf(this.#call, this.#answerBytesMax);
+      yield* messagesOf(this.#call, this.#responseBytesMax);
     } catch (error) {
       if (error instanceof MessageTooLongError) throw errorOf(GrpcCode.ResourceExhausted, error.message);
       throw readingFailed((error as Error).message);
     } finally {
       this.#call.destroy();
     }
-    const status = this.#head["grpc-status"];
+    const status = this.#headers["grpc-status"];
     if (status === undefined) throw readingFailed("EOF");
     if (Number(status) !== GrpcCode.OK)
-      throw errorOf(Number(status) as GrpcCode, statusText(this.#head["grpc-message"]));
+      throw errorOf(Number(status) as GrpcCode, statusText(this.#headers["grpc-message"]));
   }
 }
 
@@ -193,8 +193,8 @@ export class EtcdClient {
     if (user === undefined || user.name === "" || user.password === "") return;
     try {
       const request = encodeAuthenticateRequest({ name: user.name, password: user.password });
-      const answer = await this.call("/etcdserverpb.Auth/Authenticate", request, { ...options, deadline });
-      this.#token = decodeAuthenticateResponse(answer).token;
+      const response = await this.call("/etcdserverpb.Auth/Authenticate", request, { ...options, deadline });
+      this.#token = decodeAuthenticateResponse(response).token;
     } catch (error) {
       if (!(error instanceof ErrAuthNotEnabled)) throw error;
       this.#token = undefined;
@@ -211,20 +211,20 @@ export class EtcdClient {
     for (let attempt = 0; ; attempt++) {
       let endpoint = "";
       try {
-        if (options.isAlone === true && attempt === 0 && this.#current === null) {
+        if (options.mayBlock === true && attempt === 0 && this.#current === null) {
           endpoint = this.#connector.next;
-          const answer = await this.#askAlone(endpoint, method, request, options);
-          if (answer !== null) return answer;
+          const response = await this.#sendBlocking(endpoint, method, request, options);
+          if (response !== null) return response;
           endpoint = "";
         }
         const connected = await this.#connected(options);
         endpoint = connected.endpoint;
-        return await this.#ask(connected, method, request, options);
+        return await this.#sendUnary(connected, method, request, options);
       } catch (caught) {
         if (!(caught instanceof EtcdError)) throw caught;
         const error = withOwnDeadline(caught, options);
         this.#options.onFailure?.({ method, endpoint, attempt, error });
-        if (attempt + 1 === attemptsMax || !(await this.#mayRepeat(error, options))) throw error;
+        if (attempt + 1 === attemptsMax || !(await this.#shouldRetry(error, options))) throw error;
         this.#drop(endpoint);
         if ((attempt + 1) % (Math.floor(this.endpoints.length / 2) + 1) === 0)
           await new Promise((resolve) => setTimeout(resolve, pauseMs));
@@ -245,12 +245,12 @@ export class EtcdClient {
     await this.authenticate(options.deadline ?? Infinity, { signal: options.signal, isRepeatable: true });
     const connected = await this.#connected(options);
     const call = connected.session.request(this.#headers(method, options.deadline, options.headers));
-    connected.keepAlive.began(call);
-    return new GrpcStream(call, connected.endpoint, this.#options.answerBytesMax ?? answerBytesMax);
+    connected.keepAlive.trackCall(call);
+    return new GrpcStream(call, connected.endpoint, this.#options.responseBytesMax ?? responseBytesMax);
   }
 
   /** The next call goes to another endpoint than this, if there is one; by default than the present one. */
-  leave(endpoint = this.#current?.endpoint): void {
+  failOver(endpoint = this.#current?.endpoint): void {
     if (endpoint !== undefined) this.#drop(endpoint);
   }
 
@@ -260,7 +260,7 @@ export class EtcdClient {
     this.#current = null;
   }
 
-  async #mayRepeat(error: EtcdError, options: CallOptions): Promise<boolean> {
+  async #shouldRetry(error: EtcdError, options: CallOptions): Promise<boolean> {
     const { isRepeatable = false, deadline = Infinity, signal, token } = options;
     if (error instanceof DeadlineError || performance.now() >= deadline || signal?.aborted === true) return false;
     if (token !== undefined) return isRepeatable && error.code === GrpcCode.Unavailable;
@@ -272,7 +272,7 @@ export class EtcdClient {
     return isTokenOld || (isRepeatable && error.code === GrpcCode.Unavailable);
   }
 
-  #connected({ deadline = Infinity, signal }: Patience): Promise<Connection> {
+  #connected({ deadline = Infinity, signal }: WaitOptions): Promise<Connection> {
     const current = this.#current;
     if (signal?.aborted === true) return Promise.reject(canceled());
     if (current !== null && !current.session.closed && !current.session.destroyed) return Promise.resolve(current);
@@ -294,8 +294,8 @@ export class EtcdClient {
         reject: fail,
       };
       const abort = (): void => fail(canceled());
-      const late = (): void => fail(new DeadlineError(this.#connector.lastError));
-      const timer = deadline === Infinity ? undefined : setTimeout(late, msUntil(deadline));
+      const onDeadline = (): void => fail(new DeadlineError(this.#connector.lastError));
+      const timer = deadline === Infinity ? undefined : setTimeout(onDeadline, msUntil(deadline));
       signal?.addEventListener("abort", abort);
       this.#waiting.add(waiter);
       if (!this.#isConnecting) void this.#connect();
@@ -316,21 +316,21 @@ export class EtcdClient {
     }
   }
 
-  async #inTime<T>(promise: Promise<T>, deadline: number): Promise<T> {
+  async #withDeadline<T>(promise: Promise<T>, deadline: number): Promise<T> {
     if (deadline === Infinity) return promise;
     let timer: NodeJS.Timeout | undefined;
-    const late = new Promise<never>((_, reject) => {
+    const timeout = new Promise<never>((_, reject) => {
       const fail = (): void => reject(new DeadlineError(this.#connector.lastError));
       timer = setTimeout(fail, msUntil(deadline));
     });
     try {
-      return await Promise.race([promise, late]);
+      return await Promise.race([promise, timeout]);
     } finally {
       clearTimeout(timer);
     }
   }
 
-  async #ask(
+  async #sendUnary(
     { session, keepAlive }: Connection,
     method: string,
     request: Uint8Array,
@@ -338,26 +338,26 @@ export class EtcdClient {
   ): Promise<Uint8Array> {
     const headers = this.#headers(method, deadline, token === undefined ? {} : { token });
     const stream = session.request(headers);
-    keepAlive.began(stream);
-    const call = new UnaryCall(stream, this.#options.answerBytesMax ?? answerBytesMax);
-    const giveUp = (): void => {
-      keepAlive.doubt();
+    keepAlive.trackCall(stream);
+    const call = new UnaryCall(stream, this.#options.responseBytesMax ?? responseBytesMax);
+    const cancelCall = (): void => {
+      keepAlive.probe();
       call.cancel();
     };
-    signal?.addEventListener("abort", giveUp);
+    signal?.addEventListener("abort", cancelCall);
     try {
-      return await this.#inTime(call.answer(request), deadline);
+      return await this.#withDeadline(call.send(request), deadline);
     } catch (error) {
       if (signal?.aborted === true) throw canceled();
-      if (error instanceof DeadlineError) giveUp();
+      if (error instanceof DeadlineError) cancelCall();
       throw error;
     } finally {
-      signal?.removeEventListener("abort", giveUp);
+      signal?.removeEventListener("abort", cancelCall);
     }
   }
 
   /** Null: it cannot be asked that way, or nobody is there. */
-  async #askAlone(
+  async #sendBlocking(
     endpoint: string,
     method: string,
     request: Uint8Array,
@@ -365,10 +365,10 @@ export class EtcdClient {
   ): Promise<Uint8Array | null> {
     const address = plainAddress(endpoint, this.#options.tls !== undefined);
     if (address === null) return null;
-    const { callAlone } = await import("./lone-call.js");
-    return callAlone(address, this.#headers(method, deadline), request, {
+    const { callBlocking } = await import("./lone-call.js");
+    return callBlocking(address, this.#headers(method, deadline), request, {
       waitMs: deadline === Infinity ? null : msUntil(deadline),
-      answerBytesMax: this.#options.answerBytesMax ?? answerBytesMax,
+      responseBytesMax: this.#options.responseBytesMax ?? responseBytesMax,
     });
   }
 

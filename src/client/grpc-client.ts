@@ -34,10 +34,10 @@ export class GrpcClient {
 
   /** The one message that answers the call. Throws EtcdError. */
   async unary(path: string, request: Uint8Array, options: RequestOptions = {}): Promise<Uint8Array> {
-    let answer: Uint8Array | undefined;
-    for await (const message of this.stream(path, request, options)) answer ??= message;
-    if (answer === undefined) throw errorOf(GrpcCode.Internal, `${path}: the response has no message`);
-    return answer;
+    let response: Uint8Array | undefined;
+    for await (const message of this.stream(path, request, options)) response ??= message;
+    if (response === undefined) throw errorOf(GrpcCode.Internal, `${path}: the response has no message`);
+    return response;
   }
 
   /** The messages that answer the call. Throws EtcdError, at the end or in the midst of them. */
@@ -48,10 +48,10 @@ export class GrpcClient {
   ): AsyncGenerator<Uint8Array, void, undefined> {
     if (this.#endpoint.startsWith("https:")) this.#tlsDialer ??= await loadTlsDialer(this.#tls);
     const call = this.#call(path, { ...metadata, ...(isGzipped && { "grpc-encoding": "gzip" }) });
-    let head: IncomingHttpHeaders = {};
-    const heard = (headers: IncomingHttpHeaders): void => void (head = headers);
-    call.on("response", heard);
-    call.on("trailers", heard);
+    let lastHeaders: IncomingHttpHeaders = {};
+    const onHeaders = (headers: IncomingHttpHeaders): void => void (lastHeaders = headers);
+    call.on("response", onHeaders);
+    call.on("trailers", onHeaders);
     call.setTimeout(this.#timeoutMs, () => call.destroy(new Error("timed out waiting for a response")));
     call.end(isGzipped ? gzipFramed(request) : framed(request));
     try {
@@ -61,8 +61,8 @@ export class GrpcClient {
     } finally {
       call.destroy();
     }
-    const status = Number(head["grpc-status"] ?? GrpcCode.Unknown);
-    if (status !== GrpcCode.OK) throw errorOf(status as GrpcCode, statusText(head["grpc-message"]));
+    const status = Number(lastHeaders["grpc-status"] ?? GrpcCode.Unknown);
+    if (status !== GrpcCode.OK) throw errorOf(status as GrpcCode, statusText(lastHeaders["grpc-message"]));
   }
 
   close(): void {

@@ -13,10 +13,10 @@ export function framed(message: Uint8Array): Buffer {
 }
 
 /** Of the message that begins these pieces; 0 while its prefix is not whole. */
-export function messageLength(pieces: readonly Buffer[]): number {
-  const [first = Buffer.alloc(0)] = pieces;
+export function messageLength(chunks: readonly Buffer[]): number {
+  const [first = Buffer.alloc(0)] = chunks;
   if (first.length >= prefixBytes) return first.readUInt32BE(1);
-  const start = Buffer.concat(pieces);
+  const start = Buffer.concat(chunks);
   return start.length < prefixBytes ? 0 : start.readUInt32BE(1);
 }
 
@@ -24,25 +24,25 @@ export async function* messagesOf(
   call: AsyncIterable<Buffer>,
   bytesMax = messageBytesMax,
 ): AsyncGenerator<Uint8Array, void, undefined> {
-  let pieces: Buffer[] = [];
-  let gathered = 0;
-  let wanted = prefixBytes;
-  for await (const piece of call) {
-    pieces.push(piece);
-    gathered += piece.length;
-    if (gathered < wanted) continue;
-    let rest = Buffer.concat(pieces);
+  let chunks: Buffer[] = [];
+  let bufferedBytes = 0;
+  let neededBytes = prefixBytes;
+  for await (const chunk of call) {
+    chunks.push(chunk);
+    bufferedBytes += chunk.length;
+    if (bufferedBytes < neededBytes) continue;
+    let rest = Buffer.concat(chunks);
     for (;;) {
-      wanted = prefixBytes + (rest.length < prefixBytes ? 0 : rest.readUInt32BE(1));
-      if (wanted - prefixBytes > bytesMax) throw new MessageTooLongError(wanted - prefixBytes, bytesMax);
-      if (rest.length < prefixBytes || rest.length < wanted) break;
-      yield rest.subarray(prefixBytes, wanted);
-      rest = rest.subarray(wanted);
+      neededBytes = prefixBytes + (rest.length < prefixBytes ? 0 : rest.readUInt32BE(1));
+      if (neededBytes - prefixBytes > bytesMax) throw new MessageTooLongError(neededBytes - prefixBytes, bytesMax);
+      if (rest.length < prefixBytes || rest.length < neededBytes) break;
+      yield rest.subarray(prefixBytes, neededBytes);
+      rest = rest.subarray(neededBytes);
     }
-    pieces = [rest];
-    gathered = rest.length;
+    chunks = [rest];
+    bufferedBytes = rest.length;
   }
-  if (gathered > 0) throw new Error("the response ended in the middle of a message");
+  if (bufferedBytes > 0) throw new Error("the response ended in the middle of a message");
 }
 
 export class MessageTooLongError extends Error {
@@ -62,12 +62,12 @@ export const tooLong = (bytes: number, bytesMax: number): EtcdError =>
 type Header = string | string[] | undefined;
 
 /** The one message of an answer that has ended, by its status, if one came, and all its bytes. Throws EtcdError. */
-export function onlyMessage(status: Header, text: Header, answer: Buffer): Uint8Array {
+export function onlyMessage(status: Header, text: Header, body: Buffer): Uint8Array {
   if (status === undefined) throw readingFailed("EOF");
   if (Number(status) !== GrpcCode.OK) throw errorOf(Number(status) as GrpcCode, statusText(text));
-  if (answer.length === 0) throw errorOf(GrpcCode.Internal, "cardinality violation: received no response message");
-  if (answer.length !== prefixBytes + messageLength([answer])) throw readingFailed("unexpected EOF");
-  return answer.subarray(prefixBytes);
+  if (body.length === 0) throw errorOf(GrpcCode.Internal, "cardinality violation: received no response message");
+  if (body.length !== prefixBytes + messageLength([body])) throw readingFailed("unexpected EOF");
+  return body.subarray(prefixBytes);
 }
 
 /** The grpc-message header as it was meant. */

@@ -23,6 +23,6 @@ export { GrpcClient } from "./grpc-client.js";
 export { LeaseSession, renewals } from "./lease-session.js";
 export { srvEndpoints, type SrvEndpoint } from "./srv.js";
 export type { TlsOptions } from "./tls-options.js";
-export { loadTlsDialer, tlsOptionsFault } from "./load-tls-dialer.js";
+export { loadTlsDialer, tlsOptionsError } from "./load-tls-dialer.js";
 export { Watch } from "./watch.js";
 export { isNoSuchRecord, lookupSrv } from "./srv-lookup.js";

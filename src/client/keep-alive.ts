@@ -14,48 +14,48 @@ export interface KeepAliveOptions {
 /** gRPC's own lower bound: servers refuse clients that ask more often. */
 const everyMsMin = 10_000;
 /** Whoever has kept a call waiting gets no more time than this. */
-const doubtMsMax = 5000;
+const probeTimeoutMsMax = 5000;
 
 export class KeepAlive {
   readonly #session: ClientHttp2Session;
   readonly #timeoutMs: number;
-  #callsUnderWay = 0;
-  #askedAt = -Infinity;
+  #callsInFlight = 0;
+  #lastPingMs = -Infinity;
 
   constructor(session: ClientHttp2Session, { everyMs, timeoutMs }: KeepAliveOptions) {
     this.#session = session;
     this.#timeoutMs = timeoutMs;
     if (everyMs <= 0) return;
-    const ask = (): void => {
+    const pingIfActive = (): void => {
       // Servers refuse to be asked without a call.
-      if (this.#callsUnderWay > 0) this.#ask(timeoutMs);
+      if (this.#callsInFlight > 0) this.#ping(timeoutMs);
     };
-    const timer = setInterval(ask, Math.max(everyMsMin, everyMs)).unref();
+    const timer = setInterval(pingIfActive, Math.max(everyMsMin, everyMs)).unref();
     session.once("close", () => clearInterval(timer));
   }
 
-  began(call: ClientHttp2Stream): void {
-    this.#callsUnderWay++;
-    call.once("close", () => this.#callsUnderWay--);
+  trackCall(call: ClientHttp2Stream): void {
+    this.#callsInFlight++;
+    call.once("close", () => this.#callsInFlight--);
   }
 
   /** A call is about to be canceled, as its answer has not come in time. */
-  doubt(): void {
-    if (performance.now() >= this.#askedAt + everyMsMin) this.#ask(Math.min(doubtMsMax, this.#timeoutMs));
+  probe(): void {
+    if (performance.now() >= this.#lastPingMs + everyMsMin) this.#ping(Math.min(probeTimeoutMsMax, this.#timeoutMs));
   }
 
-  #ask(timeoutMs: number): void {
+  #ping(timeoutMs: number): void {
     if (this.#session.destroyed) return;
-    this.#askedAt = performance.now();
+    this.#lastPingMs = performance.now();
     const { socket } = this.#session;
     const { bytesRead } = socket;
-    const late = (): void => {
+    const onTimeout = (): void => {
       // The answer may be behind others on a slow network.
       if (!this.#session.destroyed && socket.bytesRead === bytesRead)
         this.#session.destroy(new Error("keepalive ping failed"));
     };
-    const timer = setTimeout(late, timeoutMs).unref();
-    const heard = (): void => clearTimeout(timer);
-    if (!this.#session.ping(heard)) heard();
+    const timer = setTimeout(onTimeout, timeoutMs).unref();
+    const onAck = (): void => clearTimeout(timer);
+    if (!this.#session.ping(onAck)) onAck();
   }
 }

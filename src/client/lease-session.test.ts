@@ -12,8 +12,8 @@ function silentCluster(TTL: number) {
     call: async () => encodeLeaseGrantResponse({ ID: 7n, TTL }),
     open: async () => {
       open++;
-      let cancelled = (): void => {};
-      const ended = new Promise<void>((resolve) => (cancelled = resolve));
+      let onCancel = (): void => {};
+      const ended = new Promise<void>((resolve) => (onCancel = resolve));
       return {
         send: () => {},
         async *messages() {
@@ -22,7 +22,7 @@ function silentCluster(TTL: number) {
         },
         cancel: () => {
           if (open > 0) open--;
-          cancelled();
+          onCancel();
         },
       };
     },
@@ -50,10 +50,10 @@ test("supports a TTL longer than the maximum delay of Node's timers", async () =
 
 test("a single renewal waits indefinitely instead of reporting the lease as expired", async (t) => {
   t.mock.timers.enable({ apis: ["setTimeout"] });
-  const over = new AbortController();
-  const answer = renewals(silentCluster(1).client, 7n, { isOnce: true, over }).next();
+  const abortController = new AbortController();
+  const response = renewals(silentCluster(1).client, 7n, { isOnce: true, abortController }).next();
   t.mock.timers.tick(60_000);
-  assert.equal(await Promise.race([answer, delay(20, "waits")]), "waits");
-  over.abort();
-  await answer;
+  assert.equal(await Promise.race([response, delay(20, "waits")]), "waits");
+  abortController.abort();
+  await response;
 });

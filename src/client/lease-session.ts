@@ -12,9 +12,9 @@ import { isStaleToken, type EtcdClient, type GrpcStream } from "./etcd-client.js
 
 const reconnectMs = 500;
 /** How long the first answer is waited for where nothing is known of the lease. */
-const firstAnswerMs = 5000;
+const firstResponseMs = 5000;
 /** As far as Node's timers reach: a lease that lives longer is renewed as if it lived for so long. */
-const lifeMsMax = 2 ** 31 - 1;
+const ttlMsMax = 2 ** 31 - 1;
 
 interface RenewalOptions {
   /** For one answer, which is waited for as long as it takes. */
@@ -22,7 +22,7 @@ interface RenewalOptions {
   /** How long the lease lives if nobody renews it. */
   readonly ttlMs?: number;
   /** Ends the renewals when it is aborted. */
-  readonly over?: AbortController;
+  readonly abortController?: AbortController;
 }
 
 /**
@@ -33,11 +33,11 @@ interface RenewalOptions {
 export async function* renewals(
   client: EtcdClient,
   ID: bigint,
-  { isOnce = false, ttlMs = firstAnswerMs, over = new AbortController() }: RenewalOptions = {},
+  { isOnce = false, ttlMs = firstResponseMs, abortController = new AbortController() }: RenewalOptions = {},
 ): AsyncGenerator<LeaseKeepAliveResponse, void, undefined> {
-  const { signal } = over;
-  const endAfter = (ms: number): NodeJS.Timeout => setTimeout(() => over.abort(), ms);
-  let end = isOnce ? undefined : endAfter(Math.min(ttlMs, lifeMsMax));
+  const { signal } = abortController;
+  const expireAfter = (ms: number): NodeJS.Timeout => setTimeout(() => abortController.abort(), ms);
+  let expiryTimer = isOnce ? undefined : expireAfter(Math.min(ttlMs, ttlMsMax));
   try {
     while (!signal.aborted) {
       let stream: GrpcStream | undefined;
@@ -47,18 +47,18 @@ export async function* renewals(
       try {
         const open = (stream = await client.open("/etcdserverpb.Lease/LeaseKeepAlive", { signal }));
         signal.throwIfAborted();
-        let askedMs = 0;
+        let sentMs = 0;
         const renew = (): void => {
-          askedMs = performance.now();
+          sentMs = performance.now();
           open.send(encodeLeaseKeepAliveRequest({ ID }));
         };
         renew();
         for await (const message of open.messages()) {
           const response = decodeLeaseKeepAliveResponse(message);
-          const ms = Math.min(Number(response.TTL) * 1000, lifeMsMax);
+          const ms = Math.min(Number(response.TTL) * 1000, ttlMsMax);
           if (ms <= 0) return;
-          clearTimeout(end);
-          end = endAfter(askedMs + ms - performance.now());
+          clearTimeout(expiryTimer);
+          expiryTimer = expireAfter(sentMs + ms - performance.now());
           yield response;
           if (isOnce) return;
           timer = setTimeout(renew, ms / 3);
@@ -68,7 +68,7 @@ export async function* renewals(
         // The server checks the stream's token at each renewal. A new stream has a new token.
         const needsToken = client.hasUser && isStaleToken(error);
         if (!needsToken && (!(error instanceof EtcdError) || error.code !== GrpcCode.Unavailable)) throw error;
-        if (!needsToken && stream !== undefined) client.leave(stream.endpoint);
+        if (!needsToken && stream !== undefined) client.failOver(stream.endpoint);
       } finally {
         clearTimeout(timer);
         signal.removeEventListener("abort", stop);
@@ -77,7 +77,7 @@ export async function* renewals(
       await delay(reconnectMs, undefined, { signal }).catch(() => {});
     }
   } finally {
-    clearTimeout(end);
+    clearTimeout(expiryTimer);
   }
 }
 
@@ -86,23 +86,23 @@ export class LeaseSession {
   readonly id: bigint;
   /** Settles when the lease has ended, or may have since nobody answers, whatever was done for it. */
   readonly ended: Promise<void>;
-  readonly #over = new AbortController();
-  #heardMs: number;
+  readonly #abortController = new AbortController();
+  #lastResponseMs: number;
   #aliveUntilMs: number;
 
-  private constructor(client: EtcdClient, id: bigint, ttlMs: number, askedMs: number) {
+  private constructor(client: EtcdClient, id: bigint, ttlMs: number, sentMs: number) {
     this.id = id;
-    this.#heardMs = askedMs;
-    this.#aliveUntilMs = askedMs + ttlMs;
+    this.#lastResponseMs = sentMs;
+    this.#aliveUntilMs = sentMs + ttlMs;
     this.ended = this.#keepAlive(client).catch(() => {});
   }
 
   /** Throws EtcdError. */
   static async open(client: EtcdClient, TTL: number): Promise<LeaseSession> {
-    const askedMs = performance.now();
-    const answer = await client.call("/etcdserverpb.Lease/LeaseGrant", encodeLeaseGrantRequest({ TTL }));
-    const granted = decodeLeaseGrantResponse(answer);
-    return new LeaseSession(client, granted.ID, Number(granted.TTL) * 1000, askedMs);
+    const sentMs = performance.now();
+    const response = await client.call("/etcdserverpb.Lease/LeaseGrant", encodeLeaseGrantRequest({ TTL }));
+    const granted = decodeLeaseGrantResponse(response);
+    return new LeaseSession(client, granted.ID, Number(granted.TTL) * 1000, sentMs);
   }
 
   /** Whether the lease cannot have ended yet, even if the cluster has not been heard of for a while. */
@@ -112,15 +112,15 @@ export class LeaseSession {
 
   /** Renews it no more, as nobody needs it. */
   abandon(): void {
-    this.#over.abort();
+    this.#abortController.abort();
   }
 
   async #keepAlive(client: EtcdClient): Promise<void> {
     const ttlMs = this.#aliveUntilMs - performance.now();
-    for await (const { TTL } of renewals(client, this.id, { ttlMs, over: this.#over })) {
+    for await (const { TTL } of renewals(client, this.id, { ttlMs, abortController: this.#abortController })) {
       // The cluster has counted from some moment after the answer before this one.
-      this.#aliveUntilMs = this.#heardMs + Number(TTL) * 1000;
-      this.#heardMs = performance.now();
+      this.#aliveUntilMs = this.#lastResponseMs + Number(TTL) * 1000;
+      this.#lastResponseMs = performance.now();
     }
   }
 }

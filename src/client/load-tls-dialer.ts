@@ -9,7 +9,7 @@ export async function loadTlsDialer(options: TlsOptions = {}, protocol: "h2" | "
 }
 
 /** Returns why the options are unusable, if they are. Commands call this to fail at once rather than at a timeout. */
-export async function tlsOptionsFault(options: TlsOptions | undefined): Promise<string | undefined> {
+export async function tlsOptionsError(options: TlsOptions | undefined): Promise<string | undefined> {
   if (options === undefined) return undefined;
   // The dialer would treat an empty file as no certificate.
   if (options.cert?.length === 0) return "tls: failed to find any PEM data in certificate input";

@@ -9,24 +9,24 @@ import { messageLength, onlyMessage, tooLong } from "./grpc-frames.js";
 interface Limits {
   /** For the answer; null: for as long as it takes. */
   readonly waitMs: number | null;
-  readonly answerBytesMax: number;
+  readonly responseBytesMax: number;
 }
 
 /** How long the server's host may keep silent before the other endpoints are tried as well, by other means. */
 const connectMs = 200;
 
 /** Null: there is no connection, and nothing was sent. Throws EtcdError. */
-export function callAlone(
+export function callBlocking(
   address: string,
   headers: OutgoingHttpHeaders,
   request: Uint8Array,
-  { waitMs, answerBytesMax }: Limits,
+  { waitMs, responseBytesMax }: Limits,
 ): Uint8Array | null {
-  const head = { ":scheme": "http", ":authority": address, ...headers };
-  const answer = clientCall(address, Object.entries(head).flat().map(String), request, connectMs, waitMs);
-  if (answer === null) return null;
-  const { status, statusText, messages } = answer;
+  const allHeaders = { ":scheme": "http", ":authority": address, ...headers };
+  const response = clientCall(address, Object.entries(allHeaders).flat().map(String), request, connectMs, waitMs);
+  if (response === null) return null;
+  const { status, statusText, messages } = response;
   const length = messageLength([messages]);
-  if (length > answerBytesMax) throw tooLong(length, answerBytesMax);
+  if (length > responseBytesMax) throw tooLong(length, responseBytesMax);
   return onlyMessage(status ?? undefined, statusText, messages);
 }

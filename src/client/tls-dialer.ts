@@ -25,7 +25,7 @@ export class TlsDialer {
 
   /** Throws if the certificate, the key or the CAs are unusable. */
   constructor({ ca, cert, key, serverName = "", skipVerify = false }: TlsOptions, protocol: Protocol) {
-    const rules = {
+    const settings = {
       certificate: Buffer.from(cert ?? ""),
       key: Buffer.from(key ?? ""),
       trustedCas: skipVerify ? null : ca === undefined ? systemRoots() : Buffer.from(ca),
@@ -35,9 +35,9 @@ export class TlsDialer {
       allowsTls12: true,
       allowsTls13: true,
       cipherSuites: [],
-      namesUsers: false,
+      identifiesUsers: false,
     };
-    this.#config = tlsDialConfig(rules, [protocol]);
+    this.#config = tlsDialConfig(settings, [protocol]);
     this.#serverName = serverName;
   }
 
@@ -75,7 +75,7 @@ function dial(destination: TlsDestination, config: TlsDialConfig): Socket {
 function start(): NonNullable<typeof shared> {
   const open = new Map<number, Socket>();
   const sockets: TlsSockets = new TlsSockets(null, () => {
-    for (const { dial: number, error } of sockets.take().failed) open.get(number)?.destroy(error);
+    for (const { dial: number, error } of sockets.takeEvents().failed) open.get(number)?.destroy(error);
   });
   return { sockets, open };
 }

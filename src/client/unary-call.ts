@@ -4,13 +4,13 @@ import { framed, messageLength, onlyMessage, readingFailed, tooLong } from "./gr
 
 export class UnaryCall {
   readonly #call: ClientHttp2Stream;
-  readonly #answerBytesMax: number;
-  #pieces: Buffer[] = [];
+  readonly #responseBytesMax: number;
+  #chunks: Buffer[] = [];
   #status: IncomingHttpHeaders | undefined;
 
-  constructor(call: ClientHttp2Stream, answerBytesMax: number) {
+  constructor(call: ClientHttp2Stream, responseBytesMax: number) {
     this.#call = call;
-    this.#answerBytesMax = answerBytesMax;
+    this.#responseBytesMax = responseBytesMax;
   }
 
   cancel(): void {
@@ -18,9 +18,9 @@ export class UnaryCall {
   }
 
   /** Throws EtcdError. */
-  answer(request: Uint8Array): Promise<Uint8Array> {
+  send(request: Uint8Array): Promise<Uint8Array> {
     const call = this.#call;
-    const heard = (headers: IncomingHttpHeaders): void => {
+    const onHeaders = (headers: IncomingHttpHeaders): void => {
       if (headers["grpc-status"] !== undefined) this.#status = headers;
     };
     return new Promise((resolve, reject) => {
@@ -30,18 +30,18 @@ export class UnaryCall {
         isSettled = true;
         try {
           const { "grpc-status": code, "grpc-message": text } = this.#status ?? {};
-          resolve(onlyMessage(code, text, this.#pieces.length === 1 ? this.#pieces[0]! : Buffer.concat(this.#pieces)));
+          resolve(onlyMessage(code, text, this.#chunks.length === 1 ? this.#chunks[0]! : Buffer.concat(this.#chunks)));
         } catch (error) {
           reject(error as Error);
         }
       };
-      call.on("response", heard);
-      call.on("trailers", heard);
-      call.on("data", (piece: Buffer) => {
-        this.#pieces.push(piece);
-        const length = messageLength(this.#pieces);
-        if (length <= this.#answerBytesMax) return;
-        reject(tooLong(length, this.#answerBytesMax));
+      call.on("response", onHeaders);
+      call.on("trailers", onHeaders);
+      call.on("data", (chunk: Buffer) => {
+        this.#chunks.push(chunk);
+        const length = messageLength(this.#chunks);
+        if (length <= this.#responseBytesMax) return;
+        reject(tooLong(length, this.#responseBytesMax));
         this.cancel();
       });
       call.on("error", ({ message }: Error) => reject(readingFailed(message)));

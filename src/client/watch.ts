@@ -86,7 +86,7 @@ export class Watch {
         if (signal.aborted) return;
         const isBroken = error instanceof EtcdError && error.code === GrpcCode.Unavailable;
         if (!isBroken || [ErrNoLeader, BorrowedTokenError].some((final) => error instanceof final)) throw error;
-        if (this.#stream !== undefined) this.#client.leave(this.#stream.endpoint);
+        if (this.#stream !== undefined) this.#client.failOver(this.#stream.endpoint);
       } finally {
         this.#stream?.cancel();
       }

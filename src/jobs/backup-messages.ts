@@ -1,11 +1,11 @@
 /** What main and the job that makes backups say to each other (structured clone over its port). */
 import type { Environment } from "../platform/base/index.js";
-import type { BackupDamage, BackupState, StoreOptions } from "../backup/index.js";
+import type { BackupFileProblem, BackupState, StoreOptions } from "../backup/index.js";
 
 /** What the job is given. */
 export interface BackupInit {
   /** --backup-to */
-  readonly place: string;
+  readonly location: string;
   readonly environment: Environment;
   readonly destination?: Omit<StoreOptions, "environment"> | undefined;
   /** The member's ID in hex. */
@@ -19,7 +19,7 @@ export interface BackupInit {
 }
 
 /** What the job asks. */
-export type BackupQuestion =
+export type BackupRequest =
   /** See `BackupSource`: an EntriesPart, or null. */
   | { readonly type: "entries"; readonly index: number }
   /** The member's lineage: an array of Segment. */
@@ -33,8 +33,8 @@ export type BackupQuestion =
 
 /** Job → main. */
 export type FromBackup =
-  | { readonly type: "question"; readonly id: number; readonly question: BackupQuestion }
-  | { readonly type: "damage"; readonly damage: BackupDamage }
+  | { readonly type: "question"; readonly id: number; readonly request: BackupRequest }
+  | { readonly type: "damage"; readonly problem: BackupFileProblem }
   | { readonly type: "checked" }
   | { readonly type: "state"; readonly state: BackupState };
 

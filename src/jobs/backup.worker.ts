@@ -13,7 +13,7 @@ import {
   type Segment,
   type SnapshotStream,
 } from "../backup/index.js";
-import type { BackupQuestion, FromBackup, ToBackup } from "./backup-messages.js";
+import type { BackupRequest, FromBackup, ToBackup } from "./backup-messages.js";
 import type { BackupTask } from "./job-pool.js";
 import { enterJobThread, Niceness } from "./job-thread.js";
 
@@ -22,15 +22,15 @@ enterJobThread(Niceness.Long);
 /** After a stop the last entries have so long to be stored. */
 const stopMsMax = 2000;
 
-interface Waiting {
+interface PendingRequest {
   readonly resolve: (value: unknown) => void;
   readonly reject: (error: Error) => void;
 }
 
 /** The member, on the other side of the port. */
-class Member implements BackupSource {
+class MemberProxy implements BackupSource {
   readonly #port: MessagePort;
-  readonly #waiting = new Map<number, Waiting>();
+  readonly #pending = new Map<number, PendingRequest>();
   #id = 0;
 
   constructor(port: MessagePort) {
@@ -38,48 +38,48 @@ class Member implements BackupSource {
   }
 
   entries(index: number): Promise<EntriesPart | null> {
-    return this.#ask({ type: "entries", index });
+    return this.#request({ type: "entries", index });
   }
 
   lineage(): Promise<readonly Segment[]> {
-    return this.#ask({ type: "lineage" });
+    return this.#request({ type: "lineage" });
   }
 
   async snapshot(): Promise<SnapshotStream> {
-    return { ...(await this.#ask<Point>({ type: "snapshot" })), pieces: this.#pieces() };
+    return { ...(await this.#request<Point>({ type: "snapshot" })), chunks: this.#chunks() };
   }
 
-  async *#pieces(): AsyncGenerator<Uint8Array, void> {
-    let piece: Uint8Array | null = null;
+  async *#chunks(): AsyncGenerator<Uint8Array, void> {
+    let chunk: Uint8Array | null = null;
     try {
-      while ((piece = await this.#ask<Uint8Array | null>({ type: "piece" })) !== null) yield piece;
+      while ((chunk = await this.#request<Uint8Array | null>({ type: "piece" })) !== null) yield chunk;
     } finally {
-      if (piece !== null) void this.#ask({ type: "drop" });
+      if (chunk !== null) void this.#request({ type: "drop" });
     }
   }
 
   /** What comes back is what `BackupQuestion` says. */
-  #ask<T>(question: BackupQuestion): Promise<T> {
+  #request<T>(request: BackupRequest): Promise<T> {
     const id = this.#id++;
-    this.#port.postMessage({ type: "question", id, question } satisfies FromBackup);
+    this.#port.postMessage({ type: "question", id, request } satisfies FromBackup);
     return new Promise((resolve, reject) => {
-      this.#waiting.set(id, { resolve: resolve as Waiting["resolve"], reject });
+      this.#pending.set(id, { resolve: resolve as PendingRequest["resolve"], reject });
     });
   }
 
-  answered(answer: Exclude<ToBackup, { type: "stop" }>): void {
-    const waiting = this.#waiting.get(answer.id)!;
-    this.#waiting.delete(answer.id);
-    if (answer.type === "answer") waiting.resolve(answer.value);
-    else waiting.reject(new BackupError(answer.error));
+  handleResponse(response: Exclude<ToBackup, { type: "stop" }>): void {
+    const pending = this.#pending.get(response.id)!;
+    this.#pending.delete(response.id);
+    if (response.type === "answer") pending.resolve(response.value);
+    else pending.reject(new BackupError(response.error));
   }
 }
 
 /** Backs up until main says "stop"; called by the pool. */
 export async function work({ init, port }: BackupTask): Promise<void> {
-  const { place, environment, member: writer, cluster, intervalMs, retentionMs } = init;
-  const member = new Member(port);
-  const store = new IsolatedStore(place, { ...init.destination, environment, writer });
+  const { location, environment, member: writer, cluster, intervalMs, retentionMs } = init;
+  const member = new MemberProxy(port);
+  const store = new IsolatedStore(location, { ...init.destination, environment, writer });
   const post = (message: FromBackup): void => port.postMessage(message);
   const job = new BackupJob({
     store,
@@ -88,21 +88,21 @@ export async function work({ init, port }: BackupTask): Promise<void> {
     intervalMs,
     retentionMs,
     onState: (state) => post({ type: "state", state }),
-    onDamage: (damage) => post({ type: "damage", damage }),
+    onFileProblem: (problem) => post({ type: "damage", problem }),
     onSnapshotChecked: init.checksSnapshot ? () => post({ type: "checked" }) : undefined,
     randomId: () => randomBytes(historyIdBytes).toString("hex"),
     wallMs: () => Date.now(),
     monotonicMs: () => performance.now(),
     sleep: (milliseconds) => sleep(milliseconds),
   });
-  const late = new Promise<void>((resolve) => {
+  const stopTimeout = new Promise<void>((resolve) => {
     port.on("message", (message: ToBackup) => {
-      if (message.type !== "stop") return member.answered(message);
+      if (message.type !== "stop") return member.handleResponse(message);
       job.stop();
       setTimeout(resolve, stopMsMax).unref();
     });
   });
-  await Promise.race([job.run(), late]);
+  await Promise.race([job.run(), stopTimeout]);
   port.close();
   // The member starts no other job until this one returns, so there is never more than one store process.
   await store.close();

@@ -15,10 +15,10 @@
  *   await snapshots.stop();
  *   await jobs.close();
  */
-export type { BackupInit, BackupQuestion, FromBackup, ToBackup } from "./backup-messages.js";
+export type { BackupInit, BackupRequest, FromBackup, ToBackup } from "./backup-messages.js";
 export { JobPool } from "./job-pool.js";
 export { OutgoingSnapshot } from "./outgoing-snapshot.js";
 export { Passwords } from "./passwords.js";
-export { rebuildOver } from "./rebuild-client.js";
+export { createRebuildStarter } from "./rebuild-client.js";
 export type { RebuildInit } from "./rebuild-messages.js";
 export { SnapshotClient } from "./snapshot-client.js";

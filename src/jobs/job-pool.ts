@@ -6,7 +6,7 @@ import type { Piscina } from "piscina";
 import { heapLimits, threadFile, type Logger } from "../platform/base/index.js";
 import type { StartRebuild } from "../storage/backend/index.js";
 import { SnapshotFileError, type SnapshotPosition } from "../storage/snap/index.js";
-import { rebuildOver } from "./rebuild-client.js";
+import { createRebuildStarter } from "./rebuild-client.js";
 import type { BackupInit } from "./backup-messages.js";
 import type { RebuildInit } from "./rebuild-messages.js";
 
@@ -73,7 +73,7 @@ export class JobPool {
 
   /** Makes snapshots as `port` asks for them, until it says "stop". */
   snapshots(dbPath: string, port: MessagePort): void {
-    void this.#withStore("snapshots", this.#run({ kind: "snapshots", dbPath, port }, port));
+    void this.#fatalOnFailure("snapshots", this.#run({ kind: "snapshots", dbPath, port }, port));
   }
 
   /**
@@ -86,11 +86,11 @@ export class JobPool {
       const options = { workerData, transferList: [port], resourceLimits: heapLimits };
       return once(new Worker(threadFile("jobs/rebuild.worker.js"), options), "exit");
     };
-    void this.#withStore("rebuild", this.#track(run()));
+    void this.#fatalOnFailure("rebuild", this.#track(run()));
   }
 
   /** For a backend on this thread. */
-  readonly startRebuild: StartRebuild = rebuildOver((init, port) => this.rebuild(init, port));
+  readonly startRebuild: StartRebuild = createRebuildStarter((init, port) => this.rebuild(init, port));
 
   /** Reads all of a snapshot's file; rejects with SnapshotFileError when it cannot be installed. */
   async checkSnapshot(file: string, position: SnapshotPosition): Promise<void> {
@@ -130,7 +130,7 @@ export class JobPool {
     await (await this.#backupPool)?.destroy();
   }
 
-  async #withStore(kind: string, running: Promise<unknown>): Promise<void> {
+  async #fatalOnFailure(kind: string, running: Promise<unknown>): Promise<void> {
     try {
       await running;
     } catch (error) {

@@ -4,7 +4,7 @@ import type { SnapshotState } from "../storage/snap/index.js";
 export class OutgoingSnapshot {
   readonly state: SnapshotState;
   readonly #post: (type: "writable" | "cancel") => void;
-  readonly #pieces: Uint8Array[] = [];
+  readonly #chunks: Uint8Array[] = [];
   #ended = false;
   #error: string | null = null;
   #wake: () => void = () => {};
@@ -16,13 +16,13 @@ export class OutgoingSnapshot {
   }
 
   /** The file's bytes in order. Throws when the file cannot be read to its end; one that is not read up is dropped. */
-  async *pieces(): AsyncGenerator<Uint8Array, void> {
+  async *chunks(): AsyncGenerator<Uint8Array, void> {
     try {
       for (;;) {
-        while (this.#pieces.length === 0 && !this.#ended) await new Promise<void>((resolve) => (this.#wake = resolve));
-        const piece = this.#pieces.shift();
-        if (piece === undefined) break;
-        yield piece;
+        while (this.#chunks.length === 0 && !this.#ended) await new Promise<void>((resolve) => (this.#wake = resolve));
+        const chunk = this.#chunks.shift();
+        if (chunk === undefined) break;
+        yield chunk;
         this.#post("writable");
       }
       if (this.#error !== null) throw new Error(this.#error);
@@ -37,8 +37,8 @@ export class OutgoingSnapshot {
   }
 
   /** The thread has sent a piece. */
-  take(piece: Uint8Array): void {
-    this.#pieces.push(piece);
+  addChunk(chunk: Uint8Array): void {
+    this.#chunks.push(chunk);
     this.#wake();
   }
 

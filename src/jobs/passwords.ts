@@ -26,7 +26,7 @@ export class Passwords {
   }
 
   /** Whether the password has that hash. */
-  fits(password: string, hash: Uint8Array): Promise<boolean> {
+  verify(password: string, hash: Uint8Array): Promise<boolean> {
     return this.#queue(() => this.#jobs.verifyPassword(password, hash));
   }
 

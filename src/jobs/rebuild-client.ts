@@ -4,10 +4,10 @@ import { RebuildError, type Rebuild, type StartRebuild } from "../storage/backen
 import type { FromRebuild, RebuildInit, ToRebuild } from "./rebuild-messages.js";
 
 /** Starts rebuilds; `begin` hands the job's port to the pool. */
-export function rebuildOver(begin: (init: RebuildInit, port: MessagePort) => void): StartRebuild {
+export function createRebuildStarter(startJob: (init: RebuildInit, port: MessagePort) => void): StartRebuild {
   return (init) => {
     const { port1, port2 } = new MessageChannel();
-    begin(init, port2);
+    startJob(init, port2);
     return new RebuildClient(port1);
   };
 }
@@ -15,7 +15,7 @@ export function rebuildOver(begin: (init: RebuildInit, port: MessagePort) => voi
 /** A job that dies is never heard of here: it has the store in hand, so the process ends. */
 class RebuildClient implements Rebuild {
   readonly #port: MessagePort;
-  #answer: { resolve: () => void; reject: (error: Error) => void } | null = null;
+  #pending: { resolve: () => void; reject: (error: Error) => void } | null = null;
 
   constructor(port: MessagePort) {
     this.#port = port;
@@ -23,19 +23,19 @@ class RebuildClient implements Rebuild {
   }
 
   copy(): Promise<void> {
-    return this.#ask({ type: "copy" });
+    return this.#request({ type: "copy" });
   }
 
   finish(): Promise<void> {
-    return this.#ask({ type: "finish" });
+    return this.#request({ type: "finish" });
   }
 
   build(file: string): Promise<void> {
-    return this.#ask({ type: "build", file });
+    return this.#request({ type: "build", file });
   }
 
   replace(): Promise<void> {
-    return this.#ask({ type: "replace" });
+    return this.#request({ type: "replace" });
   }
 
   cancel(): void {
@@ -43,12 +43,12 @@ class RebuildClient implements Rebuild {
   }
 
   end(): Promise<void> {
-    return this.#ask({ type: "end" });
+    return this.#request({ type: "end" });
   }
 
-  #ask(message: ToRebuild): Promise<void> {
+  #request(message: ToRebuild): Promise<void> {
     return new Promise((resolve, reject) => {
-      this.#answer = { resolve, reject };
+      this.#pending = { resolve, reject };
       this.#post(message);
     });
   }
@@ -58,9 +58,9 @@ class RebuildClient implements Rebuild {
   }
 
   #onMessage(message: FromRebuild): void {
-    const answer = this.#answer;
-    this.#answer = null;
-    if (message.type === "done") answer?.resolve();
-    else answer?.reject(new RebuildError(message.message, message.isFatal));
+    const pending = this.#pending;
+    this.#pending = null;
+    if (message.type === "done") pending?.resolve();
+    else pending?.reject(new RebuildError(message.message, message.isFatal));
   }
 }

@@ -35,22 +35,22 @@ async function crash(point: string, dbPath: string, file: string | undefined): P
     startRebuild: (init) => {
       let settle: { resolve: () => void; reject: (error: Error) => void };
       const thread = new RebuildJob(init, {
-        post: (answer) => (answer.type === "done" ? settle.resolve() : settle.reject(new Error(answer.message))),
+        post: (response) => (response.type === "done" ? settle.resolve() : settle.reject(new Error(response.message))),
         sleep: (milliseconds) => new Promise((resolve) => setTimeout(resolve, milliseconds)),
         at: (reached) => reached === point && process.kill(process.pid, "SIGKILL"),
       });
-      const ask = (message: Parameters<RebuildJob["handle"]>[0]): Promise<void> =>
+      const request = (message: Parameters<RebuildJob["handle"]>[0]): Promise<void> =>
         new Promise((resolve, reject) => {
           settle = { resolve, reject };
           void thread.handle(message);
         });
       return {
-        copy: () => ask({ type: "copy" }),
-        finish: () => ask({ type: "finish" }),
-        build: (file) => ask({ type: "build", file }),
-        replace: () => ask({ type: "replace" }),
+        copy: () => request({ type: "copy" }),
+        finish: () => request({ type: "finish" }),
+        build: (file) => request({ type: "build", file }),
+        replace: () => request({ type: "replace" }),
         cancel: () => void thread.handle({ type: "cancel" }),
-        end: () => ask({ type: "end" }),
+        end: () => request({ type: "end" }),
       };
     },
   });

@@ -15,12 +15,12 @@ import {
   PinnedReader,
   rebuildPath,
   RebuildError,
-  rebuildRoom,
+  freeBytesForRebuild,
   removeRebuild,
   replaceEnvironment,
-  spaceOf,
-  StoreDamagedError,
-  takeEnvironmentFile,
+  volumeSpaceSync,
+  StoreCorruptError,
+  linkEnvironmentFile,
   type NewEnvironment,
   type VolumeSpace,
 } from "../storage/backend/index.js";
@@ -28,15 +28,15 @@ import type { FromRebuild, RebuildInit, ToRebuild } from "./rebuild-messages.js"
 import { copyFile } from "../storage/snap/index.js";
 
 /** Other messages get their turn after so long. */
-const turnMs = 5;
+const sliceMs = 5;
 /** After a write transaction the disk is left alone for so many times as long as it took, so much at most. */
-const restShare = 2;
-const restMsMax = 100;
+const pauseFactor = 2;
+const pauseMsMax = 100;
 
 /** Moments at which a crash must leave a whole environment; in order. A build has no "copied". */
 type RebuildPoint = "started" | "copied" | "flushed" | "replaced" | "ended";
 
-interface RebuildSurroundings {
+interface RebuildDependencies {
   readonly post: (message: FromRebuild) => void;
   /** Resolves after so long; 0: after what else waits on this thread. */
   readonly sleep: (milliseconds: number) => Promise<void>;
@@ -48,39 +48,39 @@ interface RebuildSurroundings {
 
 export class RebuildJob {
   readonly #init: RebuildInit;
-  readonly #surroundings: RebuildSurroundings;
-  #former: PinnedReader | null = null;
+  readonly #dependencies: RebuildDependencies;
+  #previous: PinnedReader | null = null;
   #writer: EnvironmentWriter | null = null;
   /** A new environment was begun, or is there. */
-  #hasRoom = false;
+  #needsCleanup = false;
   #copy: EnvironmentCopy | null = null;
-  #turnEnds = 0;
-  #cancelled = false;
+  #sliceEndMs = 0;
+  #canceled = false;
   #replacing = false;
 
-  constructor(init: RebuildInit, surroundings: RebuildSurroundings) {
+  constructor(init: RebuildInit, dependencies: RebuildDependencies) {
     this.#init = init;
-    this.#surroundings = surroundings;
+    this.#dependencies = dependencies;
   }
 
   /** Handles a message of apply's; true when the job has ended. */
   async handle(message: ToRebuild): Promise<boolean> {
     if (message.type === "cancel") {
-      this.#cancelled = true;
+      this.#canceled = true;
       return false;
     }
-    const { post } = this.#surroundings;
+    const { post } = this.#dependencies;
     try {
-      await this.#do(message);
+      await this.#dispatch(message);
       post({ type: "done" });
     } catch (error) {
-      const isFatal = this.#replacing || error instanceof StoreDamagedError;
+      const isFatal = this.#replacing || error instanceof StoreCorruptError;
       post({ type: "failed", message: (error as Error).message, isFatal });
     }
     return message.type === "end";
   }
 
-  #do(message: Exclude<ToRebuild, { type: "cancel" }>): Promise<void> | void {
+  #dispatch(message: Exclude<ToRebuild, { type: "cancel" }>): Promise<void> | void {
     switch (message.type) {
       case "copy":
         return this.#copyMost();
@@ -96,19 +96,19 @@ export class RebuildJob {
   }
 
   async #copyMost(): Promise<void> {
-    const environment = this.#makeRoom(this.#init.bytesInUse);
+    const environment = this.#prepareTarget(this.#init.bytesInUse);
     // What has been compressed stays so: plain, it would need room that nobody has counted.
-    const { dictionary } = this.#openFormer();
+    const { dictionary } = this.#openPrevious();
     const compresses = this.#init.compresses || dictionary !== null;
     const into = (this.#writer = new EnvironmentWriter({ ...environment, compresses, dictionary }));
     this.#at("started");
-    this.#turnEnds = performance.now() + turnMs;
+    this.#sliceEndMs = performance.now() + sliceMs;
     this.#copy = new EnvironmentCopy({
-      from: this.#openFormer(),
+      from: this.#openPrevious(),
       into,
       bytesInUse: this.#init.bytesInUse,
-      turn: () => this.#turn(),
-      rest: (tookMs) => this.#rest(Math.min(restMsMax, tookMs * restShare)),
+      maybeYield: () => this.#yieldIfDue(),
+      throttle: (tookMs) => this.#pause(Math.min(pauseMsMax, tookMs * pauseFactor)),
     });
     await this.#copy.copy();
     this.#at("copied");
@@ -122,13 +122,13 @@ export class RebuildJob {
 
   /** Builds what a snapshot's file holds. Nobody is served from this store until it is whole, so there is no rest. */
   async #build(path: string): Promise<void> {
-    if (isEnvironmentFile(path)) return this.#take(path);
-    const environment = this.#makeRoom(statSync(path).size);
+    if (isEnvironmentFile(path)) return this.#adoptFile(path);
+    const environment = this.#prepareTarget(statSync(path).size);
     const from = BoltFile.open(path);
-    this.#turnEnds = performance.now() + turnMs;
+    this.#sliceEndMs = performance.now() + sliceMs;
     this.#at("started");
     try {
-      this.#writer = (await copyFile({ ...environment, from, turn: () => this.#turn() })).into;
+      this.#writer = (await copyFile({ ...environment, from, maybeYield: () => this.#yieldIfDue() })).into;
     } finally {
       from.close();
     }
@@ -137,16 +137,16 @@ export class RebuildJob {
   }
 
   /** The file of another member's environment is one here, too. It was flushed when it came. */
-  #take(path: string): void {
-    const { dbPath } = this.#makeRoom(0);
+  #adoptFile(path: string): void {
+    const { dbPath } = this.#prepareTarget(0);
     this.#at("started");
-    takeEnvironmentFile(path, dbPath);
+    linkEnvironmentFile(path, dbPath);
     this.#at("flushed");
   }
 
   #replace(): void {
-    this.#openFormer();
-    this.#checkCancelled();
+    this.#openPrevious();
+    this.#throwIfCanceled();
     this.#replacing = true;
     replaceEnvironment(this.#init.dbPath);
     this.#replacing = false;
@@ -155,22 +155,22 @@ export class RebuildJob {
 
   async #end(): Promise<void> {
     this.#writer?.close();
-    this.#former?.emptyMaps();
-    await this.#former?.close();
-    if (this.#hasRoom) removeRebuild(this.#init.dbPath);
+    this.#previous?.dropMappedPages();
+    await this.#previous?.close();
+    if (this.#needsCleanup) removeRebuild(this.#init.dbPath);
     this.#at("ended");
   }
 
   /** From now on this thread, too, has the former environment open. */
-  #openFormer(): PinnedReader {
-    return (this.#former ??= new PinnedReader(this.#init.dbPath));
+  #openPrevious(): PinnedReader {
+    return (this.#previous ??= new PinnedReader(this.#init.dbPath));
   }
 
   /** Where a new one of so many bytes is to be made. Throws when there is no room for them. */
-  #makeRoom(bytes: number): NewEnvironment {
+  #prepareTarget(bytes: number): NewEnvironment {
     const { dbPath, quotaBytes } = this.#init;
-    const { freeBytes, volumeBytes } = (this.#surroundings.space ?? spaceOf)(dirname(dbPath));
-    const needed = rebuildRoom(bytes, volumeBytes);
+    const { freeBytes, volumeBytes } = (this.#dependencies.space ?? volumeSpaceSync)(dirname(dbPath));
+    const needed = freeBytesForRebuild(bytes, volumeBytes);
     if (freeBytes < needed) {
       throw new RebuildError(
         `not enough disk space: ${needed} bytes are needed in ${dirname(dbPath)}, ${freeBytes} are free`,
@@ -178,26 +178,26 @@ export class RebuildJob {
       );
     }
     removeRebuild(dbPath);
-    this.#hasRoom = true;
+    this.#needsCleanup = true;
     return { dbPath: rebuildPath(dbPath), quotaBytes };
   }
 
   /** Lets messages in when a turn is over. */
-  #turn(): Promise<void> | undefined {
-    return performance.now() < this.#turnEnds ? undefined : this.#rest(0);
+  #yieldIfDue(): Promise<void> | undefined {
+    return performance.now() < this.#sliceEndMs ? undefined : this.#pause(0);
   }
 
-  async #rest(milliseconds: number): Promise<void> {
-    await this.#surroundings.sleep(milliseconds);
-    this.#turnEnds = performance.now() + turnMs;
-    this.#checkCancelled();
+  async #pause(milliseconds: number): Promise<void> {
+    await this.#dependencies.sleep(milliseconds);
+    this.#sliceEndMs = performance.now() + sliceMs;
+    this.#throwIfCanceled();
   }
 
-  #checkCancelled(): void {
-    if (this.#cancelled) throw new RebuildError("the member is stopping", false);
+  #throwIfCanceled(): void {
+    if (this.#canceled) throw new RebuildError("the member is stopping", false);
   }
 
   #at(point: RebuildPoint): void {
-    this.#surroundings.at?.(point);
+    this.#dependencies.at?.(point);
   }
 }

@@ -7,7 +7,7 @@ import { dirname, join } from "node:path";
 import { after, test, type TestContext } from "node:test";
 import { fileURLToPath } from "node:url";
 import { silentLogger } from "../platform/base/index.js";
-import { shrinkingOf } from "../platform/native/large-files.test-support.js";
+import { watchTruncation } from "../platform/native/large-files.test-support.js";
 import {
   emptyRecordView,
   LmdbBackend,
@@ -30,10 +30,10 @@ const jobs = new JobPool({
 });
 after(() => jobs.close());
 
-function folderOf(t: TestContext): string {
-  const folder = mkdtempSync(join(tmpdir(), "etcd-ts-rebuild-"));
-  t.after(() => rmSync(folder, { recursive: true, force: true }));
-  return join(folder, "db");
+function tempDbPath(t: TestContext): string {
+  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-rebuild-"));
+  t.after(() => rmSync(dir, { recursive: true, force: true }));
+  return join(dir, "db");
 }
 
 function openIn(dbPath: string, compresses = false): LmdbBackend {
@@ -65,17 +65,17 @@ function freeBytesOf(backend: Backend): number {
 }
 
 /** The same entries in memory. */
-function twinOf(entries: number, bytes: number): MemoryBackend {
+function referenceBackend(entries: number, bytes: number): MemoryBackend {
   const backend = new MemoryBackend();
   for (let index = 1; index <= entries; index++) applyEntry(backend, index, bytes);
   return backend;
 }
 
 /** Entries of the test below, with those that it writes while the store is copied. */
-const writtenMeanwhileMax = 12_000;
+const entriesMax = 12_000;
 
 test("defragmentation shrinks the file and keeps concurrent writes", async (t) => {
-  const dbPath = folderOf(t);
+  const dbPath = tempDbPath(t);
   const backend = openIn(dbPath);
   let index = 0;
   for (; index < 4000;) applyEntry(backend, ++index, 3000);
@@ -91,7 +91,7 @@ test("defragmentation shrinks the file and keeps concurrent writes", async (t) =
   const done = backend.defragment().finally(() => (defragmenting = false));
   while (defragmenting) {
     // The copy has its own thread: a busy machine gives it little while this one has something to do.
-    for (let i = 0; i < 20 && index < writtenMeanwhileMax; i++) applyEntry(backend, ++index, 3000);
+    for (let i = 0; i < 20 && index < entriesMax; i++) applyEntry(backend, ++index, 3000);
     const view = emptyRecordView();
     assert.ok(backend.readRecord(index - 500, 0, (index - 501) % 7 === 0, view));
     assert.equal(view.end - view.start, 3000);
@@ -99,7 +99,7 @@ test("defragmentation shrinks the file and keeps concurrent writes", async (t) =
   }
   await done;
   for (let i = 0; i < 500; i++) applyEntry(backend, ++index, 3000);
-  const expected = twinOf(index, 3000);
+  const expected = referenceBackend(index, 3000);
   for (let main = 2; main <= removed + 1; main++) {
     for (let sub = 0; sub <= (main - 1) % 2; sub++) expected.deleteRecord(main, sub, (main - 1) % 7 === 0);
   }
@@ -112,14 +112,14 @@ test("defragmentation shrinks the file and keeps concurrent writes", async (t) =
   assert.ok(fileBytes <= backend.sizes().total + (8 << 12), `${fileBytes} bytes, reported ${backend.sizes().total}`);
   await backend.close();
   assert.deepEqual(readdirSync(dirname(dbPath)).toSorted(), ["db", "db-lock"]);
-  const again = openIn(dbPath);
-  assert.equal(again.consistentIndex, index);
-  assert.deepEqual(contentsOf(again), contentsOf(expected));
-  await again.close();
+  const reopened = openIn(dbPath);
+  assert.equal(reopened.consistentIndex, index);
+  assert.deepEqual(contentsOf(reopened), contentsOf(expected));
+  await reopened.close();
 });
 
 test("defragments a compressed database repeatedly while a reader keeps the old file open", async (t) => {
-  const dbPath = folderOf(t);
+  const dbPath = tempDbPath(t);
   await prepareCompressed(dbPath);
   const backend = openIn(dbPath, true);
   for (let index = 1; index <= 100; index++) applyEntry(backend, index, 100);
@@ -138,76 +138,76 @@ test("defragments a compressed database repeatedly while a reader keeps the old 
   assert.equal(count, 150);
   read.release();
   await reader.close();
-  const expected = contentsOf(twinOf(400, 100));
+  const expected = contentsOf(referenceBackend(400, 100));
   assert.deepEqual(contentsOf(backend), expected);
   await backend.close();
   // The dictionary has gone from file to file.
   assert.equal(dictionaryOf(dbPath)?.number, 1);
-  const again = openIn(dbPath);
-  assert.deepEqual(contentsOf(again), expected);
-  await again.close();
+  const reopened = openIn(dbPath);
+  assert.deepEqual(contentsOf(reopened), expected);
+  await reopened.close();
 });
 
 test("closing the backend during a rebuild leaves the database unchanged", async (t) => {
-  const dbPath = folderOf(t);
+  const dbPath = tempDbPath(t);
   const backend = openIn(dbPath);
   for (let index = 1; index <= 3000; index++) applyEntry(backend, index, 3000);
   await backend.flush();
   const outcome = assert.rejects(backend.defragment(), /the member is stopping/);
   await backend.close();
   await outcome;
-  const again = openIn(dbPath);
-  assert.deepEqual(contentsOf(again), contentsOf(twinOf(3000, 3000)));
-  await again.close();
+  const reopened = openIn(dbPath);
+  assert.deepEqual(contentsOf(reopened), contentsOf(referenceBackend(3000, 3000)));
+  await reopened.close();
 });
 
 test("changes nothing if there is not enough disk space for the copy", async (t) => {
-  const dbPath = folderOf(t);
+  const dbPath = tempDbPath(t);
   const backend = openIn(dbPath);
   applyEntry(backend, 1, 10);
   await backend.flush();
-  const answers: FromRebuild[] = [];
+  const responses: FromRebuild[] = [];
   const init = { dbPath, quotaBytes: 0, bytesInUse: 1000, compresses: false };
-  const thread = new RebuildJob(init, {
-    post: (answer) => answers.push(answer),
+  const job = new RebuildJob(init, {
+    post: (response) => responses.push(response),
     sleep: () => Promise.resolve(),
     space: () => ({ freeBytes: 50 << 20, volumeBytes: 1e12 }),
   });
-  await thread.handle({ type: "copy" });
-  assert.equal(await thread.handle({ type: "end" }), true);
-  assert.equal(answers[0]!.type, "failed");
-  assert.match(JSON.stringify(answers[0]), /not enough disk space.*"isFatal":false/);
+  await job.handle({ type: "copy" });
+  assert.equal(await job.handle({ type: "end" }), true);
+  assert.equal(responses[0]!.type, "failed");
+  assert.match(JSON.stringify(responses[0]), /not enough disk space.*"isFatal":false/);
   assert.equal(existsSync(`${dbPath}.rebuild`), false);
   await backend.close();
 });
 
 test("the disk space check is monotonic: more free space never makes a copy fail", async (t) => {
-  const dbPath = folderOf(t);
+  const dbPath = tempDbPath(t);
   const backend = openIn(dbPath);
   applyEntry(backend, 1, 10);
   await backend.flush();
-  const isMade = async (bytesInUse: number, freeBytes: number): Promise<boolean> => {
-    const answers: FromRebuild[] = [];
+  const copySucceeds = async (bytesInUse: number, freeBytes: number): Promise<boolean> => {
+    const responses: FromRebuild[] = [];
     const job = new RebuildJob(
       { dbPath, quotaBytes: 0, bytesInUse, compresses: false },
       {
-        post: (answer) => answers.push(answer),
+        post: (response) => responses.push(response),
         sleep: () => Promise.resolve(),
         space: () => ({ freeBytes, volumeBytes: 2 ** 31 }),
       },
     );
     await job.handle({ type: "copy" });
     await job.handle({ type: "end" });
-    return answers[0]!.type === "done";
+    return responses[0]!.type === "done";
   };
   const sizes = [60, 70, 200, 255, 257, 300, 500, 700].map((mebibytes) => mebibytes * 2 ** 20);
-  const madeOf = async (mebibytes: number): Promise<number> => {
-    const made: boolean[] = [];
-    for (const free of sizes) made.push(await isMade(mebibytes * 2 ** 20, free));
-    assert.deepEqual(made, made.toSorted(), `${mebibytes} MiB`);
-    return made.filter(Boolean).length;
+  const countSuccesses = async (mebibytes: number): Promise<number> => {
+    const results: boolean[] = [];
+    for (const free of sizes) results.push(await copySucceeds(mebibytes * 2 ** 20, free));
+    assert.deepEqual(results, results.toSorted(), `${mebibytes} MiB`);
+    return results.filter(Boolean).length;
   };
-  assert.deepEqual([await madeOf(1), await madeOf(100), await madeOf(300)], [7, 6, 1]);
+  assert.deepEqual([await countSuccesses(1), await countSuccesses(100), await countSuccesses(300)], [7, 6, 1]);
   await backend.close();
 });
 
@@ -223,31 +223,31 @@ function runToCrash(...args: string[]): void {
 
 for (const point of points) {
   test(`a kill at the "${point}" point leaves one complete database`, (t) => {
-    const dbPath = folderOf(t);
+    const dbPath = tempDbPath(t);
     runToCrash(point, dbPath);
     const backend = openIn(dbPath);
     assert.equal(existsSync(`${dbPath}.rebuild`), false);
     assert.equal(backend.consistentIndex, crashEntries);
-    assert.deepEqual(contentsOf(backend), contentsOf(twinOf(crashEntries, crashEntryBytes)));
+    assert.deepEqual(contentsOf(backend), contentsOf(referenceBackend(crashEntries, crashEntryBytes)));
     return backend.close();
   });
 }
 
 /** Files of a store with all entries: of bbolt, and of LMDB. */
-async function snapshotsIn(folder: string): Promise<string[]> {
-  const source = openIn(join(folder, "source"));
+async function snapshotsIn(dir: string): Promise<string[]> {
+  const source = openIn(join(dir, "source"));
   for (let index = 1; index <= crashEntries; index++) applyEntry(source, index, crashEntryBytes);
   await source.flush();
-  const reader = new PinnedReader(join(folder, "source"));
+  const reader = new PinnedReader(join(dir, "source"));
   const read = reader.pin();
   const writer = new SnapshotFileWriter(read);
   const layout = finish(writer.size());
-  const pieces = [...writer.write(layout)].filter((piece) => piece !== null);
+  const chunks = [...writer.write(layout)].filter((chunk) => chunk !== null);
   read.release();
   const lmdb = reader.pinFile()!;
-  const files = [pieces, [...lmdb.file.pieces(1 << 16)]].map((bytes, i) => {
-    writeFileSync(join(folder, `snapshot${i}`), Buffer.concat(bytes));
-    return join(folder, `snapshot${i}`);
+  const files = [chunks, [...lmdb.file.chunks(1 << 16)]].map((bytes, i) => {
+    writeFileSync(join(dir, `snapshot${i}`), Buffer.concat(bytes));
+    return join(dir, `snapshot${i}`);
   });
   lmdb.file.close();
   lmdb.read.release();
@@ -264,11 +264,11 @@ function finish<T>(steps: Generator<unknown, T>): T {
 }
 
 test("a kill at any step of a snapshot installation leaves either the old or the new database intact", async (t) => {
-  const files = await snapshotsIn(dirname(folderOf(t)));
-  const expected = contentsOf(twinOf(crashEntries, crashEntryBytes));
+  const files = await snapshotsIn(dirname(tempDbPath(t)));
+  const expected = contentsOf(referenceBackend(crashEntries, crashEntryBytes));
   const points = ["started", "flushed", "replaced", "ended"];
   for (const [point, sent] of points.flatMap((each) => files.map((file) => [each, file] as const))) {
-    const dbPath = folderOf(t);
+    const dbPath = tempDbPath(t);
     const file = `${dbPath}.snapshot`;
     copyFileSync(sent, file);
     runToCrash(point, dbPath, file);
@@ -277,7 +277,7 @@ test("a kill at any step of a snapshot installation leaves either the old or the
     const isNew = point === "replaced" || point === "ended";
     assert.equal(backend.consistentIndex, isNew ? crashEntries : oldEntries, point);
     if (!isNew) {
-      assert.deepEqual(contentsOf(backend), contentsOf(twinOf(oldEntries, crashEntryBytes)));
+      assert.deepEqual(contentsOf(backend), contentsOf(referenceBackend(oldEntries, crashEntryBytes)));
       // As the next start does.
       await backend.finishInstall(await backend.beginInstall(file), () => {});
     }
@@ -287,11 +287,11 @@ test("a kill at any step of a snapshot installation leaves either the old or the
 });
 
 test("a large replaced file stays intact for its reader, and is then freed incrementally", async (t) => {
-  const dbPath = folderOf(t);
+  const dbPath = tempDbPath(t);
   const backend = openIn(dbPath);
   for (let index = 1; index <= 100; index++) applyEntry(backend, index, 300_000);
   await backend.flush();
-  const shrunk = shrinkingOf(dbPath);
+  const shrunk = watchTruncation(dbPath);
   const reader = new PinnedReader(dbPath);
   const read = reader.pin();
   await backend.defragment();
@@ -303,6 +303,6 @@ test("a large replaced file stays intact for its reader, and is then freed incre
   read.release();
   await reader.close();
   await shrunk();
-  assert.deepEqual(contentsOf(backend), contentsOf(twinOf(100, 300_000)));
+  assert.deepEqual(contentsOf(backend), contentsOf(referenceBackend(100, 300_000)));
   await backend.close();
 });

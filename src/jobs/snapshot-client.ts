@@ -40,7 +40,7 @@ export class SnapshotClient {
   readonly #startedMs = new Map<number, number>();
   #nextTransfer = 1;
   /** What the pool's job has yet to say "ended" of; it has a port while there is something. */
-  readonly #sent = new Set<number>();
+  readonly #activeInJob = new Set<number>();
   #port: MessagePort | null = null;
   #portClosed: Promise<unknown> = Promise.resolve();
   #stopping = false;
@@ -59,7 +59,7 @@ export class SnapshotClient {
       this.#files.set(transfer, { resolve, reject, outgoing: null });
       this.#options.flush().then(() => {
         if (this.#stopping) return this.#fileEnded(transfer, "the member is stopping");
-        this.#begin({ type: "file", transfer, isLmdb });
+        this.#submit({ type: "file", transfer, isLmdb });
       }, reject);
     });
   }
@@ -116,12 +116,12 @@ export class SnapshotClient {
     // The call may have gone meanwhile, and its number been given to another.
     if (this.#stopping || this.#transferOfCall.get(callId) !== transfer) return this.#ended(transfer);
     this.#startedMs.set(transfer, performance.now());
-    this.#begin({ type: "start", transfer, callId });
+    this.#submit({ type: "start", transfer, callId });
   }
 
-  #begin(message: Extract<ToSnapshots, { type: "start" | "file" }>): void {
+  #submit(message: Extract<ToSnapshots, { type: "start" | "file" }>): void {
     this.#port ??= this.#startJob();
-    this.#sent.add(message.transfer);
+    this.#activeInJob.add(message.transfer);
     this.#post(message);
   }
 
@@ -140,7 +140,7 @@ export class SnapshotClient {
 
   /** The last snapshot lets go of its thread. */
   #endJobIfIdle(): void {
-    if (this.#sent.size > 0 || this.#stopping) return;
+    if (this.#activeInJob.size > 0 || this.#stopping) return;
     this.#post({ type: "stop" });
     this.#port = null;
   }
@@ -158,14 +158,14 @@ export class SnapshotClient {
       case "ended":
         this.#ended(message.transfer);
         this.#fileEnded(message.transfer, message.error);
-        this.#sent.delete(message.transfer);
+        this.#activeInJob.delete(message.transfer);
         this.#endJobIfIdle();
         break;
       case "opened":
         this.#fileOpened(message.transfer, message.state);
         break;
       case "piece":
-        this.#files.get(message.transfer)?.outgoing?.take(message.bytes);
+        this.#files.get(message.transfer)?.outgoing?.addChunk(message.bytes);
         break;
       case "log":
         this.#options.logger[message.level](message.message, message.fields);

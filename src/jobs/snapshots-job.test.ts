@@ -11,7 +11,7 @@ import { decodeSnapshotResponse } from "../proto/index.js";
 import { LmdbBackend, lmdbBackendDefaults, PinnedReader } from "../storage/backend/index.js";
 import type { FromSnapshots } from "./snapshot-messages.js";
 import { JobPool } from "./job-pool.js";
-import { SnapshotsJob, type SnapshotSurroundings } from "./snapshots-job.js";
+import { SnapshotsJob, type SnapshotDependencies } from "./snapshots-job.js";
 import { windowBytes } from "../storage/snap/index.js";
 
 const jobs = new JobPool({
@@ -56,7 +56,7 @@ after(async () => {
 interface Reply {
   readonly callId: number;
   readonly kind: number;
-  readonly asks: boolean;
+  readonly requestsWritable: boolean;
   readonly code: number;
   readonly remaining: bigint;
   readonly blob: Buffer;
@@ -65,22 +65,22 @@ interface Reply {
 }
 
 /** A thread without a thread, and all that it has sent; "sent" and "posted" tell of more. */
-class Rig extends EventEmitter {
+class Harness extends EventEmitter {
   readonly replies: Reply[] = [];
   readonly posts: FromSnapshots[] = [];
-  readonly thread: SnapshotsJob;
+  readonly job: SnapshotsJob;
   /** Clients that take what they get at once. */
-  reads = true;
+  clientsRead = true;
 
-  constructor(bounds: Partial<SnapshotSurroundings> = {}) {
+  constructor(bounds: Partial<SnapshotDependencies> = {}) {
     super();
-    this.thread = new SnapshotsJob({
+    this.job = new SnapshotsJob({
       stallMsMax: 60_000,
       transferMsMax: 60_000,
       fileStallMsMax: 60_000,
       ...bounds,
       openReader: () => new PinnedReader(join(directory, "db")),
-      reply: (bytes, length) => this.#take(Buffer.from(bytes.subarray(0, length))),
+      reply: (bytes, length) => this.#recordBatch(Buffer.from(bytes.subarray(0, length))),
       post: (message) => {
         this.posts.push(message);
         this.emit("posted", message);
@@ -88,7 +88,7 @@ class Rig extends EventEmitter {
     });
   }
 
-  #take(batch: Buffer): void {
+  #recordBatch(batch: Buffer): void {
     for (let at = 0; at < batch.length; at += batch.readUInt32LE(at)) {
       const kind = batch[at + 8]!;
       const start = at + 16;
@@ -97,7 +97,7 @@ class Rig extends EventEmitter {
       this.replies.push({
         callId: batch.readUInt32LE(at + 4),
         kind,
-        asks: kind === 1 && batch[at + 9] === 1,
+        requestsWritable: kind === 1 && batch[at + 9] === 1,
         code: kind === 2 ? batch[at + 9]! : 0,
         remaining: BigInt(message.remainingBytes),
         blob: Buffer.from(message.blob),
@@ -106,13 +106,13 @@ class Rig extends EventEmitter {
       });
     }
     this.emit("sent");
-    const { asks, callId } = this.replies.at(-1)!;
-    if (this.reads && asks) void this.thread.handle({ type: "writable", transfer: callId });
+    const { requestsWritable, callId } = this.replies.at(-1)!;
+    if (this.clientsRead && requestsWritable) void this.job.handle({ type: "writable", transfer: callId });
   }
 
   /** Begins a transfer as the answer of the call of the same number. */
   start(transfer = 1): Promise<boolean> {
-    return this.thread.handle({ type: "start", transfer, callId: transfer });
+    return this.job.handle({ type: "start", transfer, callId: transfer });
   }
 
   async ended(transfer = 1): Promise<void> {
@@ -134,29 +134,29 @@ class Rig extends EventEmitter {
   }
 }
 
-let rig: Rig;
-beforeEach(() => (rig = new Rig()));
-afterEach(() => rig.thread.handle({ type: "stop" }));
+let harness: Harness;
+beforeEach(() => (harness = new Harness()));
+afterEach(() => harness.job.handle({ type: "stop" }));
 
 test("a snapshot holds the state of the commit at which it started", async () => {
-  rig.reads = false;
-  await rig.start();
-  await once(rig, "sent");
+  harness.clientsRead = false;
+  await harness.start();
+  await once(harness, "sent");
   const count = index;
   for (let i = 0; i < 500; i++) putRecord(2000);
   await backend.flush();
-  rig.reads = true;
-  await rig.thread.handle({ type: "writable", transfer: 1 });
-  await rig.ended();
-  const end = rig.replies.at(-1)!;
+  harness.clientsRead = true;
+  await harness.job.handle({ type: "writable", transfer: 1 });
+  await harness.ended();
+  const end = harness.replies.at(-1)!;
   assert.deepEqual([end.kind, end.code], [2, 0]);
-  assert.deepEqual(rig.replies.at(-2)!.blob, createHash("sha256").update(rig.file()).digest());
-  const entries = rig.entries("key");
+  assert.deepEqual(harness.replies.at(-2)!.blob, createHash("sha256").update(harness.file()).digest());
+  const entries = harness.entries("key");
   assert.equal(entries.length, count);
   assert.ok(
     entries.every(({ key, value }, i) => key.readBigUInt64BE() === BigInt(i + 1) && value[0] === ((i + 1) & 255)),
   );
-  const meta = rig.entries("meta").map(({ key }) => key.toString());
+  const meta = harness.entries("meta").map(({ key }) => key.toString());
   assert.deepEqual(meta, ["consistent_index", "storageVersion", "term"]);
 });
 
@@ -166,21 +166,21 @@ test("sends 32 KiB messages with the remaining bytes and the storage version, th
     else backend.put("meta", storageVersion, Buffer.from(version));
     putRecord(10);
     await backend.flush();
-    rig = new Rig();
-    await rig.start();
-    await rig.ended();
-    const messages = rig.replies.slice(0, -1);
+    harness = new Harness();
+    await harness.start();
+    await harness.ended();
+    const messages = harness.replies.slice(0, -1);
     assert.ok(messages.every((message) => message.version === version));
     const blobs = messages.slice(0, -1).map(({ blob }) => blob.length);
     assert.ok(blobs.every((length, i) => length === 32 << 10 || (i === blobs.length - 1 && length < 32 << 10)));
-    const bytes = rig.file().length;
+    const bytes = harness.file().length;
     let remaining = bytes;
     for (const message of messages.slice(0, -1)) {
       remaining -= message.blob.length;
       assert.equal(message.remaining, BigInt(remaining));
     }
     assert.deepEqual([messages.at(-1)!.remaining, messages.at(-1)!.blob.length], [0n, 32]);
-    const logged = rig.posts.flatMap((post) => (post.type === "log" ? [post] : []));
+    const logged = harness.posts.flatMap((post) => (post.type === "log" ? [post] : []));
     assert.deepEqual(
       logged.map(({ level, message }) => `${level} ${message}`),
       [
@@ -196,68 +196,68 @@ test("sends 32 KiB messages with the remaining bytes and the storage version, th
 });
 
 test("after a rebuild, a running snapshot keeps reading the old database and the next one reads the new database", async () => {
-  rig.reads = false;
-  await rig.start();
-  await once(rig, "sent");
+  harness.clientsRead = false;
+  await harness.start();
+  await once(harness, "sent");
   const count = index;
   putRecord(10);
   await backend.flush();
   await backend.defragment();
   putRecord(10);
   await backend.flush();
-  rig.reads = true;
-  await rig.start(2);
-  await rig.ended(2);
-  assert.equal(rig.entries("key", 2).length, count + 2);
-  await rig.thread.handle({ type: "writable", transfer: 1 });
-  await rig.ended(1);
-  assert.equal(rig.entries("key", 1).length, count);
+  harness.clientsRead = true;
+  await harness.start(2);
+  await harness.ended(2);
+  assert.equal(harness.entries("key", 2).length, count + 2);
+  await harness.job.handle({ type: "writable", transfer: 1 });
+  await harness.ended(1);
+  assert.equal(harness.entries("key", 1).length, count);
 });
 
 test("sends at most one window until the client has consumed it", async () => {
-  rig.reads = false;
-  await rig.start();
+  harness.clientsRead = false;
+  await harness.start();
   for (let windows = 1; windows <= 3; windows++) {
-    await once(rig, "sent");
+    await once(harness, "sent");
     await new Promise((resolve) => setImmediate(resolve));
-    assert.equal(Buffer.concat(rig.replies.map(({ blob }) => blob)).length, windows * windowBytes);
-    assert.equal(rig.replies.filter(({ asks }) => asks).length, windows);
-    await rig.thread.handle({ type: "writable", transfer: 1 });
+    assert.equal(Buffer.concat(harness.replies.map(({ blob }) => blob)).length, windows * windowBytes);
+    assert.equal(harness.replies.filter(({ requestsWritable }) => requestsWritable).length, windows);
+    await harness.job.handle({ type: "writable", transfer: 1 });
   }
 });
 
 test("aborts the snapshot of a client that stops reading", async () => {
-  rig = new Rig({ stallMsMax: 5 });
-  rig.reads = false;
-  await rig.start();
-  await rig.ended();
-  const end = rig.replies.at(-1)!;
+  harness = new Harness({ stallMsMax: 5 });
+  harness.clientsRead = false;
+  await harness.start();
+  await harness.ended();
+  const end = harness.replies.at(-1)!;
   assert.deepEqual([end.code, end.text], [unavailable, "etcdserver: snapshot is not being read"]);
 });
 
 test("aborts a snapshot that exceeds the time limit", async () => {
-  rig = new Rig({ transferMsMax: 0 });
-  await rig.start();
-  await rig.ended();
-  const end = rig.replies.at(-1)!;
+  harness = new Harness({ transferMsMax: 0 });
+  await harness.start();
+  await harness.ended();
+  const end = harness.replies.at(-1)!;
   assert.deepEqual([end.code, end.text], [unavailable, "etcdserver: snapshot took too long"]);
 });
 
 test("sends nothing more after the client cancels", async () => {
-  rig.reads = false;
-  await rig.start();
-  await once(rig, "sent");
-  const sent = rig.replies.length;
-  await rig.thread.handle({ type: "cancel", transfer: 1 });
-  await rig.ended();
-  assert.equal(rig.replies.length, sent);
+  harness.clientsRead = false;
+  await harness.start();
+  await once(harness, "sent");
+  const sent = harness.replies.length;
+  await harness.job.handle({ type: "cancel", transfer: 1 });
+  await harness.ended();
+  assert.equal(harness.replies.length, sent);
 });
 
 test("interleaves concurrent snapshots, and a stop ends all of them", async () => {
-  rig.reads = false;
-  for (const transfer of [1, 2, 3]) await rig.start(transfer);
-  while (rig.replies.filter(({ asks }) => asks).length < 3) await once(rig, "sent");
-  assert.equal(await rig.thread.handle({ type: "stop" }), true);
-  assert.deepEqual(rig.posts.filter(({ type }) => type === "ended").length, 3);
-  rig = new Rig();
+  harness.clientsRead = false;
+  for (const transfer of [1, 2, 3]) await harness.start(transfer);
+  while (harness.replies.filter(({ requestsWritable }) => requestsWritable).length < 3) await once(harness, "sent");
+  assert.equal(await harness.job.handle({ type: "stop" }), true);
+  assert.deepEqual(harness.posts.filter(({ type }) => type === "ended").length, 3);
+  harness = new Harness();
 });

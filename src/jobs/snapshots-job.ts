@@ -12,20 +12,20 @@ import type { PinnedFile, PinnedRead, PinnedReader } from "../storage/backend/in
 import type { FromSnapshots, ToSnapshots } from "./snapshot-messages.js";
 import {
   digestBytes,
-  pieceBytes,
+  snapshotChunkBytes,
   SnapshotFileWriter,
   SnapshotWriter,
   type SnapshotState,
 } from "../storage/snap/index.js";
 
 /** Other jobs and messages get their turn after so long. */
-const turnMs = 5;
+const sliceMs = 5;
 /** Pieces of a file that main may have at a time, so that a busy thread does not keep the others waiting for each. */
-const piecesAheadMax = 8;
+const chunksAheadMax = 8;
 /** gRPC: the client may try again. */
 const unavailable = 14;
 
-export interface SnapshotSurroundings {
+export interface SnapshotDependencies {
   /** Opens the store on this thread; called when it is first needed. */
   readonly openReader: () => PinnedReader;
   /** Sends a reply batch to the edge. */
@@ -37,7 +37,7 @@ export interface SnapshotSurroundings {
 }
 
 /** Why a transfer does not go on. */
-class TransferEnded extends Error {
+class TransferAbortedError extends Error {
   /** What the client is told; null: there is none any more. */
   readonly reason: string | null;
 
@@ -62,36 +62,36 @@ class Transfer {
   readonly callId: number | null;
   /** LMDB's file is wanted, as it is. */
   readonly isLmdb: boolean;
-  readonly began = performance.now();
+  readonly startMs = performance.now();
   readonly replies = new ReplyBatchWriter();
-  cancelled = false;
+  canceled = false;
   /** So many windows or pieces may be sent before one that is under way has been taken. */
-  room: number;
-  readonly #roomMax: number;
+  credits: number;
+  readonly #creditsMax: number;
   wake: () => void = () => {};
 
   constructor(id: number, callId: number | null, isLmdb = false) {
     this.id = id;
     this.callId = callId;
     this.isLmdb = isLmdb;
-    this.#roomMax = callId === null ? piecesAheadMax : 1;
-    this.room = this.#roomMax;
+    this.#creditsMax = callId === null ? chunksAheadMax : 1;
+    this.credits = this.#creditsMax;
   }
 
   /** One has been taken; the edge may say so more than once. */
-  taken(): void {
-    this.room = Math.min(this.room + 1, this.#roomMax);
+  addCredit(): void {
+    this.credits = Math.min(this.credits + 1, this.#creditsMax);
   }
 }
 
 export class SnapshotsJob {
-  readonly #surroundings: SnapshotSurroundings;
+  readonly #dependencies: SnapshotDependencies;
   readonly #transfers = new Map<number, Transfer>();
   readonly #running = new Set<Promise<void>>();
   #reader: OpenReader | null = null;
 
-  constructor(surroundings: SnapshotSurroundings) {
-    this.#surroundings = surroundings;
+  constructor(dependencies: SnapshotDependencies) {
+    this.#dependencies = dependencies;
   }
 
   /** Handles a message of main's; true when the job has ended. */
@@ -102,15 +102,15 @@ export class SnapshotsJob {
     }
     if (message.type === "start") this.#start(new Transfer(message.transfer, message.callId));
     else if (message.type === "file") this.#start(new Transfer(message.transfer, null, message.isLmdb));
-    else this.#tell(message);
+    else this.#notifyTransfer(message);
     return false;
   }
 
-  #tell(message: { readonly type: "writable" | "cancel"; readonly transfer: number }): void {
+  #notifyTransfer(message: { readonly type: "writable" | "cancel"; readonly transfer: number }): void {
     const transfer = this.#transfers.get(message.transfer);
     if (transfer === undefined) return;
-    if (message.type === "cancel") transfer.cancelled = true;
-    else transfer.taken();
+    if (message.type === "cancel") transfer.canceled = true;
+    else transfer.addCredit();
     transfer.wake();
   }
 
@@ -119,14 +119,14 @@ export class SnapshotsJob {
     const running = this.#run(transfer).then((error) => {
       this.#running.delete(running);
       this.#transfers.delete(transfer.id);
-      this.#surroundings.post({ type: "ended", transfer: transfer.id, error });
+      this.#dependencies.post({ type: "ended", transfer: transfer.id, error });
     });
     this.#running.add(running);
   }
 
   async #stop(): Promise<void> {
     for (const transfer of this.#transfers.values()) {
-      transfer.cancelled = true;
+      transfer.canceled = true;
       transfer.wake();
     }
     await Promise.all(this.#running);
@@ -137,13 +137,13 @@ export class SnapshotsJob {
   #currentReader(): OpenReader {
     if (this.#reader?.reader.isReplaced === true) {
       this.#reader.retired = true;
-      this.#letGo(this.#reader);
+      this.#closeIfUnused(this.#reader);
       this.#reader = null;
     }
-    return (this.#reader ??= { reader: this.#surroundings.openReader(), transfers: 0, retired: false });
+    return (this.#reader ??= { reader: this.#dependencies.openReader(), transfers: 0, retired: false });
   }
 
-  #letGo(open: OpenReader): void {
+  #closeIfUnused(open: OpenReader): void {
     if (open.retired && open.transfers === 0) void open.reader.close();
   }
 
@@ -157,7 +157,7 @@ export class SnapshotsJob {
       else await this.#send(transfer, transfer.callId, read);
       return null;
     } catch (error) {
-      if (!(error instanceof TransferEnded)) throw error;
+      if (!(error instanceof TransferAbortedError)) throw error;
       if (error.reason === null) return null;
       this.#log("warn", "aborted a database snapshot", { error: error.reason });
       if (transfer.callId === null) return error.reason;
@@ -169,90 +169,90 @@ export class SnapshotsJob {
       file?.close();
       read.release();
       open.transfers--;
-      this.#letGo(open);
+      this.#closeIfUnused(open);
     }
   }
 
   async #send(transfer: Transfer, callId: number, read: PinnedRead): Promise<void> {
     const writer = new SnapshotWriter(read, callId);
     const layout = await this.#size(transfer, writer.size());
-    const about = { "total-bytes": layout.fileBytes, size: humanSize(layout.fileBytes) };
+    const sizeFields = { "total-bytes": layout.fileBytes, size: humanSize(layout.fileBytes) };
     const version = { "storage-version": writer.version };
-    this.#log("info", "sending database snapshot to client", { ...about, ...version });
-    let turnEnds = performance.now() + turnMs;
+    this.#log("info", "sending database snapshot to client", { ...sizeFields, ...version });
+    let sliceEndMs = performance.now() + sliceMs;
     for (const isWindow of writer.write(layout, transfer.replies)) {
       if (isWindow) await this.#sendWindow(transfer);
-      else if (performance.now() < turnEnds) continue;
+      else if (performance.now() < sliceEndMs) continue;
       else await this.#pause(transfer);
-      turnEnds = performance.now() + turnMs;
+      sliceEndMs = performance.now() + sliceMs;
     }
-    await this.#taken(transfer);
+    await this.#waitForCredit(transfer);
     this.#log("info", "sending database sha256 checksum to client", {
       "total-bytes": layout.fileBytes,
       "checksum-size": digestBytes,
     });
     this.#flush(transfer);
-    const took = `${((performance.now() - transfer.began) / 1000).toFixed(6)}s`;
-    this.#log("info", "successfully sent database snapshot to client", { ...about, took, ...version });
+    const took = `${((performance.now() - transfer.startMs) / 1000).toFixed(6)}s`;
+    this.#log("info", "successfully sent database snapshot to client", { ...sizeFields, took, ...version });
   }
 
   /** Hands the store to main: LMDB's own file, or a bbolt file that is made of it. */
   async #sendFile(transfer: Transfer, read: PinnedRead, file: PinnedFile | null): Promise<void> {
     const writer = new SnapshotFileWriter(read);
-    if (file !== null) return this.#sendPieces(transfer, writer.stateOf(file.bytes), file.pieces(pieceBytes));
+    if (file !== null) return this.#sendChunks(transfer, writer.stateOf(file.bytes), file.chunks(snapshotChunkBytes));
     const layout = await this.#size(transfer, writer.size());
-    await this.#sendPieces(transfer, writer.stateOf(layout.fileBytes), writer.write(layout));
+    await this.#sendChunks(transfer, writer.stateOf(layout.fileBytes), writer.write(layout));
   }
 
   /** Some are ahead of those that have been taken; null: nothing is complete yet. */
-  async #sendPieces(
+  async #sendChunks(
     transfer: Transfer,
     state: SnapshotState,
-    pieces: Iterable<Uint8Array<ArrayBuffer> | null>,
+    chunks: Iterable<Uint8Array<ArrayBuffer> | null>,
   ): Promise<void> {
-    this.#surroundings.post({ type: "opened", transfer: transfer.id, state });
-    let turnEnds = performance.now() + turnMs;
-    for (const piece of pieces) {
-      if (piece === null && performance.now() < turnEnds) continue;
-      if (piece === null) await this.#pause(transfer);
+    this.#dependencies.post({ type: "opened", transfer: transfer.id, state });
+    let sliceEndMs = performance.now() + sliceMs;
+    for (const chunk of chunks) {
+      if (chunk === null && performance.now() < sliceEndMs) continue;
+      if (chunk === null) await this.#pause(transfer);
       else {
-        await this.#taken(transfer);
-        transfer.room--;
-        this.#surroundings.post({ type: "piece", transfer: transfer.id, bytes: piece });
+        await this.#waitForCredit(transfer);
+        transfer.credits--;
+        this.#dependencies.post({ type: "piece", transfer: transfer.id, bytes: chunk });
       }
-      turnEnds = performance.now() + turnMs;
+      sliceEndMs = performance.now() + sliceMs;
     }
   }
 
   async #size(transfer: Transfer, steps: Generator<undefined, BoltLayout>): Promise<BoltLayout> {
-    let turnEnds = performance.now() + turnMs;
+    let sliceEndMs = performance.now() + sliceMs;
     for (;;) {
       const step = steps.next();
       if (step.done === true) return step.value;
-      if (performance.now() < turnEnds) continue;
+      if (performance.now() < sliceEndMs) continue;
       await this.#pause(transfer);
-      turnEnds = performance.now() + turnMs;
+      sliceEndMs = performance.now() + sliceMs;
     }
   }
 
   async #pause(transfer: Transfer): Promise<void> {
     await nextTurn();
-    if (transfer.cancelled) throw new TransferEnded(null);
-    if (transfer.callId !== null && performance.now() - transfer.began > this.#surroundings.transferMsMax)
-      throw new TransferEnded("snapshot took too long");
+    if (transfer.canceled) throw new TransferAbortedError(null);
+    if (transfer.callId !== null && performance.now() - transfer.startMs > this.#dependencies.transferMsMax)
+      throw new TransferAbortedError("snapshot took too long");
   }
 
   /** Sends the window that has been made, once the one before has been taken. */
   async #sendWindow(transfer: Transfer): Promise<void> {
     await this.#pause(transfer);
-    await this.#taken(transfer);
-    transfer.room--;
+    await this.#waitForCredit(transfer);
+    transfer.credits--;
     this.#flush(transfer);
   }
 
-  async #taken(transfer: Transfer): Promise<void> {
-    if (transfer.room > 0 || transfer.cancelled) return this.#pause(transfer);
-    const { stallMsMax, fileStallMsMax } = this.#surroundings;
+  async #waitForCredit(transfer: Transfer): Promise<void> {
+    if (transfer.credits > 0 || transfer.canceled) return this.#pause(transfer);
+    const { stallMsMax, fileStallMsMax } = this.#dependencies;
     let timer: NodeJS.Timeout | undefined;
     const stalled = await new Promise<boolean>((resolve) => {
       transfer.wake = () => resolve(false);
@@ -260,17 +260,17 @@ export class SnapshotsJob {
     });
     clearTimeout(timer);
     transfer.wake = () => {};
-    if (stalled) throw new TransferEnded("snapshot is not being read");
+    if (stalled) throw new TransferAbortedError("snapshot is not being read");
     await this.#pause(transfer);
   }
 
   #flush(transfer: Transfer): void {
-    this.#surroundings.reply(transfer.replies.bytes, transfer.replies.length);
+    this.#dependencies.reply(transfer.replies.bytes, transfer.replies.length);
     transfer.replies.clear();
   }
 
   #log(level: "info" | "warn", message: string, fields: Readonly<Record<string, unknown>>): void {
-    this.#surroundings.post({ type: "log", level, message, fields });
+    this.#dependencies.post({ type: "log", level, message, fields });
   }
 }
 

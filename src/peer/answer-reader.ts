@@ -6,27 +6,27 @@ import { latin1Of } from "../platform/base/index.js";
 const headBytesMax = 64 << 10;
 const [lineFeed, lineBytesMax] = [0x0a, 64];
 
-export class AnswerError extends Error {
+export class HttpResponseError extends Error {
   override readonly name = "HttpResponseError";
 }
 
-export interface AnswerHead {
+export interface ResponseHead {
   readonly status: number;
   /** By their names in small letters. */
   readonly headers: Readonly<Record<string, string>>;
 }
 
-export class AnswerReader {
-  #head: AnswerHead | null = null;
+export class ResponseReader {
+  #head: ResponseHead | null = null;
   /** The head, or the line before a chunk, as far as it has come. */
   #text = "";
   #isChunked = false;
   /** Bytes of the body, or of its chunk, that are still to come. */
-  #left = 0;
+  #remaining = 0;
   #isEnded = false;
 
   /** null: not all of it has come. */
-  get head(): AnswerHead | null {
+  get head(): ResponseHead | null {
     return this.#head;
   }
   /** The body is whole. One whose length nobody has told ends with the connection. */
@@ -35,15 +35,15 @@ export class AnswerReader {
   }
 
   /** Gives what is of the body to `take`. Throws AnswerError. */
-  read(bytes: Uint8Array, take: (piece: Uint8Array) => void): void {
+  read(bytes: Uint8Array, onData: (data: Uint8Array) => void): void {
     let at = this.#head === null ? this.#readHead(bytes) : 0;
     while (at < bytes.length && !this.#isEnded) {
-      if (this.#left === 0) at = this.#readLine(bytes, at);
+      if (this.#remaining === 0) at = this.#readLine(bytes, at);
       else {
-        const end = Math.min(bytes.length, at + this.#left);
-        this.#left -= end - at;
-        if (this.#left === 0 && !this.#isChunked) this.#isEnded = true;
-        take(bytes.subarray(at, end));
+        const end = Math.min(bytes.length, at + this.#remaining);
+        this.#remaining -= end - at;
+        if (this.#remaining === 0 && !this.#isChunked) this.#isEnded = true;
+        onData(bytes.subarray(at, end));
         at = end;
       }
     }
@@ -54,12 +54,12 @@ export class AnswerReader {
     this.#text += latin1Of(bytes);
     const end = this.#text.indexOf("\r\n\r\n");
     if (end === -1) {
-      if (this.#text.length > headBytesMax) throw new AnswerError("HTTP response headers are too long");
+      if (this.#text.length > headBytesMax) throw new HttpResponseError("HTTP response headers are too long");
       return bytes.length;
     }
     const [status = "", ...fields] = this.#text.slice(0, end).split("\r\n");
     const code = /^HTTP\/1\.[01] (\d{3})/.exec(status)?.[1];
-    if (code === undefined) throw new AnswerError("malformed HTTP response");
+    if (code === undefined) throw new HttpResponseError("malformed HTTP response");
     const headers = Object.fromEntries(
       fields.map((field) => {
         const colon = field.indexOf(":");
@@ -68,8 +68,8 @@ export class AnswerReader {
     );
     this.#head = { status: Number(code), headers };
     this.#isChunked = headers["transfer-encoding"]?.toLowerCase() === "chunked";
-    this.#left = this.#isChunked ? 0 : Number(headers["content-length"] ?? Infinity);
-    this.#isEnded = !this.#isChunked && this.#left === 0;
+    this.#remaining = this.#isChunked ? 0 : Number(headers["content-length"] ?? Infinity);
+    this.#isEnded = !this.#isChunked && this.#remaining === 0;
     this.#text = "";
     return end + 4 - before;
   }
@@ -79,14 +79,14 @@ export class AnswerReader {
     const feed = bytes.indexOf(lineFeed, at);
     const end = feed === -1 ? bytes.length : feed + 1;
     this.#text += String.fromCharCode(...bytes.subarray(at, Math.min(end, at + lineBytesMax + 1)));
-    if (this.#text.length > lineBytesMax) throw new AnswerError("malformed chunked encoding");
+    if (this.#text.length > lineBytesMax) throw new HttpResponseError("malformed chunked encoding");
     if (feed === -1) return end;
     const line = this.#text.trim();
     this.#text = "";
     if (line === "") return end;
-    if (!/^[0-9a-f]+$/i.test(line)) throw new AnswerError("malformed chunked encoding");
-    this.#left = Number.parseInt(line, 16);
-    this.#isEnded = this.#left === 0;
+    if (!/^[0-9a-f]+$/i.test(line)) throw new HttpResponseError("malformed chunked encoding");
+    this.#remaining = Number.parseInt(line, 16);
+    this.#isEnded = this.#remaining === 0;
     return end;
   }
 }

@@ -73,8 +73,8 @@ export class CallerCheck {
 
 function membersOf(local: PeerHandler): Promise<readonly Member[]> {
   return new Promise((resolve) =>
-    local.answer({ topic: "members" }, (answer) =>
-      resolve(answer !== null && "value" in answer ? answer.value.members : []),
+    local.handleRequest({ topic: "members" }, (response) =>
+      resolve(response !== null && "value" in response ? response.value.members : []),
     ),
   );
 }

@@ -8,7 +8,7 @@ const headBytes = 8 + 2;
 const tailBytes = 2;
 const bytesMin = 4 << 10;
 /** A larger buffer is given up after use. */
-const bytesKept = 1 << 20;
+const reusedBytesMax = 1 << 20;
 const [carriageReturn, lineFeed] = [0x0d, 0x0a];
 
 /** Returns the data of a chunk from `take`, without its HTTP/1.1 framing. */
@@ -43,7 +43,7 @@ export class ChunkBuffer {
   }
 
   /** The whole chunk. It stays as it is until it is given back. */
-  take(): Uint8Array {
+  takeChunk(): Uint8Array {
     const taken = this.#bytes;
     const end = this.#length;
     taken.write((end - headBytes).toString(16).padStart(headBytes - 2, "0"), "latin1");
@@ -58,8 +58,8 @@ export class ChunkBuffer {
   }
 
   /** Nobody reads the chunk any more. */
-  giveBack({ buffer }: Uint8Array): void {
-    if (buffer.byteLength <= bytesKept) this.#spare = Buffer.from(buffer);
+  recycle({ buffer }: Uint8Array): void {
+    if (buffer.byteLength <= reusedBytesMax) this.#spare = Buffer.from(buffer);
   }
 
   #reserve(bytes: number): void {

@@ -11,11 +11,11 @@ const waitMs = 2;
 /** So long after a request that a follower has passed on, its clients are taken to be busy. */
 const busyMs = 1000;
 
-export class CommitNews {
+export class CommitIndexCoalescer {
   readonly #send: (message: Message) => void;
   #held: Message | null = null;
   #timer: NodeJS.Timeout | undefined;
-  #askedMs = -Infinity;
+  #lastForwardedMs = -Infinity;
 
   /** `send` is given what has waited long enough, and must see to it that it leaves. */
   constructor(send: (message: Message) => void) {
@@ -23,15 +23,15 @@ export class CommitNews {
   }
 
   /** The other has sent `type`. */
-  heard(type: MessageType): void {
-    if (type === MessageType.Prop || type === MessageType.ReadIndex) this.#askedMs = performance.now();
+  noteReceived(type: MessageType): void {
+    if (type === MessageType.Prop || type === MessageType.ReadIndex) this.#lastForwardedMs = performance.now();
   }
 
   /** Whether `append` can wait. One that is sent now takes along what has waited, or follows on it. */
-  keeps(append: Message): boolean {
-    if (this.#held !== null && !coversNews(append, this.#held)) this.#sendHeld();
-    if (append.entries.length > 0 || performance.now() - this.#askedMs < busyMs) {
-      this.#take();
+  tryHold(append: Message): boolean {
+    if (this.#held !== null && !supersedes(append, this.#held)) this.#sendHeld();
+    if (append.entries.length > 0 || performance.now() - this.#lastForwardedMs < busyMs) {
+      this.#takeHeld();
       return false;
     }
     // What takes the place of older news leaves as soon as that would have.
@@ -46,11 +46,11 @@ export class CommitNews {
   }
 
   readonly #sendHeld = (): void => {
-    const held = this.#take();
+    const held = this.#takeHeld();
     if (held !== null) this.#send(held);
   };
 
-  #take(): Message | null {
+  #takeHeld(): Message | null {
     const held = this.#held;
     this.#held = null;
     if (held !== null) clearTimeout(this.#timer);
@@ -59,6 +59,6 @@ export class CommitNews {
 }
 
 /** Whoever takes `append` knows what `held` has to say. */
-function coversNews(append: Message, held: Message): boolean {
+function supersedes(append: Message, held: Message): boolean {
   return append.term === held.term && append.index >= held.index && append.commit >= held.commit;
 }

@@ -12,10 +12,10 @@ const EntryTag = { Type: 0x08, Term: 0x10, Index: 0x18, Data: 0x22 } as const;
 /** Tags, type, term and index, and the data's length, at their longest. */
 const entryHeadBytesMax = entryLengthBytes + 2 + 11 + 11 + 6;
 /** Batches whose bytes are kept: the same ones go to each follower in one turn. */
-const keptMax = 16;
+const cachedMax = 16;
 const bytesMin = 64 << 10;
 /** A larger buffer is given up after use. */
-const bytesKept = 4 << 20;
+const reusedBytesMax = 4 << 20;
 
 /** Writes the entries and returns where they end. Zeros are left out, as proto2 with presence does. */
 function writeEntries(batch: EntryBatch, bytes: Buffer, at: number): number {
@@ -50,31 +50,31 @@ function writeEntries(batch: EntryBatch, bytes: Buffer, at: number): number {
 
 /** The entries of batches in the form of the wire. */
 export class EncodedEntries {
-  readonly #kept: { readonly batch: EntryBatch; readonly bytes: Uint8Array }[] = [];
+  readonly #cached: { readonly batch: EntryBatch; readonly bytes: Uint8Array }[] = [];
   #bytes = Buffer.allocUnsafeSlow(bytesMin);
   #length = 0;
 
   /** To be copied before `clear`, after which the memory is used again. */
   of(batch: EntryBatch): Uint8Array {
-    const found = this.#kept.find((each) => each.batch === batch);
+    const found = this.#cached.find((each) => each.batch === batch);
     if (found !== undefined) return found.bytes;
     // Their memory stays as it is: a message of many batches holds it until it is written.
-    if (this.#kept.length >= keptMax) this.#kept.length = 0;
+    if (this.#cached.length >= cachedMax) this.#cached.length = 0;
     const needed = batch.bytes.length + batch.count * entryHeadBytesMax;
     // What has been handed out keeps the former memory alive.
     if (this.#length + needed > this.#bytes.length) this.#renew(Math.max(needed, 2 * this.#bytes.length));
     const end = writeEntries(batch, this.#bytes, this.#length);
     const bytes = this.#bytes.subarray(this.#length, end);
     this.#length = end;
-    this.#kept.push({ batch, bytes });
+    this.#cached.push({ batch, bytes });
     return bytes;
   }
 
   /** Nothing more will be sent for now. */
   clear(): void {
-    this.#kept.length = 0;
+    this.#cached.length = 0;
     this.#length = 0;
-    if (this.#bytes.length > bytesKept) this.#renew(bytesMin);
+    if (this.#bytes.length > reusedBytesMax) this.#renew(bytesMin);
   }
 
   #renew(size: number): void {
@@ -84,14 +84,14 @@ export class EncodedEntries {
 }
 
 /** An entry that was read as a message of its own. */
-interface ReadEntry {
+interface DecodedEntry {
   readonly Type?: number | undefined;
   readonly Term?: number | undefined;
   readonly Index?: number | undefined;
   readonly Data?: Uint8Array | undefined;
 }
 
-const nothing = new Uint8Array(0);
+const noData = new Uint8Array(0);
 
 /**
  * Puts entries one after another into batches: those of one term that follow each other share one. Copies their data, so
@@ -100,7 +100,7 @@ const nothing = new Uint8Array(0);
 export class EntryCollector {
   readonly #cursor = new FieldCursor();
   /** A follower's log keeps thousands of short batches. */
-  readonly #kept = new ByteSlab();
+  readonly #slab = new ByteSlab();
   readonly #batches: EntryBatch[] = [];
   #bytes = new Uint8Array(4 << 10);
   #ends = new Uint32Array(64);
@@ -125,13 +125,13 @@ export class EntryCollector {
     this.#add(type, term, index, bytes, dataStart, dataEnd);
   }
 
-  add({ Type = EntryType.Normal, Term = 0, Index = 0, Data = nothing }: ReadEntry): void {
+  add({ Type = EntryType.Normal, Term = 0, Index = 0, Data = noData }: DecodedEntry): void {
     this.#add(Type, Term, Index, Data, 0, Data.length);
   }
 
-  take(): readonly EntryBatch[] {
+  takeBatches(): readonly EntryBatch[] {
     if (this.#count > 0) this.#close();
-    if (this.#bytes.length > bytesKept) this.#bytes = new Uint8Array(bytesMin);
+    if (this.#bytes.length > reusedBytesMax) this.#bytes = new Uint8Array(bytesMin);
     return this.#batches.splice(0);
   }
 
@@ -155,7 +155,7 @@ export class EntryCollector {
       firstIndex: this.#firstIndex,
       types: new Uint8Array(this.#types.subarray(0, this.#count)),
       ends: new Uint32Array(this.#ends.subarray(0, this.#count)),
-      bytes: this.#kept.copy(this.#bytes, this.#length),
+      bytes: this.#slab.copy(this.#bytes, this.#length),
     });
     this.#batches.push(batch);
     this.#length = 0;

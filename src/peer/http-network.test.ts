@@ -16,19 +16,19 @@ import { emptyConfState } from "../proto/index.js";
 import { message, MessageType, type Message, type StepResult } from "../raft/index.js";
 import { HttpNetwork } from "./http-network.js";
 import type { PeerHandler, SnapshotBytes } from "./network.js";
-import type { PeerAnswer, PeerAnswerDone, PeerQuestion, PeerTopic } from "./questions.js";
+import type { PeerRpcResponse, PeerRpcCallback, PeerRpcRequest, PeerTopic } from "./questions.js";
 
 const clusterId = 0xcdf818194e3a8c32n;
 /** Nobody's outgoing connection comes from this address, so that a port may be left and taken again. */
 const host = process.platform === "linux" ? "127.0.0.2" : "127.0.0.1";
 
 /** Calls `check` whenever something has been noted, until it is true. */
-class Notes<T> {
+class EventLog<T> {
   readonly all: T[] = [];
   #waiting: { until: (all: readonly T[]) => boolean; resolve: () => void }[] = [];
 
-  add(note: T): void {
-    this.all.push(note);
+  add(event: T): void {
+    this.all.push(event);
     this.#waiting = this.#waiting.filter(({ until, resolve }) => {
       if (!until(this.all)) return true;
       resolve();
@@ -36,8 +36,8 @@ class Notes<T> {
     });
   }
 
-  count(note: T): number {
-    return this.all.filter((each) => each === note).length;
+  count(event: T): number {
+    return this.all.filter((each) => each === event).length;
   }
 
   until(check: (all: readonly T[]) => boolean): Promise<void> {
@@ -47,24 +47,24 @@ class Notes<T> {
 }
 
 /** A store of `count` pieces; it breaks off behind them if it is to. */
-async function* piecesOf(count: number, isCut = false): AsyncGenerator<Uint8Array> {
+async function* chunksOf(count: number, isCut = false): AsyncGenerator<Uint8Array> {
   for (let i = 0; i < count; i++) yield await Promise.resolve(Buffer.alloc(100_000, i));
   if (isCut) throw new Error("the disk failed");
 }
 
 class TestMember implements PeerHandler {
   readonly clusterId = clusterId;
-  readonly received = new Notes<Message>();
-  readonly files = new Notes<{ message: Message; bytes: Buffer }>();
-  readonly unreached = new Notes<bigint>();
-  readonly removals = new Notes<true>();
-  readonly ends = new Notes<bigint>();
-  readonly lines = new Notes<string>();
-  readonly asked: PeerQuestion[] = [];
+  readonly received = new EventLog<Message>();
+  readonly files = new EventLog<{ message: Message; bytes: Buffer }>();
+  readonly unreachableIds = new EventLog<bigint>();
+  readonly removals = new EventLog<true>();
+  readonly exitedIds = new EventLog<bigint>();
+  readonly lines = new EventLog<string>();
+  readonly requests: PeerRpcRequest[] = [];
   removedIds: readonly bigint[] = [];
-  answers: Partial<Record<PeerTopic, PeerAnswer>> = {};
-  beforeAnswer = (): void => {};
-  store: AsyncGenerator<Uint8Array> = piecesOf(3);
+  responses: Partial<Record<PeerTopic, PeerRpcResponse>> = {};
+  beforeResponse = (): void => {};
+  store: AsyncGenerator<Uint8Array> = chunksOf(3);
   readonly network: HttpNetwork;
   readonly memberId: bigint;
   port: number;
@@ -76,7 +76,7 @@ class TestMember implements PeerHandler {
       peerUrls: [`http://${host}:${port}`],
       timeoutMs: 60_000,
       workTimeoutMs: 180_000,
-      silenceMs: 60_000,
+      idleTimeoutMs: 60_000,
       logger: { ...silentLogger, debug: (text) => this.lines.add(text), info: (text) => this.lines.add(text) },
       registry: new Registry(),
     });
@@ -96,18 +96,18 @@ class TestMember implements PeerHandler {
     return "ok";
   }
   async receiveSnapshot(each: Message, file: SnapshotBytes): Promise<void> {
-    const pieces: Uint8Array[] = [];
-    for await (const piece of file) pieces.push(piece);
-    this.files.add({ message: each, bytes: Buffer.concat(pieces) });
+    const chunks: Uint8Array[] = [];
+    for await (const chunk of file) chunks.push(chunk);
+    this.files.add({ message: each, bytes: Buffer.concat(chunks) });
   }
   openStore(): Promise<SnapshotBytes> {
     return Promise.resolve(this.store);
   }
   unreachable(id: bigint): void {
-    this.unreached.add(id);
+    this.unreachableIds.add(id);
   }
-  ended(id: bigint): void {
-    this.ends.add(id);
+  peerExited(id: bigint): void {
+    this.exitedIds.add(id);
   }
   isRemoved(id: bigint): boolean {
     return this.removedIds.includes(id);
@@ -115,18 +115,18 @@ class TestMember implements PeerHandler {
   removed(): void {
     this.removals.add(true);
   }
-  answer<T extends PeerTopic>(question: PeerQuestion<T>, done: PeerAnswerDone<T>): void {
-    this.asked.push(question as PeerQuestion);
-    this.beforeAnswer();
-    done((this.answers[question.topic as T] ?? null) as PeerAnswer<T>);
+  handleRequest<T extends PeerTopic>(request: PeerRpcRequest<T>, done: PeerRpcCallback<T>): void {
+    this.requests.push(request as PeerRpcRequest);
+    this.beforeResponse();
+    done((this.responses[request.topic as T] ?? null) as PeerRpcResponse<T>);
   }
 }
 
 const started: HttpNetwork[] = [];
 const start = async (id: bigint, port?: number): Promise<TestMember> => {
-  const made = new TestMember(id, port);
-  started.push(made.network);
-  return made.start();
+  const member = new TestMember(id, port);
+  started.push(member.network);
+  return member.start();
 };
 const pair = async (): Promise<[TestMember, TestMember]> => {
   const [a, b] = [await start(1n), await start(2n)];
@@ -175,14 +175,14 @@ async function startLost(id: bigint, at: TestMember): Promise<TestMember> {
   const lost = new TestMember(id);
   started.push(lost.network);
   lost.port = await lost.network.listen({ host, port: 0 });
-  at.answers.members = { value: { clusterId, members: [at.member, lost.member] } };
+  at.responses.members = { value: { clusterId, members: [at.member, lost.member] } };
   return lost;
 }
 
 const isAppend = ({ type }: Message): boolean => type === MessageType.App;
 
 /** As etcd says who it is. */
-const good = {
+const etcdHeaders = {
   "X-Etcd-Cluster-ID": clusterId.toString(16),
   "X-Server-Version": "3.7.5",
   "X-Min-Cluster-Version": "3.0.0",
@@ -211,16 +211,16 @@ describe("members on real sockets", () => {
   test("reports a peer that exits as unreachable, and reconnects when it restarts", async () => {
     const [a, b] = await pair();
     await connected(a, b);
-    assert.deepEqual(a.ends.all, []);
+    assert.deepEqual(a.exitedIds.all, []);
     await b.network.close();
-    await a.ends.until((all) => all.includes(b.memberId));
+    await a.exitedIds.until((all) => all.includes(b.memberId));
     const { port } = b;
     a.network.send([heartbeat(a, b, 1)]);
-    await a.unreached.until((all) => all.includes(b.memberId));
-    const again = await start(2n, port);
-    again.network.setMembers([a.member]);
-    const sending = setInterval(() => a.network.send([heartbeat(a, again, 7)]), 20);
-    await again.received.until((all) => all.some(({ commit }) => commit === 7));
+    await a.unreachableIds.until((all) => all.includes(b.memberId));
+    const restarted = await start(2n, port);
+    restarted.network.setMembers([a.member]);
+    const sending = setInterval(() => a.network.send([heartbeat(a, restarted, 7)]), 20);
+    await restarted.received.until((all) => all.some(({ commit }) => commit === 7));
     clearInterval(sending);
   });
 
@@ -232,9 +232,9 @@ describe("members on real sockets", () => {
     await connected(a, b);
     proxy.close();
     await a.lines.until(() => a.lines.count("peer deactivated again") >= 4);
-    assert.deepEqual(a.ends.all, []);
+    assert.deepEqual(a.exitedIds.all, []);
     await b.network.close();
-    await a.ends.until((all) => all.length > 0);
+    await a.exitedIds.until((all) => all.length > 0);
   });
 
   test("streams work through a proxy that speaks HTTP/1.0", async (t) => {
@@ -253,10 +253,10 @@ describe("members on real sockets", () => {
     const [a, b] = [await start(1n), await start(2n)];
     const proxy = await proxyTo(a.port);
     t.after(proxy.close);
-    a.answers = { renewLease: { value: 9 } };
-    const renew = (): Promise<PeerAnswer<"renewLease">> =>
+    a.responses = { renewLease: { value: 9 } };
+    const renew = (): Promise<PeerRpcResponse<"renewLease">> =>
       new Promise((resolve) =>
-        b.network.ask({ ...a.member, peerURLs: [proxy.url] }, { topic: "renewLease", id: 1n }, resolve),
+        b.network.sendRequest({ ...a.member, peerURLs: [proxy.url] }, { topic: "renewLease", id: 1n }, resolve),
       );
     for (let i = 0; i < 5; i++) {
       assert.deepEqual(await renew(), { value: 9 });
@@ -271,25 +271,25 @@ describe("members on real sockets", () => {
     const [a, b] = await pair();
     await connected(a, b);
     await b.network.close();
-    await a.ends.until((all) => all.length > 0);
+    await a.exitedIds.until((all) => all.length > 0);
     // It listens nowhere, so that it has no streams.
-    const again = new TestMember(2n, b.port);
-    started.push(again.network);
-    again.network.attach(again);
-    again.network.setMembers([a.member]);
-    again.network.send([heartbeat(again, a, 7)]);
+    const restarted = new TestMember(2n, b.port);
+    started.push(restarted.network);
+    restarted.network.attach(restarted);
+    restarted.network.setMembers([a.member]);
+    restarted.network.send([heartbeat(restarted, a, 7)]);
     await a.received.until((all) => all.some(({ commit }) => commit === 7));
-    const refusals = a.lines.count("peer deactivated again");
-    await a.lines.until(() => a.lines.count("peer deactivated again") >= refusals + 6);
-    assert.deepEqual(a.ends.all, [2n]);
+    const failedDials = a.lines.count("peer deactivated again");
+    await a.lines.until(() => a.lines.count("peer deactivated again") >= failedDials + 6);
+    assert.deepEqual(a.exitedIds.all, [2n]);
   });
 
   test("works over Unix sockets with relative or absolute paths", async (t) => {
-    const folder = mkdtempSync(join(tmpdir(), "etcd-ts-peer-"));
-    t.after(() => rmSync(folder, { recursive: true }));
+    const dir = mkdtempSync(join(tmpdir(), "etcd-ts-peer-"));
+    t.after(() => rmSync(dir, { recursive: true }));
     const [a, b] = [await start(1n), new TestMember(2n)];
     started.push(b.network);
-    for (const path of [join(folder, "b.sock"), relative(".", join(folder, "c.sock"))]) {
+    for (const path of [join(dir, "b.sock"), relative(".", join(dir, "c.sock"))]) {
       await b.network.listen({ path });
       b.network.attach(b);
       a.network.setMembers([{ ...b.member, peerURLs: [`unix://${path}`] }]);
@@ -312,23 +312,23 @@ describe("members on real sockets", () => {
     for (let index = 1; index <= 100; index++)
       a.network.send([{ ...append(a, b, index, large), to: 3n }, heartbeat(a, b, index)]);
     await b.received.until((all) => all.some(({ commit }) => commit === 100));
-    assert.ok(a.unreached.all.includes(3n), "dropped messages are reported to Raft");
+    assert.ok(a.unreachableIds.all.includes(3n), "dropped messages are reported to Raft");
     a.network.setMembers([b.member]);
     mute.close();
   });
 
   test("delivers a snapshot's complete file after its message", async () => {
     const [a, b] = await pair();
-    const pieces = Array.from({ length: 64 }, (_, i) => Buffer.alloc(100_000, i));
+    const chunks = Array.from({ length: 64 }, (_, i) => Buffer.alloc(100_000, i));
     const snapshot = { index: 9, term: 1, confState: { ...emptyConfState, voters: [1n] }, data: Buffer.from("{}") };
     const sent = message({ type: MessageType.Snap, from: 1n, to: 2n, term: 1, snapshot });
     const file = (async function* () {
-      yield* pieces;
+      yield* chunks;
     })();
     assert.equal(await new Promise((resolve) => a.network.sendSnapshot(sent, file, resolve)), null);
     const [got] = b.files.all;
     assert.equal(got!.message.snapshot!.index, 9);
-    assert.ok(got!.bytes.equals(Buffer.concat(pieces)));
+    assert.ok(got!.bytes.equals(Buffer.concat(chunks)));
   });
 
   test("notifies a removed member of its removal, and ignores its messages", async () => {
@@ -344,17 +344,17 @@ describe("members on real sockets", () => {
     const missed = { ...b.member, id: 3n };
     a.network.setMembers([missed]);
     a.network.send([{ ...heartbeat(a, b, 1), to: missed.id }]);
-    await a.unreached.until((all) => all.includes(missed.id));
+    await a.unreachableIds.until((all) => all.includes(missed.id));
     assert.deepEqual([a.removals.all, b.received.all], [[], []]);
     // As a member of etcd answers it.
     const text = '{"message":"cannot process message to mismatch member"}';
-    const etcd = createHttpServer((_request, answer) => answer.writeHead(403).end(text)).listen(0, host);
+    const etcd = createHttpServer((_request, response) => response.writeHead(403).end(text)).listen(0, host);
     t.after(() => etcd.close());
     await once(etcd, "listening");
     const peerURLs = [`http://${host}:${(etcd.address() as AddressInfo).port}`];
     a.network.setMembers([{ ...missed, id: 4n, peerURLs }]);
     a.network.send([{ ...heartbeat(a, b, 1), to: 4n }]);
-    await a.unreached.until((all) => all.includes(4n));
+    await a.unreachableIds.until((all) => all.includes(4n));
     assert.deepEqual(a.removals.all, []);
   });
 
@@ -362,7 +362,7 @@ describe("members on real sockets", () => {
     const [a, b] = await pair();
     await connected(a, b);
     b.network.setMembers([]);
-    b.network.heardOf(a.memberId, a.member.peerURLs);
+    b.network.notePeerUrls(a.memberId, a.member.peerURLs);
     const snapshot = { index: 9, term: 1, confState: emptyConfState, data: Buffer.from("{}") };
     const sent = message({ type: MessageType.Snap, from: 2n, to: 1n, term: 1, snapshot });
     const file = (async function* () {
@@ -374,14 +374,14 @@ describe("members on real sockets", () => {
 
   test("peer RPCs round-trip their requests and responses", async () => {
     const [a, b] = await pair();
-    const ask = <T extends PeerTopic>(question: PeerQuestion<T>): Promise<PeerAnswer<T>> =>
-      new Promise((resolve) => a.network.ask(b.member, question, resolve));
+    const call = <T extends PeerTopic>(rpc: PeerRpcRequest<T>): Promise<PeerRpcResponse<T>> =>
+      new Promise((resolve) => a.network.sendRequest(b.member, rpc, resolve));
     const value = { hash: 4_000_000_000, compactRevision: 0, revision: 12, currentRevision: 13 };
     const members = [
       { ...a.member, name: "a <b>" },
       { ...b.member, id: 2n ** 64n - 1n, isLearner: true },
     ];
-    b.answers = {
+    b.responses = {
       version: { value: { server: "3.7.5", cluster: "3.7.0", knowsTenants: true, backsUp: true } },
       members: { value: { clusterId, members } },
       hashKv: { value },
@@ -390,63 +390,63 @@ describe("members on real sockets", () => {
       promote: { value: members },
       downgradeEnabled: { value: false },
     };
-    assert.deepEqual(await ask({ topic: "version" }), b.answers.version);
-    assert.deepEqual(await ask({ topic: "members" }), b.answers.members);
-    assert.deepEqual(await ask({ topic: "hashKv", revision: 12 }), b.answers.hashKv);
-    assert.deepEqual(await ask({ topic: "renewLease", id: 2n ** 63n + 1n }), { value: null });
-    assert.deepEqual(await ask({ topic: "leaseTimeToLive", id: 5n, withKeys: true }), b.answers.leaseTimeToLive);
-    assert.deepEqual(await ask({ topic: "promote", id: 7n }), b.answers.promote);
-    assert.deepEqual(await ask({ topic: "downgradeEnabled" }), { value: false });
-    assert.deepEqual(b.asked.slice(2, 7), [
+    assert.deepEqual(await call({ topic: "version" }), b.responses.version);
+    assert.deepEqual(await call({ topic: "members" }), b.responses.members);
+    assert.deepEqual(await call({ topic: "hashKv", revision: 12 }), b.responses.hashKv);
+    assert.deepEqual(await call({ topic: "renewLease", id: 2n ** 63n + 1n }), { value: null });
+    assert.deepEqual(await call({ topic: "leaseTimeToLive", id: 5n, withKeys: true }), b.responses.leaseTimeToLive);
+    assert.deepEqual(await call({ topic: "promote", id: 7n }), b.responses.promote);
+    assert.deepEqual(await call({ topic: "downgradeEnabled" }), { value: false });
+    assert.deepEqual(b.requests.slice(2, 7), [
       { topic: "hashKv", revision: 12 },
       { topic: "renewLease", id: 2n ** 63n + 1n },
       { topic: "leaseTimeToLive", id: 5n, withKeys: true },
       { topic: "members" },
       { topic: "promote", id: 7n, token: undefined, needsAdmin: false },
     ]);
-    b.answers = { hashKv: { error: new ErrCompacted() } };
-    const refused = await ask({ topic: "hashKv", revision: 1 });
-    assert.ok(refused !== null && "error" in refused && refused.error instanceof ErrCompacted);
-    assert.equal(await ask({ topic: "renewLease", id: 1n }), null, "a member that is not the leader cannot respond");
+    b.responses = { hashKv: { error: new ErrCompacted() } };
+    const rejected = await call({ topic: "hashKv", revision: 1 });
+    assert.ok(rejected !== null && "error" in rejected && rejected.error instanceof ErrCompacted);
+    assert.equal(await call({ topic: "renewLease", id: 1n }), null, "a member that is not the leader cannot respond");
   });
 
   test("sends LMDB snapshots only to a peer whose latest stream advertised support", async () => {
     const [a, b] = await pair();
     await a.network.close();
-    for (const says of ["", "lmdb", ""]) {
-      const headers = { ...good, "X-Raft-To": "2", "X-Etcd-Ts-Snapshot": says };
-      const asked = request({ host, port: b.port, path: "/raft/stream/message/1", headers, agent: false });
-      asked.end();
-      const [answer] = (await once(asked, "response")) as [IncomingMessage];
-      answer.on("error", () => {});
-      assert.equal(b.network.takesLmdb(a.memberId), says !== "");
+    for (const advertised of ["", "lmdb", ""]) {
+      const headers = { ...etcdHeaders, "X-Raft-To": "2", "X-Etcd-Ts-Snapshot": advertised };
+      const streamRequest = request({ host, port: b.port, path: "/raft/stream/message/1", headers, agent: false });
+      streamRequest.end();
+      const [response] = (await once(streamRequest, "response")) as [IncomingMessage];
+      response.on("error", () => {});
+      assert.equal(b.network.acceptsLmdb(a.memberId), advertised !== "");
     }
   });
 
   test("rejects invalid requests with etcd's status codes and messages", async () => {
     const [, b] = await pair();
     const get = async (path: string, headers: Record<string, string>, method = "GET"): Promise<[number, string]> => {
-      const asked = request({ host, port: b.port, path, headers, method, agent: false });
-      asked.end();
-      const [answer] = (await once(asked, "response")) as [IncomingMessage];
-      const body = (await answer.toArray()).join("");
-      return [answer.statusCode!, body];
+      const httpRequest = request({ host, port: b.port, path, headers, method, agent: false });
+      httpRequest.end();
+      const [response] = (await once(httpRequest, "response")) as [IncomingMessage];
+      const body = (await response.toArray()).join("");
+      return [response.statusCode!, body];
     };
     const stream = "/raft/stream/message/1";
-    assert.deepEqual(await get("/nothing", good), [404, "404 page not found\n"]);
-    assert.deepEqual(await get("/health", good), [404, "404 page not found\n"]);
-    assert.deepEqual(await get("/raft", good), [405, "Method Not Allowed\n"]);
+    assert.deepEqual(await get("/nothing", etcdHeaders), [404, "404 page not found\n"]);
+    assert.deepEqual(await get("/health", etcdHeaders), [404, "404 page not found\n"]);
+    assert.deepEqual(await get("/raft", etcdHeaders), [405, "Method Not Allowed\n"]);
     assert.deepEqual(await get(stream, {}), [412, "incompatible version\n"]);
-    assert.deepEqual(await get(stream, { ...good, "X-Etcd-Cluster-ID": "1" }), [412, "cluster ID mismatch\n"]);
-    assert.deepEqual(await get("/raft/stream/other/1", good), [404, "invalid path\n"]);
-    assert.deepEqual(await get("/raft/stream/message/zz", good), [404, "invalid from\n"]);
-    assert.deepEqual(await get("/raft/stream/message/9", good), [404, "error sender not found\n"]);
-    assert.deepEqual(await get(stream, { ...good, "X-Raft-To": "3" }), [412, "to field mismatch\n"]);
-    assert.deepEqual(await get("/members/promote/zz", good, "POST"), [404, "member zz not found in cluster\n"]);
+    assert.deepEqual(await get(stream, { ...etcdHeaders, "X-Etcd-Cluster-ID": "1" }), [412, "cluster ID mismatch\n"]);
+    assert.deepEqual(await get("/raft/stream/other/1", etcdHeaders), [404, "invalid path\n"]);
+    assert.deepEqual(await get("/raft/stream/message/zz", etcdHeaders), [404, "invalid from\n"]);
+    assert.deepEqual(await get("/raft/stream/message/9", etcdHeaders), [404, "error sender not found\n"]);
+    assert.deepEqual(await get(stream, { ...etcdHeaders, "X-Raft-To": "3" }), [412, "to field mismatch\n"]);
+    assert.deepEqual(await get("/members/promote/zz", etcdHeaders, "POST"), [404, "member zz not found in cluster\n"]);
     // 404: etcd's own members are heard until there is something that they do not know.
     b.network.requireTenants(true);
-    assert.deepEqual(await get("/raft/stream/message/9", good), [412, "incompatible version\n"]);
-    const ours = { ...good, "X-Min-Cluster-Version": "99.0.0", "X-Etcd-Ts": "tenants" };
+    assert.deepEqual(await get("/raft/stream/message/9", etcdHeaders), [412, "incompatible version\n"]);
+    const ours = { ...etcdHeaders, "X-Min-Cluster-Version": "99.0.0", "X-Etcd-Ts": "tenants" };
     assert.deepEqual(await get("/raft/stream/message/9", ours), [404, "error sender not found\n"]);
     const [status, text] = await get("/raft/probing", {});
     assert.equal(status, 200);
@@ -456,10 +456,10 @@ describe("members on real sockets", () => {
 
 test("a member that lost its database fetches a peer's, completely or not at all", async () => {
   const a = await start(1n);
-  const asker = await startLost(2n, a);
+  const requester = await startLost(2n, a);
   const fetched = async (): Promise<number> => {
     let length = 0;
-    for await (const piece of (await asker.network.fetchStore(a.member, 2n))!) length += piece.length;
+    for await (const chunk of (await requester.network.fetchStore(a.member, 2n))!) length += chunk.length;
     return length;
   };
   assert.equal(await fetched(), 300_000);
@@ -468,50 +468,50 @@ test("a member that lost its database fetches a peer's, completely or not at all
     404,
     "a non-member cannot fetch the database",
   );
-  a.store = piecesOf(3, true);
+  a.store = chunksOf(3, true);
   await assert.rejects(fetched());
   // Two at a time, neither of which ends before both have begun.
-  let begun = 0;
-  let bothBegan = (): void => {};
-  const both = new Promise<void>((resolve) => (bothBegan = resolve));
+  let opened = 0;
+  let onBothOpened = (): void => {};
+  const both = new Promise<void>((resolve) => (onBothOpened = resolve));
   a.openStore = async () => {
-    if (++begun === 2) bothBegan();
+    if (++opened === 2) onBothOpened();
     await both;
-    return piecesOf(3);
+    return chunksOf(3);
   };
   assert.deepEqual(await Promise.all([fetched(), fetched()]), [300_000, 300_000]);
 });
 
 test("a hash request has a longer timeout than a request for the member list", async (t) => {
   const a = await start(1n);
-  const asker = new TestMember(2n);
-  started.push(asker.network);
+  const requester = new TestMember(2n);
+  started.push(requester.network);
   const value = { hash: 7, compactRevision: 0, revision: 12, currentRevision: 13 };
-  a.answers = { hashKv: { value }, members: { value: { clusterId, members: [] } } };
+  a.responses = { hashKv: { value }, members: { value: { clusterId, members: [] } } };
   t.mock.timers.enable({ apis: ["setTimeout"] });
-  a.beforeAnswer = () => t.mock.timers.tick(120_000);
-  const ask = <T extends PeerTopic>(question: PeerQuestion<T>): Promise<PeerAnswer<T>> =>
-    new Promise((resolve) => asker.network.ask(a.member, question, resolve));
-  assert.deepEqual(await ask({ topic: "hashKv", revision: 12 }), { value });
-  assert.equal(await ask({ topic: "members" }), null);
+  a.beforeResponse = () => t.mock.timers.tick(120_000);
+  const call = <T extends PeerTopic>(rpc: PeerRpcRequest<T>): Promise<PeerRpcResponse<T>> =>
+    new Promise((resolve) => requester.network.sendRequest(a.member, rpc, resolve));
+  assert.deepEqual(await call({ topic: "hashKv", revision: 12 }), { value });
+  assert.equal(await call({ topic: "members" }), null);
 });
 
 test("a peer replaces a member on request, or returns the original error", async () => {
   const a = await start(1n);
-  const asker = await startLost(2n, a);
-  const { peerURLs } = asker.member;
-  const replace = (): Promise<PeerAnswer<"replaceMember">> =>
-    new Promise((resolve) => asker.network.ask(a.member, { topic: "replaceMember", peerURLs }, resolve));
-  a.answers.replaceMember = { error: new ErrUnhealthy() };
-  const refused = await replace();
-  assert.ok(refused !== null && "error" in refused && refused.error instanceof ErrUnhealthy);
+  const requester = await startLost(2n, a);
+  const { peerURLs } = requester.member;
+  const replace = (): Promise<PeerRpcResponse<"replaceMember">> =>
+    new Promise((resolve) => requester.network.sendRequest(a.member, { topic: "replaceMember", peerURLs }, resolve));
+  a.responses.replaceMember = { error: new ErrUnhealthy() };
+  const rejected = await replace();
+  assert.ok(rejected !== null && "error" in rejected && rejected.error instanceof ErrUnhealthy);
   // The first attempt removed the member, and failed to add its successor.
-  a.answers = {
+  a.responses = {
     members: { value: { clusterId, members: [a.member] } },
     replaceMember: { value: 0xfedc_ba98_7654_3210n },
   };
   assert.deepEqual(await replace(), { value: 0xfedc_ba98_7654_3210n });
-  assert.deepEqual(a.asked.at(-1), { topic: "replaceMember", peerURLs });
+  assert.deepEqual(a.requests.at(-1), { topic: "replaceMember", peerURLs });
   assert.equal(await replace(), null, "after a completed replacement, only a listed member may request another");
 });
 
@@ -519,15 +519,15 @@ test("a caller that impersonates a member can neither fetch the database nor rep
   const a = await start(1n);
   const impostor = await startLost(3n, a);
   const member = await startLost(2n, a);
-  a.answers.replaceMember = { value: 4n };
+  a.responses.replaceMember = { value: 4n };
   a.openStore = () => assert.fail("the store was opened");
   for (const id of [1n, 2n, 3n]) assert.equal(await impostor.network.fetchStore(a.member, id), null);
   const [own, other] = [impostor.member.peerURLs, member.member.peerURLs];
   for (const peerURLs of [own, other, [...other, ...own], []]) {
-    const answer = await new Promise((resolve) =>
-      impostor.network.ask(a.member, { topic: "replaceMember", peerURLs }, resolve),
+    const response = await new Promise((resolve) =>
+      impostor.network.sendRequest(a.member, { topic: "replaceMember", peerURLs }, resolve),
     );
-    assert.equal(answer, null, peerURLs.join());
+    assert.equal(response, null, peerURLs.join());
   }
-  assert.deepEqual(new Set(a.asked.map(({ topic }) => topic)), new Set(["members"]));
+  assert.deepEqual(new Set(a.requests.map(({ topic }) => topic)), new Set(["members"]));
 });

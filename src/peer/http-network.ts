@@ -13,13 +13,13 @@ import { OwnRequests } from "./caller-proof.js";
 import { EncodedEntries } from "./entry-codec.js";
 import { PeerMetrics } from "./metrics.js";
 import type { PeerHandler, PeerNetwork, SnapshotBytes } from "./network.js";
-import { identityHeaders, ownHeaders, type LocalMember } from "./peer-client.js";
+import { identityHeaders, extensionHeaders, type LocalMember } from "./peer-client.js";
 import type { PeerAddress } from "./peer-address.js";
 import { PeerAgent, PeerDialer } from "./peer-dialer.js";
 import { PeerServer, type PeerStreams } from "./peer-server.js";
 import { PeerTls } from "./peer-tls.js";
-import { askPeer, confirmAt, fetchStore, type AskOptions } from "./questions-client.js";
-import type { PeerAnswerDone, PeerQuestion, PeerTopic } from "./questions.js";
+import { callPeer, confirmAt, fetchStore, type PeerRpcOptions } from "./questions-client.js";
+import type { PeerRpcCallback, PeerRpcRequest, PeerTopic } from "./questions.js";
 import { RemotePeer } from "./remote-peer.js";
 import type { StreamKind } from "./stream-codec.js";
 
@@ -30,7 +30,7 @@ interface HttpNetworkOptions {
   readonly timeoutMs: number;
   readonly workTimeoutMs: number;
   /** --raft-read-timeout. */
-  readonly silenceMs: number;
+  readonly idleTimeoutMs: number;
   readonly logger: Logger;
   readonly registry: Registry;
   /** For https:// URLs. */
@@ -40,7 +40,7 @@ interface HttpNetworkOptions {
 }
 
 /** Strangers that are kept in mind: members to be, whom a leader must reach before this member has heard of them. */
-const strangersMax = 16;
+const nonMembersMax = 16;
 /** Maximum number of connections to one peer for requests other than Raft messages. */
 const requestConnectionsMax = 128;
 
@@ -60,19 +60,19 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
   requiresTenants = false;
 
   constructor(options: HttpNetworkOptions) {
-    const { logger, registry, silenceMs, tls = null, localAddress } = options;
+    const { logger, registry, idleTimeoutMs, tls = null, localAddress } = options;
     this.#options = options;
     this.#metrics = new PeerMetrics(registry);
     this.#tls = new PeerTls(tls, logger);
     this.#dialer = new PeerDialer(this.#tls, localAddress);
     // Idle connections time out, because one to a host that has vanished would never be closed.
-    this.#agent = new PeerAgent({ keepAlive: true, maxSockets: requestConnectionsMax, timeout: silenceMs });
-    const callers = new CallerCheck((peerUrls, claim) => confirmAt(peerUrls, claim, this.#askOptions), logger);
+    this.#agent = new PeerAgent({ keepAlive: true, maxSockets: requestConnectionsMax, timeout: idleTimeoutMs });
+    const callers = new CallerCheck((peerUrls, claim) => confirmAt(peerUrls, claim, this.#rpcOptions), logger);
     this.#server = new PeerServer({
       streams: this,
       logger,
       metrics: this.#metrics,
-      silenceMs,
+      idleTimeoutMs,
       tls: this.#tls,
       ownRequests: this.#ownRequests,
       callers,
@@ -92,12 +92,12 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
     this.#server.attach(member);
   }
 
-  setMembers(others: readonly Member[]): void {
-    const ids = new Set(others.map(({ id }) => id));
-    for (const [id, peer] of this.#peers) if (!peer.isStranger && !ids.has(id)) this.#remove(id, peer);
-    for (const { id, peerURLs } of others) {
+  setMembers(peers: readonly Member[]): void {
+    const ids = new Set(peers.map(({ id }) => id));
+    for (const [id, peer] of this.#peers) if (!peer.isNonMember && !ids.has(id)) this.#remove(id, peer);
+    for (const { id, peerURLs } of peers) {
       const known = this.#peers.get(id);
-      if (known?.isStranger === false) known.setUrls(peerURLs);
+      if (known?.isNonMember === false) known.setUrls(peerURLs);
       else this.#add(id, peerURLs, false);
     }
   }
@@ -111,16 +111,16 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
   }
 
   sendSnapshot(message: Message, file: SnapshotBytes, done: (error: Error | null) => void): void {
-    void whenKnown(this.#carry(message, file), done);
+    void callWhenResolved(this.#trySendSnapshot(message, file), done);
   }
 
-  ask<T extends PeerTopic>({ peerURLs }: Member, question: PeerQuestion<T>, done: PeerAnswerDone<T>): void {
-    void whenKnown(askPeer(peerURLs, question, this.#askOptions), done);
+  sendRequest<T extends PeerTopic>({ peerURLs }: Member, request: PeerRpcRequest<T>, done: PeerRpcCallback<T>): void {
+    void callWhenResolved(callPeer(peerURLs, request, this.#rpcOptions), done);
   }
 
   fetchStore({ peerURLs }: Member, localId: bigint): Promise<SnapshotBytes | null> {
-    const headers = { ...ownHeaders, "X-Server-From": memberIdText(localId) };
-    return fetchStore(peerURLs, { ...this.#askOptions, headers });
+    const headers = { ...extensionHeaders, "X-Server-From": memberIdText(localId) };
+    return fetchStore(peerURLs, { ...this.#rpcOptions, headers });
   }
 
   requireTenants(isRequired: boolean): void {
@@ -128,13 +128,13 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
     if (this.#local !== null) this.#local.requiresTenants = isRequired;
   }
 
-  takesLmdb(id: bigint): boolean {
-    return this.#peers.get(id)?.takesLmdb === true;
+  acceptsLmdb(id: bigint): boolean {
+    return this.#peers.get(id)?.acceptsLmdb === true;
   }
 
   activeSince(id: bigint): number | null {
     const peer = this.#peers.get(id);
-    return peer?.isStranger === false ? peer.activeSince : null;
+    return peer?.isNonMember === false ? peer.activeSince : null;
   }
 
   async close(): Promise<void> {
@@ -146,18 +146,18 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
   }
 
   isPeer(id: bigint): boolean {
-    return this.#peers.get(id)?.isStranger === false;
+    return this.#peers.get(id)?.isNonMember === false;
   }
 
-  heardOf(id: bigint, peerUrls: readonly string[]): void {
+  notePeerUrls(id: bigint, peerUrls: readonly string[]): void {
     if (this.#peers.has(id)) return;
-    const strangers = [...this.#peers].filter(([, peer]) => peer.isStranger);
-    if (strangers.length >= strangersMax) this.#remove(...strangers[0]!);
+    const nonMembers = [...this.#peers].filter(([, peer]) => peer.isNonMember);
+    if (nonMembers.length >= nonMembersMax) this.#remove(...nonMembers[0]!);
     this.#add(id, peerUrls, true);
   }
 
-  get #askOptions(): AskOptions {
-    const headers = this.#local === null ? ownHeaders : identityHeaders(this.#local);
+  get #rpcOptions(): PeerRpcOptions {
+    const headers = this.#local === null ? extensionHeaders : identityHeaders(this.#local);
     const { timeoutMs, workTimeoutMs } = this.#options;
     return {
       timeoutMs,
@@ -170,7 +170,7 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
   }
 
   /** null: the other member has taken both. */
-  async #carry(message: Message, file: SnapshotBytes): Promise<Error | null> {
+  async #trySendSnapshot(message: Message, file: SnapshotBytes): Promise<Error | null> {
     const peer = this.#peers.get(message.to);
     if (peer === undefined) return new Error("member not found");
     try {
@@ -187,12 +187,12 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
     this.#encoded.clear();
   }
 
-  attachStream(from: bigint, kind: StreamKind, answer: ServerResponse): void {
-    this.#peers.get(from)!.attach(kind, answer);
+  attachStream(from: bigint, kind: StreamKind, response: ServerResponse): void {
+    this.#peers.get(from)!.attach(kind, response);
   }
 
-  #add(id: bigint, peerUrls: readonly string[], isStranger: boolean): void {
-    const { logger, silenceMs } = this.#options;
+  #add(id: bigint, peerUrls: readonly string[], isNonMember: boolean): void {
+    const { logger, idleTimeoutMs } = this.#options;
     const local = this.#local!;
     this.#peers.get(id)?.stop();
     const fields = {
@@ -210,17 +210,17 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
       agent: this.#agent,
       logger,
       metrics: this.#metrics,
-      silenceMs,
-      isStranger,
+      idleTimeoutMs,
+      isNonMember,
     });
     this.#peers.set(id, peer);
-    logger.info(isStranger ? "added new remote peer" : "added remote peer", fields);
+    logger.info(isNonMember ? "added new remote peer" : "added remote peer", fields);
   }
 
   #remove(id: bigint, peer: RemotePeer): void {
     peer.stop();
     this.#peers.delete(id);
-    if (peer.isStranger) return;
+    if (peer.isNonMember) return;
     this.#options.logger.info("removed remote peer", {
       "local-member-id": memberIdText(this.#local!.memberId),
       "removed-remote-peer-id": memberIdText(id),
@@ -229,6 +229,6 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
 }
 
 /** Outside `answer`: what `done` throws is its own. */
-async function whenKnown<T>(answer: Promise<T>, done: (value: T) => void): Promise<void> {
-  done(await answer);
+async function callWhenResolved<T>(promise: Promise<T>, done: (value: T) => void): Promise<void> {
+  done(await promise);
 }

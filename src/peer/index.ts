@@ -15,9 +15,9 @@ export type { PeerHandler, PeerNetwork, SnapshotBytes } from "./network.js";
 export type {
   ClusterMembers,
   LeaseStatus,
-  PeerAnswer,
-  PeerAnswerDone,
+  PeerRpcResponse,
+  PeerRpcCallback,
   PeerHash,
-  PeerQuestion,
+  PeerRpcRequest,
   PeerTopic,
 } from "./questions.js";

@@ -9,9 +9,9 @@ import { Registry } from "../platform/metrics/index.js";
 import { listenToPeers } from "./listen.js";
 
 test("replaces a stale file at the path of a Unix socket", async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), "etcd-ts-listen-"));
-  t.after(() => rmSync(folder, { recursive: true }));
-  const path = join(folder, "peer.sock");
+  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-listen-"));
+  t.after(() => rmSync(dir, { recursive: true }));
+  const path = join(dir, "peer.sock");
   writeFileSync(path, "");
   const urls = [{ scheme: "unix", hostname: path, port: 0, text: `unix://${path}` }];
   const options = {

@@ -22,7 +22,7 @@ interface PeerUrl {
   readonly text: string;
 }
 
-interface PeerSurroundings {
+interface PeerDependencies {
   readonly logger: Logger;
   readonly registry: Registry;
   readonly tls: TlsFiles | null;
@@ -38,7 +38,7 @@ export class PeerListenError extends Error {
 /** Throws PeerListenError. */
 export async function listenToPeers(
   { listenPeerUrls, initialAdvertisePeerUrls, raftReadTimeout, electionTimeout }: PeerOptions,
-  { logger, registry, tls, localAddress }: PeerSurroundings,
+  { logger, registry, tls, localAddress }: PeerDependencies,
 ): Promise<HttpNetwork> {
   logger.info("configuring peer listeners", { "listen-peer-urls": listenPeerUrls.map(({ text }) => text) });
   const network = new HttpNetwork({
@@ -46,7 +46,7 @@ export async function listenToPeers(
     // etcd's PeerDialTimeout and ReqTimeout.
     timeoutMs: 1000 + electionTimeout,
     workTimeoutMs: 5000 + 2 * electionTimeout,
-    silenceMs: raftReadTimeout,
+    idleTimeoutMs: raftReadTimeout,
     logger,
     registry,
     tls,
@@ -64,8 +64,8 @@ export async function listenToPeers(
     } catch (error) {
       await network.close();
       const { code = "", message } = error as NodeJS.ErrnoException;
-      const what = "path" in address ? `unix ${address.path}` : `tcp ${url.hostname}:${url.port}`;
-      throw new PeerListenError(`listen ${what}: bind: ${systemReason(code, message)}`);
+      const target = "path" in address ? `unix ${address.path}` : `tcp ${url.hostname}:${url.port}`;
+      throw new PeerListenError(`listen ${target}: bind: ${systemReason(code, message)}`);
     }
   }
   return network;

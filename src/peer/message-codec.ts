@@ -18,27 +18,27 @@ import { EntryCollector, entryLengthBytes, type EncodedEntries } from "./entry-c
 
 const entriesTag = 0x3a;
 
-const orNothing = <T extends number | bigint>(value: T): T | undefined => (value ? value : undefined);
+const omitZero = <T extends number | bigint>(value: T): T | undefined => (value ? value : undefined);
 
 /** Fields 1 to 6, before the entries. */
 function headOf(m: Message): RaftMessageInit {
   return {
     type: m.type,
-    to: orNothing(m.to),
-    from: orNothing(m.from),
-    term: orNothing(m.term),
-    logTerm: orNothing(m.logTerm),
-    index: orNothing(m.index),
+    to: omitZero(m.to),
+    from: omitZero(m.from),
+    term: omitZero(m.term),
+    logTerm: omitZero(m.logTerm),
+    index: omitZero(m.index),
   };
 }
 
 /** Fields 8 to 12, behind the entries. */
 function tailOf(m: Message): RaftMessageInit {
   return {
-    commit: orNothing(m.commit),
+    commit: omitZero(m.commit),
     snapshot: m.snapshot === null ? undefined : snapshotFields(m.snapshot),
     reject: m.reject ? true : undefined,
-    rejectHint: orNothing(m.rejectHint),
+    rejectHint: omitZero(m.rejectHint),
     context: m.context ?? undefined,
   };
 }
@@ -103,7 +103,7 @@ export function decodeMessage(
     term: m.term ?? 0,
     logTerm: m.logTerm ?? 0,
     index: m.index ?? 0,
-    entries: entries.take(),
+    entries: entries.takeBatches(),
     commit: m.commit ?? 0,
     snapshot: snapshotOf(m.snapshot),
     reject: m.reject ?? false,

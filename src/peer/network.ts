@@ -4,7 +4,7 @@
  */
 import type { Member } from "../state/membership/index.js";
 import type { Message, StepResult } from "../raft/index.js";
-import type { PeerAnswerDone, PeerQuestion, PeerTopic } from "./questions.js";
+import type { PeerRpcCallback, PeerRpcRequest, PeerTopic } from "./questions.js";
 
 /** The bytes of a snapshot's file (bbolt's, or LMDB's for who takes it), in order; to be read once. */
 export type SnapshotBytes = AsyncIterable<Uint8Array>;
@@ -17,7 +17,7 @@ export interface PeerNetwork {
    */
   attach(member: PeerHandler): void;
   /** Whom there is to be connected with; said at the start and after each change. */
-  setMembers(others: readonly Member[]): void;
+  setMembers(peers: readonly Member[]): void;
   /**
    * Sends Raft's messages, all but MsgSnap, in this order. What cannot be carried is dropped, and `unreachable` says so.
    * Nothing is kept of the array; messages are immutable.
@@ -26,13 +26,13 @@ export interface PeerNetwork {
   /** Sends a MsgSnap and the file that it is about. null: the other member has taken both. */
   sendSnapshot(message: Message, file: SnapshotBytes, done: (error: Error | null) => void): void;
   /** Asks a member by its peer URLs; its ID may not be known yet. */
-  ask<T extends PeerTopic>(member: Member, question: PeerQuestion<T>, done: PeerAnswerDone<T>): void;
+  sendRequest<T extends PeerTopic>(member: Member, request: PeerRpcRequest<T>, done: PeerRpcCallback<T>): void;
   /** The store of `from` as it is now, for a member that has lost its own. null: it gives none, as etcd's members. */
   fetchStore(from: Member, localId: bigint): Promise<SnapshotBytes | null>;
   /** Whether this member deals only with those that know tenants' settings, of which etcd's know nothing. */
   requireTenants(isRequired: boolean): void;
   /** Whether `id`, with whom there is a connection, takes LMDB's file as a snapshot. Members of etcd do not. */
-  takesLmdb(id: bigint): boolean;
+  acceptsLmdb(id: bigint): boolean;
   /** Since when there is a connection with `id` without a break, in ms of `performance.now()`; null: there is none. */
   activeSince(id: bigint): number | null;
   /** Ends all connections: the member hears nothing more. Resolves when its port is free. */
@@ -55,10 +55,11 @@ export interface PeerHandler {
   /** Messages to `id` were lost: it cannot be reached, or what waits for it is too much. */
   unreachable(id: bigint): void;
   /** The process of `id` has ended: its connections were closed, and its port refuses new ones. */
-  ended(id: bigint): void;
+  peerExited(id: bigint): void;
   /** `id` was a member once. It is told so, and not listened to. */
   isRemoved(id: bigint): boolean;
   /** Another member says that this one was removed from the cluster. */
   removed(): void;
-  answer<T extends PeerTopic>(question: PeerQuestion<T>, done: PeerAnswerDone<T>): void;
+  /** Handles a peer RPC, and calls `done` with the response. */
+  handleRequest<T extends PeerTopic>(request: PeerRpcRequest<T>, done: PeerRpcCallback<T>): void;
 }

@@ -3,7 +3,7 @@ import type { Logger } from "../platform/base/index.js";
 import { memberIdText, type Member } from "../state/membership/index.js";
 import type { Message } from "../raft/index.js";
 import type { PeerNetwork, SnapshotBytes } from "./network.js";
-import type { PeerAnswerDone, PeerQuestion, PeerTopic } from "./questions.js";
+import type { PeerRpcCallback, PeerRpcRequest, PeerTopic } from "./questions.js";
 
 export class NoNetwork implements PeerNetwork {
   readonly #logger: Logger;
@@ -29,7 +29,7 @@ export class NoNetwork implements PeerNetwork {
     queueMicrotask(() => done(new Error(`cannot reach member ${memberIdText(to)}: peer networking is disabled`)));
   }
 
-  ask<T extends PeerTopic>(_member: Member, _question: PeerQuestion<T>, done: PeerAnswerDone<T>): void {
+  sendRequest<T extends PeerTopic>(_member: Member, _request: PeerRpcRequest<T>, done: PeerRpcCallback<T>): void {
     queueMicrotask(() => done(null));
   }
 
@@ -39,7 +39,7 @@ export class NoNetwork implements PeerNetwork {
 
   requireTenants(): void {}
 
-  takesLmdb(): boolean {
+  acceptsLmdb(): boolean {
     return false;
   }
 

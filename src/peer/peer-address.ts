@@ -10,8 +10,8 @@ export function peerAddressOf(url: string): PeerAddress {
   const { protocol, hostname, port } = new URL(url);
   if (protocol !== "http:" && protocol !== "https:")
     throw new TypeError(`cannot connect to ${url}: the scheme must be http or https`);
-  const usual = protocol === "http:" ? 80 : 443;
-  return { host: hostname.replace(/^\[|\]$/g, ""), port: port === "" ? usual : Number(port) };
+  const defaultPort = protocol === "http:" ? 80 : 443;
+  return { host: hostname.replace(/^\[|\]$/g, ""), port: port === "" ? defaultPort : Number(port) };
 }
 
 export const isSecureUrl = (url: string): boolean => url.startsWith("https:");

@@ -24,9 +24,9 @@ export const minClusterVersionOfTenants = "99.0.0";
  * Members of this server say with all that they ask and answer what no etcd knows: tenants' settings, and snapshots that
  * are LMDB's files. Each has a header of its own, since members of earlier versions look for this very value of the first.
  */
-export const ownHeaders = { "X-Etcd-Ts": "tenants", "X-Etcd-Ts-Snapshot": "lmdb" } as const;
-export const saysTenants = (headers: IncomingHttpHeaders): boolean => headers["x-etcd-ts"] === "tenants";
-export const saysLmdb = (headers: IncomingHttpHeaders): boolean => headers["x-etcd-ts-snapshot"] === "lmdb";
+export const extensionHeaders = { "X-Etcd-Ts": "tenants", "X-Etcd-Ts-Snapshot": "lmdb" } as const;
+export const advertisesTenants = (headers: IncomingHttpHeaders): boolean => headers["x-etcd-ts"] === "tenants";
+export const advertisesLmdb = (headers: IncomingHttpHeaders): boolean => headers["x-etcd-ts-snapshot"] === "lmdb";
 
 /** Who asks. */
 export interface LocalMember {
@@ -47,7 +47,7 @@ export function identityHeaders(local: LocalMember): OutgoingHttpHeaders {
     "X-Min-Cluster-Version": requiresTenants ? minClusterVersionOfTenants : minClusterVersion,
     "X-Etcd-Cluster-ID": memberIdText(clusterId),
     "X-PeerURLs": peerUrls.join(","),
-    ...ownHeaders,
+    ...extensionHeaders,
   };
 }
 
@@ -57,7 +57,7 @@ export interface PeerRequest {
   readonly headers?: OutgoingHttpHeaders;
   readonly agent?: Agent;
   /** Silence after which the connection is given up; none when not given. */
-  readonly silenceMs?: number;
+  readonly idleTimeoutMs?: number;
 }
 
 /** A member's peer URLs, of which the one that answered last is used. */
@@ -87,10 +87,10 @@ export class PeerUrls {
   }
 
   /** Begins a request; the caller ends it. Throws TypeError for a URL that is none. */
-  request({ method, path, headers, agent, silenceMs }: PeerRequest): ClientRequest {
+  request({ method, path, headers, agent, idleTimeoutMs }: PeerRequest): ClientRequest {
     const url = this.picked;
     const address = peerAddressOf(url);
-    const made = request({
+    const httpRequest = request({
       ...requestAddress(address),
       method,
       path,
@@ -98,9 +98,10 @@ export class PeerUrls {
       ...(agent && { agent }),
       createConnection: () => this.#dialer.connect(address, isSecureUrl(url)),
     });
-    if (silenceMs !== undefined) made.setTimeout(silenceMs, () => made.destroy(new Error("i/o timeout")));
-    made.on("error", () => this.unreachable(url));
-    return made;
+    if (idleTimeoutMs !== undefined)
+      httpRequest.setTimeout(idleTimeoutMs, () => httpRequest.destroy(new Error("i/o timeout")));
+    httpRequest.on("error", () => this.unreachable(url));
+    return httpRequest;
   }
 
   /**
@@ -108,13 +109,13 @@ export class PeerUrls {
    * a URL that is none.
    */
   stream(
-    { path, headers = {}, silenceMs = 0 }: Omit<PeerRequest, "method">,
-    take: (bytes: Uint8Array) => void,
+    { path, headers = {}, idleTimeoutMs = 0 }: Omit<PeerRequest, "method">,
+    onData: (bytes: Uint8Array) => void,
   ): Socket {
     const url = this.picked;
     const address = peerAddressOf(url);
-    const socket = this.#dialer.stream(address, isSecureUrl(url), take);
-    socket.setTimeout(silenceMs, () => socket.destroy(new Error("i/o timeout")));
+    const socket = this.#dialer.stream(address, isSecureUrl(url), onData);
+    socket.setTimeout(idleTimeoutMs, () => socket.destroy(new Error("i/o timeout")));
     socket.on("error", () => this.unreachable(url));
     const fields = { Host: new URL(url).host, ...headers };
     const lines = Object.entries(fields).map(([name, value]) => `${name}: ${String(value)}`);
@@ -131,15 +132,15 @@ export function idOf(text: string | string[] | undefined): bigint | null {
 }
 
 /** An answer of at most `bytesMax`, as a whole; rejects when it is cut short or longer. */
-export async function wholeBody(answer: IncomingMessage, bytesMax: number): Promise<Buffer> {
-  const pieces: Buffer[] = [];
+export async function wholeBody(message: IncomingMessage, bytesMax: number): Promise<Buffer> {
+  const chunks: Buffer[] = [];
   let length = 0;
-  for await (const piece of answer as AsyncIterable<Buffer>) {
-    length += piece.length;
+  for await (const chunk of message as AsyncIterable<Buffer>) {
+    length += chunk.length;
     if (length > bytesMax) throw new BodyTooLargeError("request body too large");
-    pieces.push(piece);
+    chunks.push(chunk);
   }
-  return Buffer.concat(pieces);
+  return Buffer.concat(chunks);
 }
 
 export class BodyTooLargeError extends Error {

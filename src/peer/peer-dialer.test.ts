@@ -7,8 +7,8 @@ import { PeerDialer } from "./peer-dialer.js";
 import { PeerTls } from "./peer-tls.js";
 
 /** What a member hears that dials by TLS, and is answered so. */
-async function heard(answer: string | Uint8Array): Promise<string> {
-  const server = createServer((socket) => socket.on("error", () => {}).once("data", () => socket.end(answer)));
+async function dialErrorFor(response: string | Uint8Array): Promise<string> {
+  const server = createServer((socket) => socket.on("error", () => {}).once("data", () => socket.end(response)));
   server.listen(0, "127.0.0.1");
   await once(server, "listening");
   const { port } = server.address() as AddressInfo;
@@ -21,7 +21,10 @@ async function heard(answer: string | Uint8Array): Promise<string> {
 }
 
 test("reports a failed TLS handshake in etcd's wording", async () => {
-  assert.equal(await heard("HTTP/1.1 400 Bad Request\r\n\r\n"), "tls: first record does not look like a TLS handshake");
+  assert.equal(
+    await dialErrorFor("HTTP/1.1 400 Bad Request\r\n\r\n"),
+    "tls: first record does not look like a TLS handshake",
+  );
   // A fatal alert.
-  assert.equal(await heard(Buffer.from([21, 3, 3, 0, 2, 2, 42])), "remote error: tls: bad certificate");
+  assert.equal(await dialErrorFor(Buffer.from([21, 3, 3, 0, 2, 2, 42])), "remote error: tls: bad certificate");
 });

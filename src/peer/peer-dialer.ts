@@ -36,9 +36,9 @@ export class PeerDialer {
   }
 
   /** Gives what comes to `take`, always in the same memory: to be read at once. */
-  stream(address: PeerAddress, isSecure: boolean, take: (bytes: Uint8Array) => void): Socket {
+  stream(address: PeerAddress, isSecure: boolean, onData: (bytes: Uint8Array) => void): Socket {
     const callback = (length: number): boolean => {
-      take(streamBuffer.subarray(0, length));
+      onData(streamBuffer.subarray(0, length));
       return true;
     };
     return this.#dial(address, isSecure, { buffer: streamBuffer, callback });

@@ -18,9 +18,9 @@ import {
 } from "../proto/index.js";
 import type { CallerCheck } from "./caller-check.js";
 import type { PeerHandler } from "./network.js";
-import { BodyTooLargeError, pathOf, saysTenants, wholeBody } from "./peer-client.js";
+import { BodyTooLargeError, pathOf, advertisesTenants, wholeBody } from "./peer-client.js";
 import * as words from "./peer-words.js";
-import type { PeerAnswer, PeerQuestion, PeerTopic } from "./questions.js";
+import type { PeerRpcResponse, PeerRpcRequest, PeerTopic } from "./questions.js";
 
 const bodyBytesMax = 1 << 16;
 
@@ -34,14 +34,17 @@ export interface PeerResponse {
 }
 
 /** As Go's http.Error. */
-export const refusal = (status: number, text: string): PeerResponse => ({ status, body: `${text}\n` });
-export const pathNotFound = refusal(404, "404 page not found");
-export const methodNotAllowed = (allow: string): PeerResponse => ({ ...refusal(405, "Method Not Allowed"), allow });
+export const errorResponse = (status: number, text: string): PeerResponse => ({ status, body: `${text}\n` });
+export const pathNotFound = errorResponse(404, "404 page not found");
+export const methodNotAllowed = (allow: string): PeerResponse => ({
+  ...errorResponse(405, "Method Not Allowed"),
+  allow,
+});
 
 /** Not 403, which etcd's members take to mean that they were removed. */
 export function unconfirmedCaller(callers: CallerCheck, request: IncomingMessage): PeerResponse {
   callers.logRejection(request);
-  return refusal(401, "no member has confirmed this request at its peer URL");
+  return errorResponse(401, "no member has confirmed this request at its peer URL");
 }
 
 const internalError: PeerResponse = {
@@ -55,21 +58,24 @@ const protobufBody = (body: Uint8Array): PeerResponse => ({ status: 200, type: "
 /** All classes of errors look alike to the compiler, which `instanceof` would mislead. */
 const isA = (error: EtcdError, kind: EtcdErrorClass): boolean => error instanceof kind;
 
-function ask<T extends PeerTopic>(member: PeerHandler, question: PeerQuestion<T>): Promise<PeerAnswer<T>> {
-  return new Promise((resolve) => member.answer(question, resolve));
+function callHandler<T extends PeerTopic>(
+  member: PeerHandler,
+  request: PeerRpcRequest<T>,
+): Promise<PeerRpcResponse<T>> {
+  return new Promise((resolve) => member.handleRequest(request, resolve));
 }
 
 type Route = (member: PeerHandler, request: IncomingMessage, callers: CallerCheck) => Promise<PeerResponse>;
 
 async function members(member: PeerHandler): Promise<PeerResponse> {
-  const answer = await ask(member, { topic: "members" });
-  return answer !== null && "value" in answer ? jsonBody(`${formatMembers(answer.value.members)}\n`) : internalError;
+  const result = await callHandler(member, { topic: "members" });
+  return result !== null && "value" in result ? jsonBody(`${formatMembers(result.value.members)}\n`) : internalError;
 }
 
 async function version(member: PeerHandler): Promise<PeerResponse> {
-  const answer = await ask(member, { topic: "version" });
-  if (answer === null || "error" in answer) return internalError;
-  const { server, cluster, backsUp } = answer.value;
+  const result = await callHandler(member, { topic: "version" });
+  if (result === null || "error" in result) return internalError;
+  const { server, cluster, backsUp } = result.value;
   // The storage follows the cluster's version.
   const storage = cluster === "not_decided" ? "unknown" : cluster;
   const response = jsonBody(JSON.stringify({ etcdserver: server, etcdcluster: cluster, storage }));
@@ -78,30 +84,30 @@ async function version(member: PeerHandler): Promise<PeerResponse> {
 }
 
 async function downgradeEnabled(member: PeerHandler): Promise<PeerResponse> {
-  const answer = await ask(member, { topic: "downgradeEnabled" });
-  return answer !== null && "value" in answer
-    ? { status: 200, body: String(answer.value) }
-    : refusal(500, "failed linearized read");
+  const result = await callHandler(member, { topic: "downgradeEnabled" });
+  return result !== null && "value" in result
+    ? { status: 200, body: String(result.value) }
+    : errorResponse(500, "failed linearized read");
 }
 
 async function hashKv(member: PeerHandler, request: IncomingMessage): Promise<PeerResponse> {
   const clusterId = request.headers["x-etcd-cluster-id"];
   if (clusterId !== undefined && clusterId !== memberIdText(member.clusterId))
-    return refusal(412, words.clusterMismatch);
+    return errorResponse(412, words.clusterMismatch);
   const revision = revisionOf((await wholeBody(request, bodyBytesMax)).toString());
-  if (revision === null) return refusal(400, "error unmarshalling request");
-  const answer = await ask(member, { topic: "hashKv", revision });
-  if (answer === null) return internalError;
-  if ("error" in answer) {
-    if (isA(answer.error, ErrCompacted)) return refusal(400, words.compactedText);
-    if (isA(answer.error, ErrFutureRevision)) return refusal(400, words.futureRevisionText);
-    return refusal(400, answer.error.message);
+  if (revision === null) return errorResponse(400, "error unmarshalling request");
+  const result = await callHandler(member, { topic: "hashKv", revision });
+  if (result === null) return internalError;
+  if ("error" in result) {
+    if (isA(result.error, ErrCompacted)) return errorResponse(400, words.compactedText);
+    if (isA(result.error, ErrFutureRevision)) return errorResponse(400, words.futureRevisionText);
+    return errorResponse(400, result.error.message);
   }
-  const { hash, compactRevision, currentRevision, revision: hashed } = answer.value;
+  const { hash, compactRevision, currentRevision, revision: hashed } = result.value;
   // Go leaves zeros out.
   const fields = { hash, compact_revision: compactRevision, hash_revision: hashed };
-  const told = Object.entries(fields).filter(([, value]) => value !== 0);
-  return jsonBody(JSON.stringify({ header: { revision: currentRevision }, ...Object.fromEntries(told) }));
+  const nonZero = Object.entries(fields).filter(([, value]) => value !== 0);
+  return jsonBody(JSON.stringify({ header: { revision: currentRevision }, ...Object.fromEntries(nonZero) }));
 }
 
 function revisionOf(body: string): number | null {
@@ -116,16 +122,16 @@ function revisionOf(body: string): number | null {
 async function promote(member: PeerHandler, request: IncomingMessage, callers: CallerCheck): Promise<PeerResponse> {
   const text = pathOf(request).slice("/members/promote/".length);
   if (!/^\d{1,20}$/.test(text) || BigInt(text) > 0xffff_ffff_ffff_ffffn)
-    return refusal(404, `member ${text} not found in cluster`);
+    return errorResponse(404, `member ${text} not found in cluster`);
   const needsAdmin = !(await callers.isMember(member, request));
   const token = request.headers.authorization;
-  const answer = await ask(member, { topic: "promote", id: BigInt(text), token, needsAdmin });
-  if (answer === null) return internalError;
-  if ("value" in answer) return jsonBody(`${formatMembers(answer.value)}\n`);
-  const { error } = answer;
-  if (isA(error, ErrMemberNotFound)) return refusal(404, words.idNotFound);
-  if (isA(error, ErrMemberNotLearner)) return refusal(412, words.notLearner);
-  return isA(error, ErrLearnerNotReady) ? refusal(412, words.learnerNotReady) : internalError;
+  const result = await callHandler(member, { topic: "promote", id: BigInt(text), token, needsAdmin });
+  if (result === null) return internalError;
+  if ("value" in result) return jsonBody(`${formatMembers(result.value)}\n`);
+  const { error } = result;
+  if (isA(error, ErrMemberNotFound)) return errorResponse(404, words.idNotFound);
+  if (isA(error, ErrMemberNotLearner)) return errorResponse(412, words.notLearner);
+  return isA(error, ErrLearnerNotReady) ? errorResponse(412, words.learnerNotReady) : internalError;
 }
 
 async function replaceMember(
@@ -135,33 +141,33 @@ async function replaceMember(
 ): Promise<PeerResponse> {
   const peerURLs: unknown = JSON.parse((await wholeBody(request, bodyBytesMax)).toString());
   if (!Array.isArray(peerURLs) || !peerURLs.every((url) => typeof url === "string"))
-    return refusal(400, "error unmarshalling request");
+    return errorResponse(400, "error unmarshalling request");
   if (!(await callers.mayReplace(member, request, peerURLs))) return unconfirmedCaller(callers, request);
-  const answer = await ask(member, { topic: "replaceMember", peerURLs });
-  if (answer === null) return internalError;
-  if ("error" in answer) return refusal(412, answer.error.message);
+  const result = await callHandler(member, { topic: "replaceMember", peerURLs });
+  if (result === null) return internalError;
+  if ("error" in result) return errorResponse(412, result.error.message);
   callers.replaced(peerURLs);
-  return { status: 200, body: String(answer.value) };
+  return { status: 200, body: String(result.value) };
 }
 
 async function renewLease(member: PeerHandler, request: IncomingMessage): Promise<PeerResponse> {
   const id = BigInt.asUintN(64, decodeLeaseKeepAliveRequest(await wholeBody(request, bodyBytesMax)).ID);
-  const answer = await ask(member, { topic: "renewLease", id });
-  if (answer === null) return refusal(400, words.notPrimary);
-  if ("error" in answer) return refusal(400, answer.error.message);
-  if (answer.value === null) return refusal(404, words.leaseNotFound);
-  return protobufBody(encodeLeaseKeepAliveResponse({ ID: BigInt.asIntN(64, id), TTL: answer.value }));
+  const result = await callHandler(member, { topic: "renewLease", id });
+  if (result === null) return errorResponse(400, words.notPrimary);
+  if ("error" in result) return errorResponse(400, result.error.message);
+  if (result.value === null) return errorResponse(404, words.leaseNotFound);
+  return protobufBody(encodeLeaseKeepAliveResponse({ ID: BigInt.asIntN(64, id), TTL: result.value }));
 }
 
 async function leaseTimeToLive(member: PeerHandler, request: IncomingMessage): Promise<PeerResponse> {
-  const asked = decodeLeaseInternalRequest(await wholeBody(request, bodyBytesMax)).LeaseTimeToLiveRequest;
-  const id = asked?.ID ?? 0n;
-  const question = { topic: "leaseTimeToLive", id: BigInt.asUintN(64, id), withKeys: asked?.keys ?? false } as const;
-  const answer = await ask(member, question);
-  if (answer === null) return refusal(500, words.notPrimary);
-  if ("error" in answer) return refusal(400, answer.error.message);
-  if (answer.value === null) return refusal(404, words.leaseNotFound);
-  const { ttl, grantedTtl, keys } = answer.value;
+  const ttlRequest = decodeLeaseInternalRequest(await wholeBody(request, bodyBytesMax)).LeaseTimeToLiveRequest;
+  const id = ttlRequest?.ID ?? 0n;
+  const rpc = { topic: "leaseTimeToLive", id: BigInt.asUintN(64, id), withKeys: ttlRequest?.keys ?? false } as const;
+  const result = await callHandler(member, rpc);
+  if (result === null) return errorResponse(500, words.notPrimary);
+  if ("error" in result) return errorResponse(400, result.error.message);
+  if (result.value === null) return errorResponse(404, words.leaseNotFound);
+  const { ttl, grantedTtl, keys } = result.value;
   return protobufBody(
     encodeLeaseInternalResponse({
       LeaseTimeToLiveResponse: { header: {}, ID: id, TTL: ttl, grantedTTL: grantedTtl, keys },
@@ -181,7 +187,7 @@ const routes: Readonly<Record<string, readonly [method: string, route: Route]>> 
 };
 
 /** Answers a question; never rejects. */
-export async function answerQuestion(
+export async function handlePeerRpc(
   member: PeerHandler,
   request: IncomingMessage,
   callers: CallerCheck,
@@ -189,13 +195,13 @@ export async function answerQuestion(
   const path = pathOf(request);
   const found = routes[path.startsWith("/members/promote/") ? "/members/promote/" : path];
   // etcd has no such route, so it exists only for callers that identify as etcd-ts.
-  if (found === undefined || (path === "/members/replace" && !saysTenants(request.headers))) return pathNotFound;
+  if (found === undefined || (path === "/members/replace" && !advertisesTenants(request.headers))) return pathNotFound;
   const [method, route] = found;
   if (request.method !== method) return methodNotAllowed(method);
   try {
     return await route(member, request, callers);
   } catch (error) {
-    if (error instanceof BodyTooLargeError) return refusal(413, error.message);
-    return refusal(400, "error unmarshalling request");
+    if (error instanceof BodyTooLargeError) return errorResponse(413, error.message);
+    return errorResponse(400, "error unmarshalling request");
   }
 }

@@ -19,16 +19,16 @@ import {
   idOf,
   minClusterVersion,
   minClusterVersionOfTenants,
-  ownHeaders,
+  extensionHeaders,
   pathOf,
-  saysTenants,
+  advertisesTenants,
   wholeBody,
 } from "./peer-client.js";
 import {
-  answerQuestion,
+  handlePeerRpc,
   methodNotAllowed,
   pathNotFound,
-  refusal,
+  errorResponse,
   unconfirmedCaller,
   type PeerResponse,
 } from "./peer-routes.js";
@@ -50,9 +50,9 @@ export interface PeerStreams {
   /** See `PeerNetwork.requireTenants`. */
   readonly requiresTenants: boolean;
   /** A peer has asked for its messages. */
-  attachStream(from: bigint, kind: StreamKind, answer: ServerResponse): void;
+  attachStream(from: bigint, kind: StreamKind, response: ServerResponse): void;
   /** Somebody who may become a member says where it is. */
-  heardOf(from: bigint, peerUrls: readonly string[]): void;
+  notePeerUrls(from: bigint, peerUrls: readonly string[]): void;
 }
 
 interface PeerServerOptions {
@@ -60,7 +60,7 @@ interface PeerServerOptions {
   readonly logger: Logger;
   readonly metrics: PeerMetrics;
   /** --raft-read-timeout: an idle connection is closed after it. */
-  readonly silenceMs: number;
+  readonly idleTimeoutMs: number;
   readonly tls: PeerTls;
   readonly ownRequests: OwnRequests;
   readonly callers: CallerCheck;
@@ -79,12 +79,12 @@ export class PeerServer {
 
   /** Rejects with the system's error when the address cannot be had. Resolves with the port; a unix socket has none. */
   async listen(address: PeerAddress, isSecure: boolean): Promise<number> {
-    const server = createServer({ requestTimeout: requestMsMax, noDelay: true }, (request, answer) => {
+    const server = createServer({ requestTimeout: requestMsMax, noDelay: true }, (request, httpResponse) => {
       // A member that is being repaired or is rejoining needs its requests confirmed before it is attached.
-      if (request.method === "POST" && pathOf(request) === confirmPath) void this.#confirm(request, answer);
-      else this.#whenAttached(() => void this.#answer(request, answer));
+      if (request.method === "POST" && pathOf(request) === confirmPath) void this.#confirm(request, httpResponse);
+      else this.#whenAttached(() => void this.#handle(request, httpResponse));
     });
-    server.keepAliveTimeout = this.#options.silenceMs;
+    server.keepAliveTimeout = this.#options.idleTimeoutMs;
     this.#servers.push(server);
     if (isSecure && "host" in address) {
       const port = this.#options.tls.listen(address, (socket) => server.emit("connection", socket));
@@ -104,7 +104,7 @@ export class PeerServer {
 
   attach(member: PeerHandler): void {
     this.#member = member;
-    for (const answer of this.#waiting.splice(0)) answer();
+    for (const handle of this.#waiting.splice(0)) handle();
   }
 
   async close(): Promise<void> {
@@ -113,17 +113,17 @@ export class PeerServer {
     await Promise.all(closed);
   }
 
-  async #confirm(request: IncomingMessage, answer: ServerResponse): Promise<void> {
+  async #confirm(request: IncomingMessage, httpResponse: ServerResponse): Promise<void> {
     const claim = await wholeBody(request, claimBytesMax).catch(() => "");
-    answer.writeHead(this.#options.ownRequests.confirm(claim.toString()) ? 204 : 404, ownHeaders).end();
+    httpResponse.writeHead(this.#options.ownRequests.confirm(claim.toString()) ? 204 : 404, extensionHeaders).end();
   }
 
-  #whenAttached(answer: () => void): void {
-    if (this.#member === null) this.#waiting.push(answer);
-    else answer();
+  #whenAttached(handle: () => void): void {
+    if (this.#member === null) this.#waiting.push(handle);
+    else handle();
   }
 
-  async #answer(request: IncomingMessage, answer: ServerResponse): Promise<void> {
+  async #handle(request: IncomingMessage, httpResponse: ServerResponse): Promise<void> {
     const member = this.#member!;
     const path = pathOf(request);
     request.on("error", () => {});
@@ -132,15 +132,15 @@ export class PeerServer {
         path === "/raft/probing"
           ? { status: 200, body: `${JSON.stringify({ OK: true, Now: new Date().toISOString() })}\n` }
           : path === "/raft" || path.startsWith("/raft/")
-            ? await this.#raft(member, path, request, answer)
-            : path === "/members/snapshot" && saysTenants(request.headers)
-              ? await this.#giveStore(member, request, answer)
-              : await answerQuestion(member, request, this.#options.callers);
-      if (response !== null) respond(answer, response, member);
+            ? await this.#raft(member, path, request, httpResponse)
+            : path === "/members/snapshot" && advertisesTenants(request.headers)
+              ? await this.#sendStore(member, request, httpResponse)
+              : await handlePeerRpc(member, request, this.#options.callers);
+      if (response !== null) respond(httpResponse, response, member);
     } catch (error) {
       // The other has gone in the midst of its request.
       this.#options.logger.warn("failed to read Raft message", { error: (error as Error).message });
-      answer.destroy();
+      httpResponse.destroy();
     }
   }
 
@@ -149,16 +149,16 @@ export class PeerServer {
     member: PeerHandler,
     path: string,
     request: IncomingMessage,
-    answer: ServerResponse,
+    httpResponse: ServerResponse,
   ): Promise<PeerResponse | null> {
     const isStream = path.startsWith("/raft/stream/");
     const method = isStream ? "GET" : "POST";
     if (!isStream && path !== "/raft" && path !== "/raft/snapshot") return pathNotFound;
     if (request.method !== method) return methodNotAllowed(method);
-    const fault = this.#mismatch(member, request);
-    if (fault !== null) return refusal(412, fault);
-    if (isStream) return this.#stream(member, path, request, answer);
-    this.#hearOf(request);
+    const mismatch = this.#mismatch(member, request);
+    if (mismatch !== null) return errorResponse(412, mismatch);
+    if (isStream) return this.#stream(member, path, request, httpResponse);
+    this.#recordPeerUrls(request);
     return path === "/raft" ? this.#message(member, request) : this.#snapshot(member, request);
   }
 
@@ -177,7 +177,7 @@ export class PeerServer {
       "remote-peer-server-minimum-cluster-version": headers["x-min-cluster-version"],
     };
     const { requiresTenants } = this.#options.streams;
-    if (requiresTenants && !saysTenants(headers)) {
+    if (requiresTenants && !advertisesTenants(headers)) {
       this.#options.logger.warn("rejected a peer that does not support this cluster's tenant settings", fields);
       return incompatibleVersion;
     }
@@ -192,11 +192,16 @@ export class PeerServer {
     return clusterMismatch;
   }
 
-  #stream(member: PeerHandler, path: string, request: IncomingMessage, answer: ServerResponse): PeerResponse | null {
+  #stream(
+    member: PeerHandler,
+    path: string,
+    request: IncomingMessage,
+    httpResponse: ServerResponse,
+  ): PeerResponse | null {
     const [, kind, name] = /^\/raft\/stream\/(msgapp|message)\/([^/]*)$/.exec(path) ?? [];
-    if (kind === undefined) return refusal(404, "invalid path");
+    if (kind === undefined) return errorResponse(404, "invalid path");
     const from = idOf(name);
-    if (from === null) return refusal(404, "invalid from");
+    if (from === null) return errorResponse(404, "invalid from");
     const { logger, streams } = this.#options;
     const fields = {
       "local-member-id": memberIdText(member.memberId),
@@ -205,52 +210,53 @@ export class PeerServer {
     };
     if (member.isRemoved(from)) {
       logger.warn("rejected stream from remote peer because it was removed", fields);
-      return refusal(410, "removed member");
+      return errorResponse(410, "removed member");
     }
     if (!streams.isPeer(from)) {
       // It belongs to another cluster, or has joined and this member has not applied that yet.
-      this.#hearOf(request, from);
+      this.#recordPeerUrls(request, from);
       logger.warn("failed to find remote peer in cluster", fields);
-      return refusal(404, "error sender not found");
+      return errorResponse(404, "error sender not found");
     }
     const to = request.headers["x-raft-to"];
     if (to !== memberIdText(member.memberId)) {
       logger.warn("ignored streaming request; ID mismatch", { ...fields, "remote-peer-id-header": to });
-      return refusal(412, "to field mismatch");
+      return errorResponse(412, "to field mismatch");
     }
-    answer.writeHead(200, streamHeaders(member));
-    answer.flushHeaders();
-    streams.attachStream(from, kind as StreamKind, answer);
+    httpResponse.writeHead(200, streamHeaders(member));
+    httpResponse.flushHeaders();
+    streams.attachStream(from, kind as StreamKind, httpResponse);
     return null;
   }
 
-  async #giveStore(
+  async #sendStore(
     member: PeerHandler,
     request: IncomingMessage,
-    answer: ServerResponse,
+    httpResponse: ServerResponse,
   ): Promise<PeerResponse | null> {
     if (request.method !== "GET") return methodNotAllowed("GET");
     const { callers } = this.#options;
     if (!(await callers.isMember(member, request))) return unconfirmedCaller(callers, request);
-    if (this.#stores >= storesMax) return refusal(503, "too many concurrent database downloads");
+    if (this.#stores >= storesMax) return errorResponse(503, "too many concurrent database downloads");
     this.#stores++;
     try {
       const store = await member.openStore();
-      answer.writeHead(200, { "Content-Type": "application/octet-stream" });
-      await pipeline(store, answer);
+      httpResponse.writeHead(200, { "Content-Type": "application/octet-stream" });
+      await pipeline(store, httpResponse);
       return null;
     } catch (error) {
       this.#options.logger.warn("failed to send the database to a peer", { error: (error as Error).message });
-      answer.destroy();
+      httpResponse.destroy();
       return null;
     } finally {
       this.#stores--;
     }
   }
 
-  #hearOf({ headers }: IncomingMessage, from = idOf(headers["x-server-from"])): void {
+  #recordPeerUrls({ headers }: IncomingMessage, from = idOf(headers["x-server-from"])): void {
     const urls = headers["x-peerurls"];
-    if (from !== null && typeof urls === "string" && urls !== "") this.#options.streams.heardOf(from, urls.split(","));
+    if (from !== null && typeof urls === "string" && urls !== "")
+      this.#options.streams.notePeerUrls(from, urls.split(","));
   }
 
   async #message(member: PeerHandler, request: IncomingMessage): Promise<PeerResponse> {
@@ -259,17 +265,17 @@ export class PeerServer {
     const { metrics } = this.#options;
     if (message === null) {
       metrics.receivedFailures.with({ From: request.socket.remoteAddress ?? "" }).inc();
-      return refusal(400, "error unmarshalling raft message");
+      return errorResponse(400, "error unmarshalling raft message");
     }
     metrics.receivedBytes.with(fromLabel(message.from)).inc(body.length);
-    const refused = this.#wrongAddress(member, message);
-    if (refused !== null) return refused;
+    const rejection = this.#checkAddressing(member, message);
+    if (rejection !== null) return rejection;
     member.receive(message);
     return { status: 204, body: "" };
   }
 
   /** Members of etcd take status 403 as the word that they were removed, whatever the text: nothing else may have it. */
-  #wrongAddress(member: PeerHandler, { from, to }: Message): PeerResponse | null {
+  #checkAddressing(member: PeerHandler, { from, to }: Message): PeerResponse | null {
     const type = "application/json";
     if (member.isRemoved(from)) return { status: 403, type, body: removedSender };
     return to === member.memberId ? null : { status: 412, type, body: wrongReceiver };
@@ -277,24 +283,24 @@ export class PeerServer {
 
   async #snapshot(member: PeerHandler, request: IncomingMessage): Promise<PeerResponse> {
     const { metrics } = this.#options;
-    const began = performance.now();
+    const startMs = performance.now();
     const body = new SnapshotBody(request);
     const head = decoded(await body.head());
-    if (head === null) return refusal(400, "failed to decode raft message");
+    if (head === null) return errorResponse(400, "failed to decode raft message");
     const from = fromLabel(head.from);
-    if (head.type !== MessageType.Snap) return refusal(400, "wrong raft message type");
-    const refused = this.#wrongAddress(member, head);
-    if (refused !== null) return refused;
+    if (head.type !== MessageType.Snap) return errorResponse(400, "wrong raft message type");
+    const rejection = this.#checkAddressing(member, head);
+    if (rejection !== null) return rejection;
     metrics.snapshotsReceiving.with(from).inc();
     try {
       await member.receiveSnapshot(head, body.file());
       metrics.receivedBytes.with(from).inc(body.bytes);
       metrics.snapshotsReceived.with(from).inc();
-      metrics.snapshotReceiveSeconds.with(from).observe((performance.now() - began) / 1000);
+      metrics.snapshotReceiveSeconds.with(from).observe((performance.now() - startMs) / 1000);
       return { status: 204, body: "" };
     } catch (error) {
       metrics.snapshotsNotReceived.with(from).inc();
-      return refusal(500, `failed to save KV snapshot (${(error as Error).message})`);
+      return errorResponse(500, `failed to save KV snapshot (${(error as Error).message})`);
     } finally {
       metrics.snapshotsReceiving.with(from).dec();
     }
@@ -317,16 +323,16 @@ function decoded(bytes: Uint8Array): Message | null {
   }
 }
 
-function respond(answer: ServerResponse, response: PeerResponse, member: PeerHandler): void {
+function respond(httpResponse: ServerResponse, response: PeerResponse, member: PeerHandler): void {
   const { status, type, body, allow } = response;
   const headers = {
     "X-Etcd-Cluster-Id": memberIdText(member.clusterId),
-    ...ownHeaders,
+    ...extensionHeaders,
     ...(status !== 204 && { "Content-Type": type ?? "text/plain; charset=utf-8" }),
     ...(status >= 400 && type === undefined && { "X-Content-Type-Options": "nosniff" }),
     ...(allow !== undefined && { Allow: allow }),
     ...response.headers,
   };
-  answer.writeHead(status, headers);
-  answer.end(body);
+  httpResponse.writeHead(status, headers);
+  httpResponse.end(body);
 }

@@ -5,7 +5,13 @@
 import { Socket, type OnReadOpts } from "node:net";
 import { assert, type Logger } from "../platform/base/index.js";
 import { tlsDialConfig, TlsSockets, type TlsDialConfig } from "../platform/native/index.js";
-import { dialRules, listenRules, logRejected, anonymousDialRules, type TlsFiles } from "../platform/tls/index.js";
+import {
+  peerDialConfig,
+  listenConfig,
+  logRejected,
+  anonymousDialConfig,
+  type TlsFiles,
+} from "../platform/tls/index.js";
 
 interface Destination {
   readonly host: string;
@@ -22,7 +28,7 @@ export class PeerTls {
   /** Who gets the clients of each listener. */
   readonly #accept: ((socket: Socket) => void)[] = [];
   /** Connections that this member has made, by their numbers. */
-  readonly #dialled = new Map<number, Socket>();
+  readonly #dialed = new Map<number, Socket>();
 
   /** `files`: our peer certificate and the CAs that verify peers. If null, present none and use the system CAs. */
   constructor(files: TlsFiles | null, logger: Logger) {
@@ -33,7 +39,7 @@ export class PeerTls {
   /** The port. `accept` gets each connection that is let in. Throws EdgeListenError. */
   listen({ host, port }: { host: string; port: number }, accept: (socket: Socket) => void): number {
     assert(this.#files !== null, "peer: TLS without a certificate");
-    const bound = this.#started().listen(host, port, !this.#files.settings.skipsHosts);
+    const bound = this.#ensureStarted().listen(host, port, !this.#files.settings.skipsSanVerification);
     this.#accept.push(accept);
     return Number(bound.slice(bound.lastIndexOf(":") + 1));
   }
@@ -42,10 +48,10 @@ export class PeerTls {
   dial({ host, port, localAddress }: Destination, onread?: OnReadOpts): Socket {
     try {
       const destination = { host, port, path: null, serverName: host, localAddress: localAddress ?? null };
-      const { dial, fd } = this.#started().dial(destination, this.#dialConfig!);
+      const { dial, fd } = this.#ensureStarted().dial(destination, this.#dialConfig!);
       const socket = new Socket({ fd, readable: true, writable: true, ...(onread && { onread }) });
-      this.#dialled.set(dial, socket);
-      return socket.on("close", () => this.#dialled.delete(dial));
+      this.#dialed.set(dial, socket);
+      return socket.on("close", () => this.#dialed.delete(dial));
     } catch (error) {
       // The system has no socket left: that comes as an event, as with any connection.
       return new Socket().destroy(error as Error);
@@ -56,23 +62,25 @@ export class PeerTls {
     this.#sockets?.close();
   }
 
-  #started(): TlsSockets {
+  #ensureStarted(): TlsSockets {
     if (this.#sockets !== null) return this.#sockets;
     const files = this.#files;
-    this.#dialConfig = tlsDialConfig(files === null ? anonymousDialRules() : dialRules(files.settings, files.material));
-    const sockets = new TlsSockets(files && listenRules(files.settings, files.material), () => this.#take());
+    this.#dialConfig = tlsDialConfig(
+      files === null ? anonymousDialConfig() : peerDialConfig(files.settings, files.material),
+    );
+    const sockets = new TlsSockets(files && listenConfig(files.settings, files.material), () => this.#drainEvents());
     files?.onChange((changed) => {
       // Either call can throw, and then nothing has changed.
-      const dialConfig = tlsDialConfig(dialRules(files.settings, changed));
-      sockets.setTls(listenRules(files.settings, changed));
+      const dialConfig = tlsDialConfig(peerDialConfig(files.settings, changed));
+      sockets.setTls(listenConfig(files.settings, changed));
       this.#dialConfig = dialConfig;
     });
     return (this.#sockets = sockets);
   }
 
-  #take(): void {
-    const { accepted, rejected, failed } = this.#sockets!.take();
-    for (const { dial, error } of failed) this.#dialled.get(dial)?.destroy(error);
+  #drainEvents(): void {
+    const { accepted, rejected, failed } = this.#sockets!.takeEvents();
+    for (const { dial, error } of failed) this.#dialed.get(dial)?.destroy(error);
     for (const one of rejected) logRejected(this.#logger, "peer", one);
     for (const { fd, listener, remote } of accepted) {
       const socket = new Socket({ fd, readable: true, writable: true });

@@ -16,9 +16,9 @@ import { removedSender } from "./peer-words.js";
 
 const postsMax = 4;
 const waitingMax = 64;
-const answerBytesMax = 1 << 16;
+const responseBytesMax = 1 << 16;
 /** Silence of a connection that a request is on; the other may be writing a large snapshot to its disk. */
-const snapshotSilenceMs = 5 * 60_000;
+const snapshotIdleTimeoutMs = 5 * 60_000;
 const lengthBytes = 8;
 
 /** The other side says that this member was removed. */
@@ -32,7 +32,7 @@ interface PipelineOptions {
   readonly id: bigint;
   readonly urls: PeerUrls;
   readonly encoded: EncodedEntries;
-  readonly silenceMs: number;
+  readonly idleTimeoutMs: number;
   /** A message of so many bytes was taken, or (`error`) was not. */
   readonly done: (message: Message, bytes: number, error: Error | null) => void;
 }
@@ -65,15 +65,15 @@ export class Pipeline {
   }
 
   async #post(message: Message): Promise<void> {
-    const { encoded, done, silenceMs } = this.#options;
+    const { encoded, done, idleTimeoutMs } = this.#options;
     const body = encodeMessage(message, encoded);
     this.#posts++;
     let error: Error | null = null;
     try {
-      const request = this.#begin("/raft", "application/protobuf", silenceMs, this.#agent);
-      const answer = answerOf(request);
+      const request = this.#startRequest("/raft", "application/protobuf", idleTimeoutMs, this.#agent);
+      const response = responseOf(request);
       request.end(body);
-      await this.#check(await answer);
+      await this.#check(await response);
     } catch (thrown) {
       error = thrown as Error;
     }
@@ -87,44 +87,44 @@ export class Pipeline {
     const head = encodeMessage(message, this.#options.encoded);
     const length = Buffer.alloc(lengthBytes);
     length.writeUInt32BE(head.length, 4);
-    const request = this.#begin("/raft/snapshot", "application/octet-stream", snapshotSilenceMs);
-    const answer = answerOf(request);
+    const request = this.#startRequest("/raft/snapshot", "application/octet-stream", snapshotIdleTimeoutMs);
+    const response = responseOf(request);
     // An answer may come before the end: the other has refused it.
-    const refused = answer.then(() => "answered" as const);
-    refused.catch(() => {});
+    const earlyResponse = response.then(() => "answered" as const);
+    earlyResponse.catch(() => {});
     let bytes = length.length + head.length;
     request.write(length);
     request.write(head);
-    for await (const piece of file) {
-      bytes += piece.length;
-      if (request.write(piece)) continue;
-      const next = await Promise.race([once(request, "drain"), refused]);
+    for await (const chunk of file) {
+      bytes += chunk.length;
+      if (request.write(chunk)) continue;
+      const next = await Promise.race([once(request, "drain"), earlyResponse]);
       if (next === "answered") break;
     }
     request.end();
-    await this.#check(await answer);
+    await this.#check(await response);
     return bytes;
   }
 
-  #begin(path: string, contentType: string, silenceMs: number, agent?: Agent): ClientRequest {
+  #startRequest(path: string, contentType: string, idleTimeoutMs: number, agent?: Agent): ClientRequest {
     const headers = { ...identityHeaders(this.#options.local), "Content-Type": contentType };
-    return this.#options.urls.request({ method: "POST", path, headers, silenceMs, ...(agent && { agent }) });
+    return this.#options.urls.request({ method: "POST", path, headers, idleTimeoutMs, ...(agent && { agent }) });
   }
 
-  async #check(answer: IncomingMessage): Promise<void> {
+  async #check(response: IncomingMessage): Promise<void> {
     const { urls, id } = this.#options;
     const url = urls.picked;
-    const text = (await wholeBody(answer, answerBytesMax)).toString().trimEnd();
-    if (answer.statusCode === 204) return;
+    const text = (await wholeBody(response, responseBytesMax)).toString().trimEnd();
+    if (response.statusCode === 204) return;
     urls.unreachable(url);
     // A member of etcd that has taken the place of another answers with the same status.
-    if (answer.statusCode === 403 && text === removedSender) throw new RemovedError();
-    if (answer.statusCode === 412) throw new Error(text);
-    throw new Error(`unexpected http status ${answer.statusCode} while posting to ${memberIdText(id)}: ${text}`);
+    if (response.statusCode === 403 && text === removedSender) throw new RemovedError();
+    if (response.statusCode === 412) throw new Error(text);
+    throw new Error(`unexpected http status ${response.statusCode} while posting to ${memberIdText(id)}: ${text}`);
   }
 }
 
-function answerOf(request: ClientRequest): Promise<IncomingMessage> {
+function responseOf(request: ClientRequest): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
     request.once("response", resolve);
     request.once("error", reject);

@@ -13,7 +13,7 @@ import { Prober } from "./prober.js";
 
 test("reports a peer as unhealthy if another server responds at its URL", async (t) => {
   t.mock.timers.enable({ apis: ["setInterval", "setTimeout"] });
-  const answers: [status: number, body: string][] = [
+  const responses: [status: number, body: string][] = [
     [404, "404 page not found\n"],
     [503, "x".repeat(100_000)],
     [200, ""],
@@ -21,9 +21,9 @@ test("reports a peer as unhealthy if another server responds at its URL", async 
     [200, "null"],
     [200, "[]"],
   ];
-  const server = createServer((_request, answer) => {
-    const [status, body] = answers.shift()!;
-    answer.writeHead(status).end(body);
+  const server = createServer((_request, response) => {
+    const [status, body] = responses.shift()!;
+    response.writeHead(status).end(body);
   });
   server.listen(0, "127.0.0.1");
   await once(server, "listening");
@@ -31,11 +31,11 @@ test("reports a peer as unhealthy if another server responds at its URL", async 
   const urls = new PeerUrls([url], new PeerDialer(new PeerTls(null, silentLogger)));
   const request = urls.request.bind(urls);
   // That limit has no mocked timer.
-  urls.request = (about) => request({ ...about, silenceMs: 600_000 });
+  urls.request = (options) => request({ ...options, idleTimeoutMs: 600_000 });
   const warnings: LogFields[] = [];
   const logger = { ...silentLogger, warn: (_message: string, fields: LogFields = {}) => void warnings.push(fields) };
   const prober = new Prober(2n, urls, logger, new Histogram([1]));
-  while (answers.length > 0) {
+  while (responses.length > 0) {
     const failed = new Promise<string>((resolve) => (urls.unreachable = resolve));
     t.mock.timers.tick(4000);
     assert.equal(await failed, url);

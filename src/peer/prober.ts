@@ -13,7 +13,7 @@ const unhealthyMs = 5000;
 /** The weight of a new time in the smoothed one. */
 const weight = 0.125;
 const driftMsMax = 1000;
-const answerBytesMax = 1 << 12;
+const responseBytesMax = 1 << 12;
 
 export class Prober {
   readonly #id: string;
@@ -50,12 +50,12 @@ export class Prober {
   }
 
   async #probe(): Promise<void> {
-    const began = performance.now();
+    const startMs = performance.now();
     const url = this.#urls.picked;
     try {
-      const { OK, Now } = await this.#ask(url);
+      const { OK, Now } = await this.#sendProbe(url);
       if (!OK) throw new Error("unhealthy");
-      const tookMs = performance.now() - began;
+      const tookMs = performance.now() - startMs;
       this.#roundTripMs = this.#roundTripMs === 0 ? tookMs : (1 - weight) * this.#roundTripMs + weight * tookMs;
       this.#driftMs = Date.now() - Date.parse(Now) - this.#roundTripMs / 2;
       this.#error = null;
@@ -66,16 +66,16 @@ export class Prober {
   }
 
   /** Anything may listen at a URL that is wrong: rejects unless it answers in JSON. */
-  async #ask(url: string): Promise<{ OK: boolean; Now: string }> {
-    const request = this.#urls.request({ ...this.#via, method: "GET", path: "/raft/probing", silenceMs: probeMs });
+  async #sendProbe(url: string): Promise<{ OK: boolean; Now: string }> {
+    const request = this.#urls.request({ ...this.#via, method: "GET", path: "/raft/probing", idleTimeoutMs: probeMs });
     request.end();
-    const [answer] = (await once(request, "response")) as [IncomingMessage];
-    const { statusCode, statusMessage } = answer;
+    const [response] = (await once(request, "response")) as [IncomingMessage];
+    const { statusCode, statusMessage } = response;
     if (statusCode !== 200) {
-      answer.destroy();
+      response.destroy();
       throw new Error(`got unexpected HTTP status code ${statusCode} ${statusMessage} from ${url}/raft/probing`);
     }
-    return JSON.parse((await wholeBody(answer, answerBytesMax)).toString()) as { OK: boolean; Now: string };
+    return JSON.parse((await wholeBody(response, responseBytesMax)).toString()) as { OK: boolean; Now: string };
   }
 
   #report(): void {

@@ -18,7 +18,7 @@ import {
   encodeLeaseKeepAliveRequest,
 } from "../proto/index.js";
 import { confirmPath, type OwnRequests } from "./caller-proof.js";
-import { PeerUrls, saysTenants, wholeBody, type PeerRequest } from "./peer-client.js";
+import { PeerUrls, advertisesTenants, wholeBody, type PeerRequest } from "./peer-client.js";
 import type { PeerDialer } from "./peer-dialer.js";
 import {
   compactedText,
@@ -28,13 +28,13 @@ import {
   learnerNotReady,
   notLearner,
 } from "./peer-words.js";
-import type { PeerAnswer, PeerQuestion, PeerTopic } from "./questions.js";
+import type { PeerRpcResponse, PeerRpcRequest, PeerTopic } from "./questions.js";
 
-const answerBytesMax = 64 << 20;
+const responseBytesMax = 64 << 20;
 /** Another member may need so long before the first byte of a large store. */
-const storeSilenceMs = 5 * 60_000;
+const storeIdleTimeoutMs = 5 * 60_000;
 
-interface HttpAnswer {
+interface HttpResponse {
   readonly status: number;
   readonly headers: IncomingHttpHeaders;
   readonly body: Buffer;
@@ -43,10 +43,10 @@ interface HttpAnswer {
 }
 
 /** How one topic is asked over HTTP. */
-interface Form<T extends PeerTopic> {
-  readonly request: (question: PeerQuestion<T>) => RequestWithBody;
+interface RpcCodec<T extends PeerTopic> {
+  readonly request: (rpc: PeerRpcRequest<T>) => RequestWithBody;
   /** null: the member cannot tell. */
-  readonly read: (answer: HttpAnswer) => PeerAnswer<T>;
+  readonly read: (response: HttpResponse) => PeerRpcResponse<T>;
 }
 
 /** Go's JSON of a response, in which numbers are numbers. */
@@ -55,13 +55,13 @@ const protobuf = { "Content-Type": "application/protobuf" };
 const numberOf = (value: unknown): number => (typeof value === "number" ? value : 0);
 const textOf = (value: unknown): string => (typeof value === "string" ? value : "");
 
-const forms: { readonly [T in PeerTopic]: Form<T> } = {
+const codecs: { readonly [T in PeerTopic]: RpcCodec<T> } = {
   version: {
     request: () => ({ method: "GET", path: "/version" }),
     read: ({ status, headers, body }) => {
       if (status !== 200) return null;
       const { etcdserver, etcdcluster } = json(body);
-      const knowsTenants = saysTenants(headers);
+      const knowsTenants = advertisesTenants(headers);
       // etcd sends none of our headers, and makes no backups.
       const backup = knowsTenants ? headers["x-etcd-ts-backup"] : "false";
       const backsUp = backup === undefined ? {} : { backsUp: backup === "true" };
@@ -130,13 +130,13 @@ const forms: { readonly [T in PeerTopic]: Form<T> } = {
     }),
     read: ({ status, body, text }) => {
       if (status === 404 && text === leaseNotFound) return { value: null };
-      const answer = status === 200 ? decodeLeaseInternalResponse(body).LeaseTimeToLiveResponse : undefined;
-      if (answer === undefined) return null;
+      const response = status === 200 ? decodeLeaseInternalResponse(body).LeaseTimeToLiveResponse : undefined;
+      if (response === undefined) return null;
       return {
         value: {
-          ttl: answer.TTL,
-          grantedTtl: answer.grantedTTL,
-          keys: answer.keys.map((key) => Uint8Array.from(key)),
+          ttl: response.TTL,
+          grantedTtl: response.grantedTTL,
+          keys: response.keys.map((key) => Uint8Array.from(key)),
         },
       };
     },
@@ -161,7 +161,7 @@ const workTopics: ReadonlySet<PeerTopic> = new Set(["hashKv", "promote", "replac
 const membershipTopics: ReadonlySet<PeerTopic> = new Set(["promote", "replaceMember"]);
 
 /** Limits are those of each of the member's URLs, which are tried in turn. */
-export interface AskOptions {
+export interface PeerRpcOptions {
   /** Until there is a connection; most questions are answered in that time, too. */
   readonly timeoutMs: number;
   /** Until there is an answer that the other has to work for. */
@@ -175,25 +175,25 @@ export interface AskOptions {
 }
 
 /** Resolves with null when there is no answer, or none that tells anything. */
-export async function askPeer<T extends PeerTopic>(
+export async function callPeer<T extends PeerTopic>(
   peerUrls: readonly string[],
-  question: PeerQuestion<T>,
-  { timeoutMs, workTimeoutMs, headers, dialer, agent, ownRequests }: AskOptions,
-): Promise<PeerAnswer<T>> {
-  const form = forms[question.topic as T] as Form<T>;
-  const about = form.request(question);
-  const limits = { dialMs: timeoutMs, answerMs: workTopics.has(question.topic) ? workTimeoutMs : timeoutMs };
+  rpc: PeerRpcRequest<T>,
+  { timeoutMs, workTimeoutMs, headers, dialer, agent, ownRequests }: PeerRpcOptions,
+): Promise<PeerRpcResponse<T>> {
+  const codec = codecs[rpc.topic as T] as RpcCodec<T>;
+  const baseRequest = codec.request(rpc);
+  const limits = { dialMs: timeoutMs, responseMs: workTopics.has(rpc.topic) ? workTimeoutMs : timeoutMs };
   for (const url of peerUrls) {
     const urls = new PeerUrls([url], dialer);
-    const request = { ...about, headers: { ...headers, ...about.headers } };
-    const sent = membershipTopics.has(question.topic)
-      ? ownRequests.withProof(about.path, (proof) =>
-          once(urls, { ...request, headers: { ...request.headers, ...proof } }, limits),
+    const request = { ...baseRequest, headers: { ...headers, ...baseRequest.headers } };
+    const sent = membershipTopics.has(rpc.topic)
+      ? ownRequests.withProof(baseRequest.path, (proof) =>
+          sendOnce(urls, { ...request, headers: { ...request.headers, ...proof } }, limits),
         )
       : onPooledConnection(urls, { ...request, agent }, limits);
-    const answer = await sent.catch(() => null);
-    const told = answer === null ? null : readOrNull(form, answer);
-    if (told !== null) return told;
+    const response = await sent.catch(() => null);
+    const result = response === null ? null : readOrNull(codec, response);
+    if (result !== null) return result;
   }
   return null;
 }
@@ -201,18 +201,18 @@ export async function askPeer<T extends PeerTopic>(
 /** GET /members/snapshot, which no etcd knows: the member's store as a file. null: it gives none. */
 export async function fetchStore(
   peerUrls: readonly string[],
-  { headers, dialer, ownRequests }: AskOptions,
+  { headers, dialer, ownRequests }: PeerRpcOptions,
 ): Promise<IncomingMessage | null> {
   const path = "/members/snapshot";
   const urls = new PeerUrls(peerUrls, dialer);
   for (let tried = 0; tried < peerUrls.length; tried++) {
     const url = urls.picked;
-    const answer = await ownRequests.withProof(path, (proof) => {
+    const response = await ownRequests.withProof(path, (proof) => {
       const request = urls.request({
         method: "GET",
         path,
         headers: { ...headers, ...proof },
-        silenceMs: storeSilenceMs,
+        idleTimeoutMs: storeIdleTimeoutMs,
       });
       return new Promise<IncomingMessage | null>((resolve) => {
         request.once("response", resolve);
@@ -220,8 +220,8 @@ export async function fetchStore(
         request.end();
       });
     });
-    if (answer?.statusCode === 200) return answer;
-    answer?.destroy();
+    if (response?.statusCode === 200) return response;
+    response?.destroy();
     urls.unreachable(url);
   }
   return null;
@@ -231,20 +231,20 @@ export async function fetchStore(
 export async function confirmAt(
   peerUrls: readonly string[],
   claim: string,
-  { timeoutMs, headers, dialer }: AskOptions,
+  { timeoutMs, headers, dialer }: PeerRpcOptions,
 ): Promise<boolean> {
   const request = { method: "POST", path: confirmPath, headers, body: claim } as const;
-  const limits = { dialMs: timeoutMs, answerMs: timeoutMs };
-  const answers = await Promise.all(
-    peerUrls.map((url) => once(new PeerUrls([url], dialer), request, limits).catch(() => null)),
+  const limits = { dialMs: timeoutMs, responseMs: timeoutMs };
+  const responses = await Promise.all(
+    peerUrls.map((url) => sendOnce(new PeerUrls([url], dialer), request, limits).catch(() => null)),
   );
-  return answers.some((answer) => answer?.status === 204 && saysTenants(answer.headers));
+  return responses.some((response) => response?.status === 204 && advertisesTenants(response.headers));
 }
 
 /** What another member sends may be anything. */
-function readOrNull<T extends PeerTopic>(form: Form<T>, answer: HttpAnswer): PeerAnswer<T> {
+function readOrNull<T extends PeerTopic>(codec: RpcCodec<T>, response: HttpResponse): PeerRpcResponse<T> {
   try {
-    return form.read(answer);
+    return codec.read(response);
   } catch {
     return null;
   }
@@ -254,7 +254,7 @@ type RequestWithBody = PeerRequest & { readonly body?: Uint8Array | string };
 
 interface Limits {
   readonly dialMs: number;
-  readonly answerMs: number;
+  readonly responseMs: number;
 }
 
 /** The peer closed an idle connection just as a request was sent on it. */
@@ -264,39 +264,43 @@ async function onPooledConnection(
   urls: PeerUrls,
   { agent, ...request }: RequestWithBody & { readonly agent: Agent },
   limits: Limits,
-): Promise<HttpAnswer> {
+): Promise<HttpResponse> {
   try {
-    return await once(urls, { ...request, agent }, limits);
+    return await sendOnce(urls, { ...request, agent }, limits);
   } catch (error) {
     if (!(error instanceof StaleConnectionError)) throw error;
-    return once(urls, request, limits);
+    return sendOnce(urls, request, limits);
   }
 }
 
-function once(urls: PeerUrls, { body, ...about }: RequestWithBody, { dialMs, answerMs }: Limits): Promise<HttpAnswer> {
+function sendOnce(
+  urls: PeerUrls,
+  { body, ...options }: RequestWithBody,
+  { dialMs, responseMs }: Limits,
+): Promise<HttpResponse> {
   return new Promise((resolve, reject) => {
     const length = body === undefined ? 0 : Buffer.byteLength(body);
-    const request = urls.request({ ...about, headers: { ...about.headers, "Content-Length": length } });
-    const giveUp = (): void => void request.destroy(new Error("timed out"));
-    const dialling = setTimeout(giveUp, dialMs);
-    const answering = setTimeout(giveUp, answerMs);
+    const request = urls.request({ ...options, headers: { ...options.headers, "Content-Length": length } });
+    const abort = (): void => void request.destroy(new Error("timed out"));
+    const dialTimer = setTimeout(abort, dialMs);
+    const responseTimer = setTimeout(abort, responseMs);
     request.on("socket", (socket) => {
-      if (socket.pending) socket.once("connect", () => clearTimeout(dialling));
-      else clearTimeout(dialling);
+      if (socket.pending) socket.once("connect", () => clearTimeout(dialTimer));
+      else clearTimeout(dialTimer);
     });
     request.on("close", () => {
-      clearTimeout(dialling);
-      clearTimeout(answering);
+      clearTimeout(dialTimer);
+      clearTimeout(responseTimer);
     });
     request.on("error", (error: NodeJS.ErrnoException) =>
       reject(
         request.reusedSocket && ["ECONNRESET", "EPIPE"].includes(error.code ?? "") ? new StaleConnectionError() : error,
       ),
     );
-    request.on("response", (answer) => {
-      wholeBody(answer, answerBytesMax).then((whole) => {
-        const { statusCode = 0, headers } = answer;
-        resolve({ status: statusCode, headers, body: whole, text: whole.toString().replace(/\n$/, "") });
+    request.on("response", (response) => {
+      wholeBody(response, responseBytesMax).then((responseBody) => {
+        const { statusCode = 0, headers } = response;
+        resolve({ status: statusCode, headers, body: responseBody, text: responseBody.toString().replace(/\n$/, "") });
       }, reject);
     });
     request.end(body);

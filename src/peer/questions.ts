@@ -77,7 +77,7 @@ interface Topics {
 export type PeerTopic = keyof Topics;
 
 /** A question of one topic, or of any: `{ topic: "hashKv", revision: 7 }`. */
-export type PeerQuestion<T extends PeerTopic = PeerTopic> = {
+export type PeerRpcRequest<T extends PeerTopic = PeerTopic> = {
   [K in T]: { readonly topic: K } & Topics[K]["request"];
 }[T];
 
@@ -85,8 +85,8 @@ export type PeerQuestion<T extends PeerTopic = PeerTopic> = {
  * `error`: the member's own refusal, as final as a value. null: no answer came in the time of a request, or the member
  * cannot tell, as one that does not lead; somebody else, or the same one later, may.
  */
-export type PeerAnswer<T extends PeerTopic = PeerTopic> =
+export type PeerRpcResponse<T extends PeerTopic = PeerTopic> =
   | { readonly value: Topics[T]["response"] }
   | { readonly error: EtcdError }
   | null;
-export type PeerAnswerDone<T extends PeerTopic = PeerTopic> = (answer: PeerAnswer<T>) => void;
+export type PeerRpcCallback<T extends PeerTopic = PeerTopic> = (response: PeerRpcResponse<T>) => void;

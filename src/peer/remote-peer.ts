@@ -9,8 +9,8 @@ import { messageName, MessageType, type Message } from "../raft/index.js";
 import type { EncodedEntries } from "./entry-codec.js";
 import { fromLabel, toLabel, type PeerMetrics } from "./metrics.js";
 import type { PeerHandler, SnapshotBytes } from "./network.js";
-import { CommitNews } from "./commit-news.js";
-import { identityHeaders, PeerUrls, saysLmdb, type LocalMember } from "./peer-client.js";
+import { CommitIndexCoalescer } from "./commit-news.js";
+import { identityHeaders, PeerUrls, advertisesLmdb, type LocalMember } from "./peer-client.js";
 import type { PeerDialer } from "./peer-dialer.js";
 import { PeerStatus } from "./peer-status.js";
 import { Pipeline, RemovedError } from "./pipeline.js";
@@ -31,13 +31,13 @@ interface RemotePeerOptions {
   readonly logger: Logger;
   readonly metrics: PeerMetrics;
   /** --raft-read-timeout: silence after which a connection is dead. */
-  readonly silenceMs: number;
+  readonly idleTimeoutMs: number;
   /** It is no member that is known here, but one that may become one: messages reach it, nothing more. */
-  readonly isStranger: boolean;
+  readonly isNonMember: boolean;
 }
 
 /** How long a refused connection counts as evidence. The stream readers retry twice as often. */
-const refusalMsMax = 200;
+const connRefusedValidMs = 200;
 
 export class RemotePeer {
   readonly #options: RemotePeerOptions;
@@ -47,18 +47,18 @@ export class RemotePeer {
   readonly #writers: ReadonlyMap<StreamKind, StreamWriter>;
   readonly #readers: readonly StreamReader[];
   readonly #prober: Prober | null;
-  #saysLmdb = false;
+  #advertisesLmdb = false;
   /** A stream from the other has opened since the last call of `PeerHandler.ended`. */
-  #mayEnd = false;
+  #mayReportExit = false;
   /** When the peer's port last refused a connection. */
   #refusedAtMs = Number.NEGATIVE_INFINITY;
-  readonly #commitNews = new CommitNews((append) => {
-    this.#pass(append);
+  readonly #commitCoalescer = new CommitIndexCoalescer((append) => {
+    this.#route(append);
     this.flush();
   });
 
   constructor(options: RemotePeerOptions) {
-    const { id, local, logger, metrics, peerUrls, encoded, dialer, silenceMs, isStranger } = options;
+    const { id, local, logger, metrics, peerUrls, encoded, dialer, idleTimeoutMs, isNonMember } = options;
     this.#options = options;
     this.#urls = new PeerUrls(peerUrls, dialer);
     this.#status = new PeerStatus({
@@ -73,13 +73,13 @@ export class RemotePeer {
       id,
       urls: this.#urls,
       encoded,
-      silenceMs,
+      idleTimeoutMs,
       done: (message, bytes, error) => this.#posted(message, bytes, error),
     });
-    const kinds = isStranger ? [] : Object.values(StreamKind);
+    const kinds = isNonMember ? [] : Object.values(StreamKind);
     this.#writers = new Map(kinds.map((kind) => [kind, this.#writer(kind)]));
     this.#readers = kinds.map((kind) => this.#reader(kind));
-    this.#prober = isStranger
+    this.#prober = isNonMember
       ? null
       : new Prober(id, this.#urls, logger, metrics.roundTrips.with(toLabel(id)), {
           agent: options.agent,
@@ -88,8 +88,8 @@ export class RemotePeer {
     for (const reader of this.#readers) reader.start();
   }
 
-  get isStranger(): boolean {
-    return this.#options.isStranger;
+  get isNonMember(): boolean {
+    return this.#options.isNonMember;
   }
   get activeSince(): number | null {
     return this.#status.activeSince;
@@ -100,28 +100,29 @@ export class RemotePeer {
   }
 
   /** See `PeerNetwork`. Once its streams have ended, another program may have taken its place. */
-  get takesLmdb(): boolean {
-    return this.#saysLmdb && [...this.#writers.values()].some(({ isOpen }) => isOpen);
+  get acceptsLmdb(): boolean {
+    return this.#advertisesLmdb && [...this.#writers.values()].some(({ isOpen }) => isOpen);
   }
 
   /** The other has asked for this member's messages. */
-  attach(kind: StreamKind, answer: ServerResponse): void {
-    this.#saysLmdb = saysLmdb(answer.req.headers);
-    this.#writers.get(kind)?.attach(answer);
+  attach(kind: StreamKind, response: ServerResponse): void {
+    this.#advertisesLmdb = advertisesLmdb(response.req.headers);
+    this.#writers.get(kind)?.attach(response);
   }
 
   /** Adds the message to what leaves at the next `flush`. */
   send(message: Message): void {
-    if (message.type === MessageType.App && this.#commitNews.keeps(message)) return;
-    this.#pass(message);
+    if (message.type === MessageType.App && this.#commitCoalescer.tryHold(message)) return;
+    this.#route(message);
   }
 
-  #pass(message: Message): void {
+  #route(message: Message): void {
     const appends = this.#writers.get(StreamKind.MsgApp);
     const others = this.#writers.get(StreamKind.Message);
     const isAppend = message.type === MessageType.App;
-    const way = isAppend && appends?.isOpen === true ? appends : others?.isOpen === true ? others : this.#pipeline;
-    if (!way.add(message)) this.#dropped(message);
+    const transport =
+      isAppend && appends?.isOpen === true ? appends : others?.isOpen === true ? others : this.#pipeline;
+    if (!transport.add(message)) this.#dropped(message);
   }
 
   flush(): void {
@@ -131,12 +132,12 @@ export class RemotePeer {
   async sendSnapshot(message: Message, file: SnapshotBytes): Promise<void> {
     const { id, metrics, handler } = this.#options;
     const to = toLabel(id);
-    const began = performance.now();
+    const startMs = performance.now();
     metrics.snapshotsSending.with(to).inc();
     try {
       metrics.sentBytes.with(to).inc(await this.#pipeline.sendSnapshot(message, file));
       metrics.snapshotsSent.with(to).inc();
-      metrics.snapshotSendSeconds.with(to).observe((performance.now() - began) / 1000);
+      metrics.snapshotSendSeconds.with(to).observe((performance.now() - startMs) / 1000);
       this.#status.activate();
     } catch (error) {
       metrics.snapshotsNotSent.with(to).inc();
@@ -149,7 +150,7 @@ export class RemotePeer {
   }
 
   stop(): void {
-    this.#commitNews.stop();
+    this.#commitCoalescer.stop();
     this.#prober?.stop();
     for (const reader of this.#readers) reader.stop();
     for (const writer of this.#writers.values()) writer.stop();
@@ -158,7 +159,7 @@ export class RemotePeer {
   }
 
   #writer(kind: StreamKind): StreamWriter {
-    const { id, local, logger, metrics, encoded, handler, silenceMs } = this.#options;
+    const { id, local, logger, metrics, encoded, handler, idleTimeoutMs } = this.#options;
     const sentBytes = metrics.sentBytes.with(toLabel(id));
     const fields = {
       "stream-writer-type": streamNames[kind],
@@ -166,7 +167,7 @@ export class RemotePeer {
       "remote-peer-id": memberIdText(id),
     };
     // Three signs of life in the time after which the other gives up.
-    return new StreamWriter(kind, encoded, silenceMs / 3, {
+    return new StreamWriter(kind, encoded, idleTimeoutMs / 3, {
       established: () => {
         this.#status.activate();
         logger.info("established TCP streaming connection with remote peer", fields);
@@ -174,14 +175,14 @@ export class RemotePeer {
       lost: (unsent) => {
         logger.warn("lost TCP streaming connection with remote peer", fields);
         if (unsent) handler.unreachable(id);
-        this.#checkEnded();
+        this.#checkExited();
       },
       sent: (bytes) => sentBytes.inc(bytes),
     });
   }
 
   #reader(kind: StreamKind): StreamReader {
-    const { id, local, logger, metrics, handler, silenceMs } = this.#options;
+    const { id, local, logger, metrics, handler, idleTimeoutMs } = this.#options;
     const receivedBytes = metrics.receivedBytes.with(fromLabel(id));
     return new StreamReader({
       kind,
@@ -190,17 +191,17 @@ export class RemotePeer {
       urls: this.#urls,
       status: this.#status,
       logger,
-      silenceMs,
-      take: (message) => {
-        this.#commitNews.heard(message.type);
+      idleTimeoutMs,
+      onMessage: (message) => {
+        this.#commitCoalescer.noteReceived(message.type);
         handler.receive(message);
       },
       received: (bytes) => receivedBytes.inc(bytes),
       removed: () => handler.removed(),
-      opened: () => (this.#mayEnd = true),
-      refused: () => {
+      opened: () => (this.#mayReportExit = true),
+      connectionRefused: () => {
         this.#refusedAtMs = performance.now();
-        this.#checkEnded();
+        this.#checkExited();
       },
     });
   }
@@ -210,11 +211,11 @@ export class RemotePeer {
    * that it dialled. A proxy in front of its port that restarts closes only the streams that this member dialled.
    * It is reported once, because a leader that is still heard through single requests must not be forgotten repeatedly.
    */
-  #checkEnded(): void {
-    if (!this.#mayEnd || performance.now() - this.#refusedAtMs > refusalMsMax) return;
+  #checkExited(): void {
+    if (!this.#mayReportExit || performance.now() - this.#refusedAtMs > connRefusedValidMs) return;
     if ([...this.#readers, ...this.#writers.values()].some(({ isOpen }) => isOpen)) return;
-    this.#mayEnd = false;
-    this.#options.handler.ended(this.#options.id);
+    this.#mayReportExit = false;
+    this.#options.handler.peerExited(this.#options.id);
   }
 
   #posted(message: Message, bytes: number, error: Error | null): void {

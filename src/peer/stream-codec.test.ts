@@ -12,15 +12,15 @@ const from = 2n;
 const to = 1n;
 
 const batchOf = (term: number, firstIndex: number, ...data: string[]): EntryBatch => {
-  const pieces = data.map((text) => Buffer.from(text));
-  const ends = new Uint32Array(pieces.length);
-  pieces.reduce((end, piece, i) => (ends[i] = end + piece.length), 0);
+  const buffers = data.map((text) => Buffer.from(text));
+  const ends = new Uint32Array(buffers.length);
+  buffers.reduce((end, buffer, i) => (ends[i] = end + buffer.length), 0);
   return new EntryBatch({
     term,
     firstIndex,
-    types: new Uint8Array(pieces.length).fill(EntryType.Normal),
+    types: new Uint8Array(buffers.length).fill(EntryType.Normal),
     ends,
-    bytes: Buffer.concat(pieces),
+    bytes: Buffer.concat(buffers),
   });
 };
 
@@ -30,7 +30,7 @@ const append = (term: number, index: number, commit: number, ...entries: EntryBa
 const streamOf = (kind: StreamKind, ...messages: Message[]): Buffer => {
   const encoder = new StreamEncoder(kind, new EncodedEntries());
   for (const each of messages) encoder.add(each);
-  return contentOf(encoder.take());
+  return contentOf(encoder.takeChunk());
 };
 /** A chunk's data, of which there are as many bytes as it says. */
 const contentOf = (chunk: Uint8Array): Buffer => {
@@ -41,11 +41,11 @@ const contentOf = (chunk: Uint8Array): Buffer => {
   return content;
 };
 
-const read = (kind: StreamKind, pieces: readonly Uint8Array[]): Message[] => {
+const read = (kind: StreamKind, chunks: readonly Uint8Array[]): Message[] => {
   const decoder = new StreamDecoder(kind, { from, to });
-  const taken: Message[] = [];
-  for (const piece of pieces) decoder.read(piece, (each) => taken.push(each));
-  return taken;
+  const received: Message[] = [];
+  for (const chunk of chunks) decoder.read(chunk, (each) => received.push(each));
+  return received;
 };
 
 /** Entries one by one: how they are cut into batches does not matter. */
@@ -91,7 +91,7 @@ describe("streams between members", () => {
     ] as const) {
       const encoder = new StreamEncoder(kind, new EncodedEntries());
       encoder.heartbeat();
-      const bytes = contentOf(encoder.take());
+      const bytes = contentOf(encoder.takeChunk());
       assert.equal(Buffer.from(bytes).toString("hex"), hex);
       assert.deepEqual(read(kind, [bytes]), []);
     }
@@ -128,13 +128,13 @@ describe("streams between members", () => {
     }
     for (const kind of ["msgapp", "message"] as const) {
       const bytes = streamOf(kind, ...sent);
-      const pieces: Uint8Array[] = [];
+      const chunks: Uint8Array[] = [];
       for (let at = 0; at < bytes.length;) {
         const size = 1 + (prng.uint32() % 200);
-        pieces.push(bytes.subarray(at, at + size));
+        chunks.push(bytes.subarray(at, at + size));
         at += size;
       }
-      assert.deepEqual(read(kind, pieces).map(plain), sent.map(plain), kind);
+      assert.deepEqual(read(kind, chunks).map(plain), sent.map(plain), kind);
     }
   });
 

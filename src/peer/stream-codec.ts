@@ -32,7 +32,7 @@ export class StreamError extends Error {
 const messageBytesMax = 512 << 20;
 const numberBytes = 8;
 /** More held memory than this is given up when a long frame has ended. */
-const heldBytesKept = 1 << 20;
+const reusedBytesMax = 1 << 20;
 const Frame = { LinkHeartbeat: 0, AppEntries: 1, MsgApp: 2 } as const;
 /** A message of type MsgHeartbeat from nobody to nobody. */
 const linkHeartbeat = Uint8Array.of(0, 0, 0, 0, 0, 0, 0, 2, 8, 8);
@@ -62,30 +62,30 @@ export class StreamEncoder {
   }
 
   add(m: Message): void {
-    if (this.#kind === StreamKind.Message) return this.#whole(m);
-    if (m.index === this.#index && m.logTerm === this.#term && m.logTerm === m.term) return this.#entries(m);
+    if (this.#kind === StreamKind.Message) return this.#writeMessage(m);
+    if (m.index === this.#index && m.logTerm === this.#term && m.logTerm === m.term) return this.#writeEntries(m);
     this.#output.byte(Frame.MsgApp);
-    this.#whole(m);
+    this.#writeMessage(m);
     this.#term = m.term;
     this.#index = m.entries.at(-1)?.lastIndex ?? m.index;
   }
 
   /** All that waits, as one chunk of an HTTP/1.1 body, until it is given back. */
-  take(): Uint8Array {
-    return this.#output.take();
+  takeChunk(): Uint8Array {
+    return this.#output.takeChunk();
   }
 
-  giveBack(chunk: Uint8Array): void {
-    this.#output.giveBack(chunk);
+  recycle(chunk: Uint8Array): void {
+    this.#output.recycle(chunk);
   }
 
-  #whole(m: Message): void {
+  #writeMessage(m: Message): void {
     const bytes = encodeMessage(m, this.#encoded);
     this.#output.number(bytes.length);
     this.#output.bytes(bytes);
   }
 
-  #entries(m: Message): void {
+  #writeEntries(m: Message): void {
     const lastIndex = m.entries.at(-1)?.lastIndex ?? m.index;
     this.#output.byte(Frame.AppEntries);
     this.#output.number(lastIndex - m.index);
@@ -102,18 +102,18 @@ interface StreamEnds {
 }
 
 /** The beginning of a frame whose end has not come yet. */
-class HeldBytes {
+class PartialFrame {
   #bytes: Buffer = Buffer.alloc(0);
   #length = 0;
   /** Bytes without which there is no sense in looking again. */
   #needed = 0;
 
   /** What is held and `piece`, in one; null while it is known not to be enough. */
-  with(piece: Uint8Array): Buffer | null {
-    if (this.#length === 0) return Buffer.from(piece.buffer, piece.byteOffset, piece.length);
-    this.#reserve(piece.length);
-    this.#bytes.set(piece, this.#length);
-    this.#length += piece.length;
+  append(chunk: Uint8Array): Buffer | null {
+    if (this.#length === 0) return Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length);
+    this.#reserve(chunk.length);
+    this.#bytes.set(chunk, this.#length);
+    this.#length += chunk.length;
     return this.#length < this.#needed ? null : this.#bytes.subarray(0, this.#length);
   }
 
@@ -122,7 +122,7 @@ class HeldBytes {
     this.#needed = needed;
     if (rest.length === 0) {
       this.#length = 0;
-      if (this.#bytes.length > heldBytesKept) this.#bytes = Buffer.alloc(0);
+      if (this.#bytes.length > reusedBytesMax) this.#bytes = Buffer.alloc(0);
       return;
     }
     if (rest.buffer === this.#bytes.buffer) {
@@ -154,19 +154,19 @@ function numberAt(bytes: Buffer, at: number): number {
 /** Where a frame ends; `isWhole` is false, and `end` a lower bound, when not all of it is there. */
 interface Extent {
   readonly end: number;
-  readonly isWhole: boolean;
+  readonly isComplete: boolean;
 }
 
 /** Reads messages out of a stream, in whatever pieces it comes. */
 export class StreamDecoder {
   readonly #kind: StreamKind;
   readonly #ends: StreamEnds;
-  readonly #held = new HeldBytes();
+  readonly #partial = new PartialFrame();
   readonly #collected = new EntryCollector();
   #term = 0;
   #index = 0;
   /** How far the lengths of a frame of entries have been followed: entries passed, and bytes behind its start. */
-  #passed = { entries: 0, bytes: 0 };
+  #scanned = { entries: 0, bytes: 0 };
 
   constructor(kind: StreamKind, ends: StreamEnds) {
     this.#kind = kind;
@@ -174,29 +174,29 @@ export class StreamDecoder {
   }
 
   /** Gives each message that is whole by now to `take`. Nothing is kept of `piece`. */
-  read(piece: Uint8Array, take: (m: Message) => void): void {
-    const bytes = this.#held.with(piece);
+  read(chunk: Uint8Array, onMessage: (m: Message) => void): void {
+    const bytes = this.#partial.append(chunk);
     if (bytes === null) return;
     let at = 0;
     let needed = 0;
     while (at < bytes.length) {
-      const { end, isWhole } = this.#extent(bytes, at);
-      if (!isWhole) {
+      const { end, isComplete } = this.#extent(bytes, at);
+      if (!isComplete) {
         needed = end - at;
         break;
       }
-      this.#frame(bytes, at, end, take);
+      this.#readFrame(bytes, at, end, onMessage);
       at = end;
-      this.#passed = { entries: 0, bytes: 0 };
+      this.#scanned = { entries: 0, bytes: 0 };
     }
-    this.#held.keep(bytes.subarray(at), needed);
+    this.#partial.keep(bytes.subarray(at), needed);
   }
 
   #extent(bytes: Buffer, at: number): Extent {
     if (this.#kind === StreamKind.Message) return this.#lengthThenBytes(bytes, at);
     switch (bytes[at]) {
       case Frame.LinkHeartbeat:
-        return { end: at + 1, isWhole: true };
+        return { end: at + 1, isComplete: true };
       case Frame.AppEntries:
         return this.#entriesExtent(bytes, at);
       case Frame.MsgApp:
@@ -208,52 +208,52 @@ export class StreamDecoder {
 
   #lengthThenBytes(bytes: Buffer, at: number): Extent {
     const start = at + numberBytes;
-    if (start > bytes.length) return { end: start, isWhole: false };
+    if (start > bytes.length) return { end: start, isComplete: false };
     const end = start + numberAt(bytes, at);
-    return { end, isWhole: end <= bytes.length };
+    return { end, isComplete: end <= bytes.length };
   }
 
   #entriesExtent(bytes: Buffer, frame: number): Extent {
     const start = frame + 1 + numberBytes;
-    if (start > bytes.length) return { end: start, isWhole: false };
+    if (start > bytes.length) return { end: start, isComplete: false };
     const count = numberAt(bytes, frame + 1);
-    let { entries, bytes: passed } = this.#passed;
+    let { entries, bytes: passed } = this.#scanned;
     let at = Math.max(start, frame + passed);
-    let extent: Extent = { end: at, isWhole: true };
+    let extent: Extent = { end: at, isComplete: true };
     for (; entries < count; entries++) {
       extent = this.#lengthThenBytes(bytes, at);
-      if (!extent.isWhole) break;
+      if (!extent.isComplete) break;
       at = extent.end;
     }
     passed = at - frame;
-    this.#passed = { entries, bytes: passed };
+    this.#scanned = { entries, bytes: passed };
     if (passed > messageBytesMax) throw new StreamError("error limit exceeded");
-    if (!extent.isWhole) return extent;
-    return { end: at + numberBytes, isWhole: at + numberBytes <= bytes.length };
+    if (!extent.isComplete) return extent;
+    return { end: at + numberBytes, isComplete: at + numberBytes <= bytes.length };
   }
 
-  #frame(bytes: Buffer, at: number, end: number, take: (m: Message) => void): void {
+  #readFrame(bytes: Buffer, at: number, end: number, onMessage: (m: Message) => void): void {
     try {
-      if (this.#kind === StreamKind.Message) return this.#whole(bytes, at, end, take);
-      if (bytes[at] === Frame.MsgApp) return this.#whole(bytes, at + 1, end, take);
-      if (bytes[at] === Frame.AppEntries) this.#entries(bytes, at + 1, end, take);
+      if (this.#kind === StreamKind.Message) return this.#readMessage(bytes, at, end, onMessage);
+      if (bytes[at] === Frame.MsgApp) return this.#readMessage(bytes, at + 1, end, onMessage);
+      if (bytes[at] === Frame.AppEntries) this.#readEntries(bytes, at + 1, end, onMessage);
     } catch (error) {
       if (error instanceof ProtoError) throw new StreamError(error.message);
       throw error;
     }
   }
 
-  #whole(bytes: Buffer, at: number, end: number, take: (m: Message) => void): void {
+  #readMessage(bytes: Buffer, at: number, end: number, onMessage: (m: Message) => void): void {
     const m = decodeMessage(bytes, at + numberBytes, end, this.#collected);
     if (this.#kind === StreamKind.MsgApp) {
       this.#term = m.term;
       this.#index = m.entries.at(-1)?.lastIndex ?? m.index;
     }
     const isLinkHeartbeat = m.type === MessageType.Heartbeat && m.from === 0n && m.to === 0n;
-    if (!isLinkHeartbeat) take(m);
+    if (!isLinkHeartbeat) onMessage(m);
   }
 
-  #entries(bytes: Buffer, at: number, end: number, take: (m: Message) => void): void {
+  #readEntries(bytes: Buffer, at: number, end: number, onMessage: (m: Message) => void): void {
     const count = numberAt(bytes, at);
     at += numberBytes;
     for (let i = 0; i < count; i++) {
@@ -266,8 +266,17 @@ export class StreamDecoder {
     this.#index += count;
     const commit = bytes.readUInt32BE(end - 8) * 2 ** 32 + bytes.readUInt32BE(end - 4);
     const { from, to } = this.#ends;
-    take(
-      message({ type: MessageType.App, from, to, term, logTerm: term, index, entries: this.#collected.take(), commit }),
+    onMessage(
+      message({
+        type: MessageType.App,
+        from,
+        to,
+        term,
+        logTerm: term,
+        index,
+        entries: this.#collected.takeBatches(),
+        commit,
+      }),
     );
   }
 }

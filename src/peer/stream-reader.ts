@@ -6,7 +6,7 @@ import type { Socket } from "node:net";
 import type { Logger } from "../platform/base/index.js";
 import { memberIdText } from "../state/membership/index.js";
 import type { Message } from "../raft/index.js";
-import { AnswerReader, type AnswerHead } from "./answer-reader.js";
+import { ResponseReader, type ResponseHead } from "./answer-reader.js";
 import { identityHeaders, type LocalMember, type PeerUrls } from "./peer-client.js";
 import type { PeerStatus } from "./peer-status.js";
 import { clusterMismatch, incompatibleVersion } from "./peer-words.js";
@@ -14,7 +14,7 @@ import { StreamDecoder, streamNames, type StreamKind } from "./stream-codec.js";
 
 /** Between two attempts, as etcd's. */
 const retryMs = 100;
-const refusalBytesMax = 1 << 12;
+const errorBodyBytesMax = 1 << 12;
 
 interface StreamReaderOptions {
   readonly kind: StreamKind;
@@ -23,29 +23,29 @@ interface StreamReaderOptions {
   readonly urls: PeerUrls;
   readonly status: PeerStatus;
   readonly logger: Logger;
-  readonly silenceMs: number;
-  readonly take: (message: Message) => void;
+  readonly idleTimeoutMs: number;
+  readonly onMessage: (message: Message) => void;
   readonly received: (bytes: number) => void;
   readonly opened: () => void;
   /** The other says that this member was removed. */
   readonly removed: () => void;
   /** Nobody listens where the other should be. */
-  readonly refused: () => void;
+  readonly connectionRefused: () => void;
 }
 
 /** What one attempt brings: a stream, or the reason why there is none. */
-class StreamAnswer {
-  readonly #reader = new AnswerReader();
+class StreamResponse {
+  readonly #reader = new ResponseReader();
   readonly #decoder: StreamDecoder;
-  readonly #take: (message: Message) => void;
-  #refusal = "";
+  readonly #onMessage: (message: Message) => void;
+  #errorBody = "";
 
-  constructor(decoder: StreamDecoder, take: (message: Message) => void) {
+  constructor(decoder: StreamDecoder, onMessage: (message: Message) => void) {
     this.#decoder = decoder;
-    this.#take = take;
+    this.#onMessage = onMessage;
   }
 
-  get head(): AnswerHead | null {
+  get head(): ResponseHead | null {
     return this.#reader.head;
   }
   get isOpen(): boolean {
@@ -54,14 +54,14 @@ class StreamAnswer {
   get isEnded(): boolean {
     return this.#reader.isEnded;
   }
-  get refusal(): string {
-    return this.#refusal.trimEnd();
+  get errorBody(): string {
+    return this.#errorBody.trimEnd();
   }
 
   read(bytes: Uint8Array): void {
-    this.#reader.read(bytes, (piece) => {
-      if (this.isOpen) this.#decoder.read(piece, this.#take);
-      else if (this.#refusal.length < refusalBytesMax) this.#refusal += Buffer.from(piece).toString();
+    this.#reader.read(bytes, (chunk) => {
+      if (this.isOpen) this.#decoder.read(chunk, this.#onMessage);
+      else if (this.#errorBody.length < errorBodyBytesMax) this.#errorBody += Buffer.from(chunk).toString();
     });
   }
 }
@@ -71,7 +71,7 @@ export class StreamReader {
   readonly #fields: { readonly [name: string]: string };
   #socket: Socket | null = null;
   #retry: NodeJS.Timeout | null = null;
-  #dialledMs = 0;
+  #dialedMs = 0;
   #isOpen = false;
   #isStopped = false;
 
@@ -101,76 +101,76 @@ export class StreamReader {
   }
 
   #dial(): void {
-    const { kind, local, id, urls, silenceMs, take } = this.#options;
+    const { kind, local, id, urls, idleTimeoutMs, onMessage } = this.#options;
     this.#retry = null;
-    this.#dialledMs = performance.now();
+    this.#dialedMs = performance.now();
     const path = `/raft/stream/${kind}/${memberIdText(local.memberId)}`;
     const headers = { ...identityHeaders(local), "X-Raft-To": memberIdText(id) };
-    const answer = new StreamAnswer(new StreamDecoder(kind, { from: id, to: local.memberId }), take);
+    const response = new StreamResponse(new StreamDecoder(kind, { from: id, to: local.memberId }), onMessage);
     try {
-      this.#socket = urls.stream({ path, headers, silenceMs }, (bytes) => this.#read(answer, bytes));
+      this.#socket = urls.stream({ path, headers, idleTimeoutMs }, (bytes) => this.#read(response, bytes));
     } catch (error) {
       return this.#failed("dial", error as Error);
     }
     let error: Error | null = null;
     this.#socket.on("error", (thrown) => (error = thrown));
     this.#socket.on("close", () => {
-      if (!this.#isStopped) this.#closed(answer, error);
+      if (!this.#isStopped) this.#closed(response, error);
     });
   }
 
-  #read(answer: StreamAnswer, bytes: Uint8Array): void {
+  #read(response: StreamResponse, bytes: Uint8Array): void {
     const { status, logger, opened, received } = this.#options;
-    const wasOpen = answer.isOpen;
+    const wasOpen = response.isOpen;
     received(bytes.length);
     try {
-      answer.read(bytes);
+      response.read(bytes);
     } catch (error) {
       this.#socket!.destroy(error as Error);
     }
-    if (answer.isEnded) this.#socket!.destroy();
-    if (wasOpen || !answer.isOpen) return;
+    if (response.isEnded) this.#socket!.destroy();
+    if (wasOpen || !response.isOpen) return;
     this.#isOpen = true;
     opened();
     status.activate();
     logger.info("established TCP streaming connection with remote peer", this.#fields);
   }
 
-  #closed({ isOpen, head, refusal }: StreamAnswer, error: Error | null): void {
+  #closed({ isOpen, head, errorBody }: StreamResponse, error: Error | null): void {
     const { logger } = this.#options;
     this.#isOpen = false;
     if (head === null) {
       this.#failed("dial", error ?? new Error("EOF"));
-      if ((error as NodeJS.ErrnoException | null)?.code === "ECONNREFUSED") this.#options.refused();
+      if ((error as NodeJS.ErrnoException | null)?.code === "ECONNREFUSED") this.#options.connectionRefused();
       return;
     }
-    if (!isOpen) return this.#refused(head, refusal);
+    if (!isOpen) return this.#handleRejection(head, errorBody);
     const fields = { ...this.#fields, error: error?.message ?? "EOF" };
     logger.warn("lost TCP streaming connection with remote peer", fields);
     // A connection that the other side has closed says nothing about it: the next attempt will.
-    if (error === null || (error as NodeJS.ErrnoException).code === "ECONNRESET") this.#again();
+    if (error === null || (error as NodeJS.ErrnoException).code === "ECONNRESET") this.#redial();
     else this.#failed("read", error);
   }
 
-  #refused(head: AnswerHead, text: string): void {
+  #handleRejection(head: ResponseHead, text: string): void {
     const { urls, removed } = this.#options;
     urls.unreachable(urls.picked);
     if (head.status === 410) removed();
-    this.#failed("dial", this.#refusal(head, text));
+    this.#failed("dial", this.#rejectionError(head, text));
   }
 
-  #refusal({ status, headers }: AnswerHead, text: string): Error {
+  #rejectionError({ status, headers }: ResponseHead, text: string): Error {
     const { id, local, logger } = this.#options;
     const [remote, own] = [memberIdText(id), memberIdText(local.memberId)];
     if (status === 410) return new Error("the member has been permanently removed from the cluster");
     if (status === 404) return new Error(`peer ${remote} failed to find local node ${own}`);
     if (status !== 412) return new Error(`unhandled http status ${status}`);
-    const who = { "local-member-id": own, "remote-peer-id": remote, error: text };
+    const fields = { "local-member-id": own, "remote-peer-id": remote, error: text };
     if (text === incompatibleVersion)
-      logger.warn("request sent was ignored by remote peer due to server version incompatibility", who);
+      logger.warn("request sent was ignored by remote peer due to server version incompatibility", fields);
     else if (text === clusterMismatch)
       logger.warn("request sent was ignored by remote peer due to cluster ID mismatch", {
-        ...who,
+        ...fields,
         "remote-peer-cluster-id": headers["x-etcd-cluster-id"],
         "local-member-cluster-id": memberIdText(local.clusterId),
       });
@@ -181,12 +181,12 @@ export class StreamReader {
   #failed(action: "dial" | "read", error: Error): void {
     if (this.#isStopped) return;
     this.#options.status.deactivate(action, streamNames[this.#options.kind], error.message);
-    this.#again();
+    this.#redial();
   }
 
-  #again(): void {
+  #redial(): void {
     this.#socket = null;
-    const waitMs = this.#dialledMs + retryMs - performance.now();
+    const waitMs = this.#dialedMs + retryMs - performance.now();
     // Where a leader's process has ended, each turn of this one until it knows is a turn without a leader.
     if (waitMs <= 0) this.#dial();
     else this.#retry = setTimeout(() => this.#dial(), waitMs);

@@ -35,7 +35,7 @@ export class StreamWriter {
     this.#encoded = encoded;
     this.#hooks = hooks;
     this.#encoder = new StreamEncoder(kind, encoded);
-    this.#heartbeat = setInterval(() => this.#beat(), heartbeatMs);
+    this.#heartbeat = setInterval(() => this.#sendHeartbeat(), heartbeatMs);
     this.#heartbeat.unref();
   }
 
@@ -48,10 +48,10 @@ export class StreamWriter {
   attach({ socket, chunkedEncoding }: ServerResponse): void {
     if (socket === null) return;
     this.#isChunked = chunkedEncoding;
-    const former = this.#socket;
+    const previous = this.#socket;
     this.#socket = socket;
     this.#encoder = new StreamEncoder(this.#kind, this.#encoded);
-    former?.destroy();
+    previous?.destroy();
     socket.on("close", () => {
       if (this.#socket !== socket) return;
       this.#socket = null;
@@ -71,8 +71,8 @@ export class StreamWriter {
   flush(): void {
     if (this.#socket === null || this.#encoder.length === 0) return;
     const encoder = this.#encoder;
-    const chunk = encoder.take();
-    this.#socket.write(this.#isChunked ? chunk : chunkData(chunk), () => encoder.giveBack(chunk));
+    const chunk = encoder.takeChunk();
+    this.#socket.write(this.#isChunked ? chunk : chunkData(chunk), () => encoder.recycle(chunk));
     this.#hooks.sent(chunk.length);
   }
 
@@ -83,7 +83,7 @@ export class StreamWriter {
     socket?.destroy();
   }
 
-  #beat(): void {
+  #sendHeartbeat(): void {
     if (this.#socket === null || this.#socket.writableNeedDrain) return;
     this.#encoder.heartbeat();
     this.flush();

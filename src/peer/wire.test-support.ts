@@ -17,19 +17,19 @@ export class Wire {
   readonly #encoded = new EncodedEntries();
   readonly #streams = new Map<string, Stream>();
 
-  carry(m: Message): Message {
+  roundTrip(m: Message): Message {
     const { encoder, decoder } = this.#streamOf(m);
     encoder.add(m);
     this.#encoded.clear();
-    const chunk = encoder.take();
+    const chunk = encoder.takeChunk();
     const read: Message[] = [];
     decoder.read(chunk.subarray(chunkHeadBytes, -chunkTailBytes), (each) => read.push(each));
-    encoder.giveBack(chunk);
+    encoder.recycle(chunk);
     return read[0]!;
   }
 
   /** It travels before the snapshot's file, in the same request. */
-  carrySnapshot(m: Message): Message {
+  roundTripSnapshot(m: Message): Message {
     return decodeMessage(encodeMessage(m, this.#encoded));
   }
 

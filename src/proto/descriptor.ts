@@ -103,7 +103,7 @@ function makeTables(rows: readonly FieldRow[]): MessageTables {
 class Message implements MessageDescriptor {
   readonly name: string;
   readonly #rows: () => readonly FieldRow[];
-  #made: MessageTables | undefined;
+  #cachedTables: MessageTables | undefined;
 
   constructor(name: string, rows: () => readonly FieldRow[]) {
     this.name = name;
@@ -111,7 +111,7 @@ class Message implements MessageDescriptor {
   }
 
   get #tables(): MessageTables {
-    return (this.#made ??= makeTables(this.#rows()));
+    return (this.#cachedTables ??= makeTables(this.#rows()));
   }
 
   get fields(): readonly FieldDescriptor[] {

@@ -28,7 +28,7 @@ export {
 } from "./descriptor.js";
 export { FieldCursor } from "./field-cursor.js";
 export { CompactionFields, CompareFields, DeleteRangeFields, PutFields, RangeFields } from "./kv-requests.js";
-export { isAboutMembers, readLegacyRequest, type LegacyRequest } from "./legacy-request.js";
+export { isMembershipUpdate, readLegacyRequest, type LegacyRequest } from "./legacy-request.js";
 export { RaftRequestFields, RequestField, RequestHeaderTag } from "./raft-request.js";
 export { ConfChangeType, emptyConfState, type ConfState, type HardState, type SnapshotMark } from "./raft-state.js";
 export { isMalformed, loggedRequest, requestText, setFields, txnKinds, txnOpBytes } from "./request-text.js";

@@ -254,27 +254,27 @@ export class CompareFields {
 
   // The operand of the target; zero or empty when the union holds another target's.
 
-  get #matches(): boolean {
+  get #hasOperand(): boolean {
     return this.#unionTag === unionTagOfTarget[this.target];
   }
   /** The operand's int64 as a number, saturated. */
   get operand(): number {
-    if (!this.#matches) return 0;
+    if (!this.#hasOperand) return 0;
     const value = this.#operandHigh * 0x1_0000_0000 + (this.#operandLow >>> 0);
     return Math.max(-Number.MAX_SAFE_INTEGER, Math.min(Number.MAX_SAFE_INTEGER, value));
   }
   get operandLow(): number {
-    return this.#matches ? this.#operandLow >>> 0 : 0;
+    return this.#hasOperand ? this.#operandLow >>> 0 : 0;
   }
   /** Signed. */
   get operandHigh(): number {
-    return this.#matches ? this.#operandHigh : 0;
+    return this.#hasOperand ? this.#operandHigh : 0;
   }
   get valueStart(): number {
-    return this.#matches ? this.#valueStart : 0;
+    return this.#hasOperand ? this.#valueStart : 0;
   }
   get valueEnd(): number {
-    return this.#matches ? this.#valueEnd : 0;
+    return this.#hasOperand ? this.#valueEnd : 0;
   }
 
   #field(): void {

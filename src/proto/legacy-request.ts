@@ -31,7 +31,7 @@ export function readLegacyRequest(bytes: Uint8Array, start: number, end: number)
 }
 
 /** What it says is known by other means now, so that it may be dropped. */
-export function isAboutMembers({ method, path }: LegacyRequest): boolean {
-  const isOfMember = path.includes("/members/");
-  return method === "PUT" && path.endsWith(isOfMember ? "/attributes" : "/version");
+export function isMembershipUpdate({ method, path }: LegacyRequest): boolean {
+  const isMemberPath = path.includes("/members/");
+  return method === "PUT" && path.endsWith(isMemberPath ? "/attributes" : "/version");
 }

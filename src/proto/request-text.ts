@@ -33,7 +33,7 @@ const successField = TxnRequestDescriptor.byName.get("success")!.number;
 const failureField = TxnRequestDescriptor.byName.get("failure")!.number;
 
 /** One field as it was sent: where its bytes are, or its number. */
-interface Sent {
+interface WireField {
   readonly field: FieldDescriptor;
   readonly start: number;
   readonly end: number;
@@ -52,7 +52,7 @@ export function requestText(path: string, request: Uint8Array, length: number): 
   const descriptor = requests[path];
   if (descriptor === undefined) return "";
   if (descriptor === TxnRequestDescriptor) return txnText(request, 0, length, 0);
-  if (descriptor === PutRequestDescriptor) return sizedText(descriptor, request, 0, length);
+  if (descriptor === PutRequestDescriptor) return redactedText(descriptor, request, 0, length);
   return messageText(descriptor, request, 0, length);
 }
 
@@ -68,7 +68,7 @@ export function loggedRequest(path: string, bytes: Uint8Array, start: number, en
 export function txnOpBytes(request: Uint8Array, length: number, succeeded: boolean): number {
   if (request.length < length) return length;
   const branch = succeeded ? successField : failureField;
-  return sentFields(TxnRequestDescriptor, request, 0, length)
+  return wireFields(TxnRequestDescriptor, request, 0, length)
     .filter(({ field }) => field.number === branch)
     .reduce((sum, { start, end }) => sum + end - start, 0);
 }
@@ -81,7 +81,7 @@ export function txnKinds(
 ): { isReadonly: boolean; hasPut: boolean } {
   const branch = succeeded ? successField : failureField;
   const kinds = { isReadonly: true, hasPut: false };
-  for (const { field, start, end } of sentFields(TxnRequestDescriptor, request, 0, length)) {
+  for (const { field, start, end } of wireFields(TxnRequestDescriptor, request, 0, length)) {
     if (field.number !== successField && field.number !== failureField) continue;
     const [op] = setFields(RequestOpDescriptor, request, start, end);
     kinds.isReadonly &&= op?.field.number === rangeField;
@@ -91,8 +91,8 @@ export function txnKinds(
 }
 
 /** The known fields in the order sent, as far as they are there. */
-function sentFields(descriptor: MessageDescriptor, bytes: Uint8Array, start: number, end: number): Sent[] {
-  const found: Sent[] = [];
+function wireFields(descriptor: MessageDescriptor, bytes: Uint8Array, start: number, end: number): WireField[] {
+  const found: WireField[] = [];
   const reader = new WireReader(bytes, start);
   try {
     while (reader.at < Math.min(end, bytes.length)) {
@@ -115,38 +115,40 @@ function sentFields(descriptor: MessageDescriptor, bytes: Uint8Array, start: num
 }
 
 /** The fields that count, in order of their numbers: the last of each, and the last of a oneof. */
-export function setFields(descriptor: MessageDescriptor, bytes: Uint8Array, start: number, end: number): Sent[] {
-  const last = new Map<string, Sent>();
-  for (const sent of sentFields(descriptor, bytes, start, end)) last.set(sent.field.oneof ?? sent.field.name, sent);
-  const isSet = ({ field, number, start, end }: Sent): boolean =>
+export function setFields(descriptor: MessageDescriptor, bytes: Uint8Array, start: number, end: number): WireField[] {
+  const last = new Map<string, WireField>();
+  for (const wireField of wireFields(descriptor, bytes, start, end))
+    last.set(wireField.field.oneof ?? wireField.field.name, wireField);
+  const isSet = ({ field, number, start, end }: WireField): boolean =>
     field.oneof !== undefined || number !== 0n || end > start;
   return [...last.values()].filter(isSet).toSorted((a, b) => a.field.number - b.field.number);
 }
 
-function scalarText({ field, number }: Sent): string {
+function scalarText({ field, number }: WireField): string {
   if (field.type === "bool") return "true";
   return field.enum?.byNumber.get(Number(number)) ?? String(number);
 }
 
 /** As prototext writes a message on one line. */
 function messageText(descriptor: MessageDescriptor, bytes: Uint8Array, start: number, end: number): string {
-  const texts = setFields(descriptor, bytes, start, end).map((sent) => {
-    const { field } = sent;
-    if (field.message) return `${field.name}:{${messageText(field.message, bytes, sent.start, sent.end)}}`;
-    if (field.type === "bytes") return `${field.name}:"${quoted(bytes.subarray(sent.start, sent.end))}"`;
-    return `${field.name}:${scalarText(sent)}`;
+  const texts = setFields(descriptor, bytes, start, end).map((wireField) => {
+    const { field } = wireField;
+    if (field.message) return `${field.name}:{${messageText(field.message, bytes, wireField.start, wireField.end)}}`;
+    if (field.type === "bytes") return `${field.name}:"${quoted(bytes.subarray(wireField.start, wireField.end))}"`;
+    return `${field.name}:${scalarText(wireField)}`;
   });
   return texts.join(" ");
 }
 
 /** As etcd writes what has a value: the value's size in its place, and a space after each field. */
-function sizedText(descriptor: MessageDescriptor, bytes: Uint8Array, start: number, end: number): string {
-  const texts = setFields(descriptor, bytes, start, end).map((sent) => {
-    const { field } = sent;
-    const size = sent.end - sent.start;
+function redactedText(descriptor: MessageDescriptor, bytes: Uint8Array, start: number, end: number): string {
+  const texts = setFields(descriptor, bytes, start, end).map((wireField) => {
+    const { field } = wireField;
+    const size = wireField.end - wireField.start;
     if (field.name === "value") return size === 0 ? "" : `value_size:${size} `;
-    if (field.type === "bytes") return `${field.name}:"${octalQuoted(bytes.subarray(sent.start, sent.end))}" `;
-    return `${field.name}:${scalarText(sent)} `;
+    if (field.type === "bytes")
+      return `${field.name}:"${octalQuoted(bytes.subarray(wireField.start, wireField.end))}" `;
+    return `${field.name}:${scalarText(wireField)} `;
   });
   return texts.join("");
 }
@@ -154,28 +156,35 @@ function sizedText(descriptor: MessageDescriptor, bytes: Uint8Array, start: numb
 function txnText(bytes: Uint8Array, start: number, end: number, depth: number): string {
   const compares: string[] = [];
   const branches: { success: string[]; failure: string[] } = { success: [], failure: [] };
-  for (const sent of sentFields(TxnRequestDescriptor, bytes, start, end)) {
-    if (sent.field.number === successField) branches.success.push(opText(bytes, sent, depth));
-    else if (sent.field.number === failureField) branches.failure.push(opText(bytes, sent, depth));
-    else compares.push(compareText(bytes, sent));
+  for (const wireField of wireFields(TxnRequestDescriptor, bytes, start, end)) {
+    if (wireField.field.number === successField) branches.success.push(opText(bytes, wireField, depth));
+    else if (wireField.field.number === failureField) branches.failure.push(opText(bytes, wireField, depth));
+    else compares.push(compareText(bytes, wireField));
   }
   const { success, failure } = branches;
   return `compare:<${compares.join(" ")}> success:<${success.join(" ")}> failure:<${failure.join(" ")}>`;
 }
 
-function compareText(bytes: Uint8Array, { start, end }: Sent): string {
+function compareText(bytes: Uint8Array, { start, end }: WireField): string {
   const hasValue = setFields(CompareDescriptor, bytes, start, end).some(({ field }) => field.number === valueField);
-  return (hasValue ? sizedText : messageText)(CompareDescriptor, bytes, start, end);
+  return (hasValue ? redactedText : messageText)(CompareDescriptor, bytes, start, end);
 }
 
-function opText(bytes: Uint8Array, { start, end }: Sent, depth: number): string {
+function opText(bytes: Uint8Array, { start, end }: WireField, depth: number): string {
   const [op] = setFields(RequestOpDescriptor, bytes, start, end);
-  if (op?.field.number === putField) return `request_put:<${sizedText(PutRequestDescriptor, bytes, op.start, op.end)}>`;
+  if (op?.field.number === putField)
+    return `request_put:<${redactedText(PutRequestDescriptor, bytes, op.start, op.end)}>`;
   if (op?.field.number !== txnField) return messageText(RequestOpDescriptor, bytes, start, end);
   return `request_txn:<${depth < txnDepthMax ? txnText(bytes, op.start, op.end, depth + 1) : "…"}>`;
 }
 
-const letters: Readonly<Record<string, string>> = { "\n": "\\n", "\r": "\\r", "\t": "\\t", '"': '\\"', "\\": "\\\\" };
+const shortEscapes: Readonly<Record<string, string>> = {
+  "\n": "\\n",
+  "\r": "\\r",
+  "\t": "\\t",
+  '"': '\\"',
+  "\\": "\\\\",
+};
 const hex = (code: number, digits: number): string => code.toString(16).padStart(digits, "0");
 
 /** Text as prototext quotes it, bytes that are no UTF-8 as \xNN. */
@@ -202,7 +211,7 @@ function escaped(text: string): string {
   // eslint-disable-next-line no-control-regex
   return text.replace(/[\x00-\x1f"\\\x7f-\x9f]/g, (character) => {
     const code = character.charCodeAt(0);
-    return letters[character] ?? (code < 0x80 ? `\\x${hex(code, 2)}` : `\\u${hex(code, 4)}`);
+    return shortEscapes[character] ?? (code < 0x80 ? `\\x${hex(code, 2)}` : `\\u${hex(code, 4)}`);
   });
 }
 
@@ -211,6 +220,6 @@ function octalQuoted(bytes: Uint8Array): string {
   return Buffer.from(bytes)
     .toString("latin1")
     .replace(/[^\x20-\x7e]|["\\]/g, (character) => {
-      return letters[character] ?? `\\${character.charCodeAt(0).toString(8).padStart(3, "0")}`;
+      return shortEscapes[character] ?? `\\${character.charCodeAt(0).toString(8).padStart(3, "0")}`;
     });
 }

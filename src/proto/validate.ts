@@ -62,9 +62,9 @@ function planOf(descriptor: MessageDescriptor): Plan {
 function subPlan(plan: Plan, number: number): Plan {
   const known = plan.sub.get(number);
   if (known) return known;
-  const made = planOf(plan.descriptor.byNumber.get(number)!.message!);
-  plan.sub.set(number, made);
-  return made;
+  const created = planOf(plan.descriptor.byNumber.get(number)!.message!);
+  plan.sub.set(number, created);
+  return created;
 }
 
 /** Undefined when `bytes[start, end)` parses as `descriptor`; else the parser's text. */

@@ -24,7 +24,7 @@ import type { Snapshot } from "./types.js";
 import { type ConfState, emptyConfState } from "../proto/index.js";
 
 const limits = { inflightMessagesMax: 4, inflightBytesMax: Number.POSITIVE_INFINITY };
-const faulty: ConfState = { ...emptyConfState, voters: [1n], learners: [1n] };
+const invalidConf: ConfState = { ...emptyConfState, voters: [1n], learners: [1n] };
 
 function entries(term: number, firstIndex: number, count = 1): EntryBatch {
   const ends = Uint32Array.from({ length: count }, (_, i) => i + 1);
@@ -76,17 +76,17 @@ function leader(rest: Partial<RawNodeConfig> = {}): Raft {
 
 /** Two entries, the first of which is committed; none is applied. */
 function log(applyingSizeMax = Number.POSITIVE_INFINITY): RaftLog {
-  const made = new RaftLog({ prevIndex: 0, prevTerm: 0, applyingSizeMax });
-  made.load([entries(1, 1, 2)]);
-  made.commitTo(1);
-  return made;
+  const raftLog = new RaftLog({ prevIndex: 0, prevTerm: 0, applyingSizeMax });
+  raftLog.load([entries(1, 1, 2)]);
+  raftLog.commitTo(1);
+  return raftLog;
 }
 
 /** Entries 3 and 4; those before are compacted. */
 function deque(): EntryDeque {
-  const made = new EntryDeque(2, 2);
-  made.push(entries(2, 3, 2));
-  return made;
+  const result = new EntryDeque(2, 2);
+  result.push(entries(2, 3, 2));
+  return result;
 }
 
 /** A leader whose log begins behind entry 2 sends `snapshot` to a follower that lacks all. */
@@ -113,12 +113,12 @@ function progress(next: number): Progress {
 const unboundedReads = { from: 1n, request: [], index: 1 };
 
 /** File and rule, and what breaks it. */
-const broken: Readonly<Record<string, () => unknown>> = {
+const violations: Readonly<Record<string, () => unknown>> = {
   "append: conflict with a committed entry": () => {
     const fields = { to: 1n, from: 2n, term: 1, index: 1, logTerm: 1, entries: [entries(2, 1)] };
     return handleAppend(raftWith(), message({ type: MessageType.App, ...fields }));
   },
-  "conf-change: configuration change: ": () => simple({ ...faulty, voters: [1n, 2n] }, [{ type: 0, nodeId: 3n }]),
+  "conf-change: configuration change: ": () => simple({ ...invalidConf, voters: [1n, 2n] }, [{ type: 0, nodeId: 3n }]),
   "entry-deque: log gap": () => deque().push(entries(2, 6)),
   "entry-deque: term went back": () => deque().push(entries(1, 5)),
   "entry-deque: truncation of compacted entries": () => deque().truncateFrom(2),
@@ -159,9 +159,9 @@ const broken: Readonly<Record<string, () => unknown>> = {
   "raft: leader cannot become candidate": () => leader().becomeCandidate(),
   "raft: only a candidate becomes leader (§5.2)": () => raftWith().becomeLeader(),
   "raft: a leader is a member": () => {
-    const stranger = new Raft(config({ confState: confOf(2n, 3n) }));
-    stranger.becomeCandidate();
-    stranger.becomeLeader();
+    const nonMember = new Raft(config({ confState: confOf(2n, 3n) }));
+    nonMember.becomeCandidate();
+    nonMember.becomeLeader();
   },
   "raft: the term never goes back (§5.1)": () => raftWith().becomeFollower(0, 2n),
   "raft: one vote a term (§5.2)": () => {
@@ -170,7 +170,7 @@ const broken: Readonly<Record<string, () => unknown>> = {
     raft.castVote(3n);
   },
   "raft: message to this member itself": () => leader().send({ type: MessageType.Heartbeat, to: 1n }),
-  "raft: only a leader appends on its own": () => raftWith().appendOwn([entries(0, 0)]),
+  "raft: only a leader appends on its own": () => raftWith().appendAsLeader([entries(0, 0)]),
   "raft: only a leader counts acknowledgements": () => raftWith().maybeCommit(),
   "raw-node: bootstrap of a log that is not empty": () =>
     new RawNode(config({ entries: [entries(1, 1)] })).bootstrap(entries(1, 1), [1n]),
@@ -199,7 +199,7 @@ const broken: Readonly<Record<string, () => unknown>> = {
   "read-only: read-only: release beyond the last read": () => new ReadOnly().releaseTo(1),
   "replication: snapshot of what is not committed": () => sendSnapshot(snapshotAt(4)),
   "replication: snapshot from which the log cannot go on": () => sendSnapshot(snapshotAt(1)),
-  "tracker: configuration: ": () => new Tracker(limits).switchTo({ confState: faulty, fresh: new Set() }, 0),
+  "tracker: configuration: ": () => new Tracker(limits).switchTo({ confState: invalidConf, fresh: new Set() }, 0),
 };
 
 /** Rules that hold by what is written a few lines away, and are asserted for whoever changes that. */
@@ -226,10 +226,10 @@ function assertions(): string[] {
 }
 
 test("every assertion is listed here and appears only once", () => {
-  assert.deepEqual(assertions(), [...Object.keys(broken), ...Object.keys(unreachable)].sort());
+  assert.deepEqual(assertions(), [...Object.keys(violations), ...Object.keys(unreachable)].sort());
 });
 
-for (const [name, act] of Object.entries(broken)) {
+for (const [name, act] of Object.entries(violations)) {
   const [file] = name.split(": ", 1);
   const rule = name.slice(file!.length + 2);
   test(`asserted in ${file}: ${rule}`, () => {

@@ -5,7 +5,7 @@ import { isEmptyConfChange } from "./conf-change-codec.js";
 import {
   changeConf,
   ConfChangeError,
-  confStateFault,
+  confStateError,
   ConfChangeTransition,
   isJoint,
   restoreConfState,
@@ -16,7 +16,7 @@ import { ConfChangeType, type ConfState, emptyConfState } from "../proto/index.j
 
 const add = (nodeId: bigint): ConfChangeSingle => ({ type: ConfChangeType.AddNode, nodeId });
 const remove = (nodeId: bigint): ConfChangeSingle => ({ type: ConfChangeType.RemoveNode, nodeId });
-const learn = (nodeId: bigint): ConfChangeSingle => ({ type: ConfChangeType.AddLearnerNode, nodeId });
+const addLearner = (nodeId: bigint): ConfChangeSingle => ({ type: ConfChangeType.AddLearnerNode, nodeId });
 
 function change(confState: ConfState, ...changes: ConfChangeSingle[]): ConfState {
   return changeConf(confState, { transition: ConfChangeTransition.Auto, changes }).confState;
@@ -36,7 +36,7 @@ function randomChange(prng: Prng): ConfChangeV2 {
 test("random changes keep the configuration well formed and majorities overlapping (thesis §4.1, §4.3)", () => {
   const prng = new SeededPrng(5);
   let confState = change(emptyConfState, add(1n));
-  let refused = 0;
+  let rejected = 0;
   for (let round = 0; round < 20_000; round++) {
     const before = confState;
     try {
@@ -44,10 +44,10 @@ test("random changes keep the configuration well formed and majorities overlappi
     } catch (error) {
       assert.ok(error instanceof ConfChangeError);
       assert.equal(confState, before);
-      refused += 1;
+      rejected += 1;
       continue;
     }
-    assert.equal(confStateFault(confState), null);
+    assert.equal(confStateError(confState), null);
     assert.deepEqual(restoreConfState(confState), confState);
     if (isJoint(confState) || isJoint(before)) {
       if (!isJoint(before)) assert.deepEqual(confState.votersOutgoing, before.voters);
@@ -58,12 +58,12 @@ test("random changes keep the configuration well formed and majorities overlappi
     const left = before.voters.filter((id) => !confState.voters.includes(id)).length;
     assert.ok(joined + left <= 1, "a simple change adds or removes at most one voter");
   }
-  assert.ok(refused > 1000 && refused < 19_000, `${refused} of 20000 rejected`);
+  assert.ok(rejected > 1000 && rejected < 19_000, `${rejected} of 20000 rejected`);
 });
 
 test("a demoted voter stays in the outgoing voters until the joint configuration ends (thesis §4.3)", () => {
   const three = { ...emptyConfState, voters: [1n, 2n, 3n] };
-  const joint = change(three, learn(3n), add(4n));
+  const joint = change(three, addLearner(3n), add(4n));
   assert.deepEqual(joint, {
     voters: [1n, 2n, 4n],
     learners: [],

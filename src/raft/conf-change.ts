@@ -38,7 +38,7 @@ export function isJoint(confState: ConfState): boolean {
 }
 
 /** Why `confState` breaks an invariant of ConfState, or null. */
-export function confStateFault(confState: ConfState): string | null {
+export function confStateError(confState: ConfState): string | null {
   const { voters, learners, votersOutgoing, learnersNext } = confState;
   for (const ids of [voters, learners, votersOutgoing, learnersNext]) {
     if (!ids.every((id, i) => id !== none && (i === 0 || ids[i - 1]! < id))) return "IDs are not in order";
@@ -62,8 +62,8 @@ export function restoreConfState(confState: ConfState): ConfState {
     learnersNext: confState.learnersNext.toSorted(compareIds),
     autoLeave: confState.autoLeave,
   };
-  const fault = confStateFault(sorted);
-  if (fault !== null) throw new ConfChangeError(`bad configuration: ${fault}`);
+  const problem = confStateError(sorted);
+  if (problem !== null) throw new ConfChangeError(`bad configuration: ${problem}`);
   return sorted;
 }
 
@@ -85,7 +85,7 @@ function leavesJoint(change: ConfChangeV2): boolean {
 /** Changes at most one voter; any two majorities before and after then overlap (thesis §4.1). */
 export function simple(confState: ConfState, changes: readonly ConfChangeSingle[]): ChangedConf {
   if (isJoint(confState)) throw new ConfChangeError("can't apply simple config change in joint config");
-  const editor = new Editor(confState);
+  const editor = new ConfEditor(confState);
   editor.apply(changes);
   const changed = editor.finish(false);
   const before = confState.voters;
@@ -104,7 +104,7 @@ export function enterJoint(
 ): ChangedConf {
   if (isJoint(confState)) throw new ConfChangeError("config is already joint");
   if (confState.voters.length === 0) throw new ConfChangeError("can't make a zero-voter config joint");
-  const editor = new Editor({ ...confState, votersOutgoing: confState.voters });
+  const editor = new ConfEditor({ ...confState, votersOutgoing: confState.voters });
   editor.apply(changes);
   return editor.finish(autoLeave);
 }
@@ -112,7 +112,7 @@ export function enterJoint(
 /** Drops the outgoing voters; staged learners become learners: C(new) of thesis §4.3. */
 export function leaveJoint(confState: ConfState): ChangedConf {
   if (!isJoint(confState)) throw new ConfChangeError("can't leave a non-joint config");
-  const editor = new Editor({
+  const editor = new ConfEditor({
     ...confState,
     learners: [...confState.learners, ...confState.learnersNext],
     learnersNext: [],
@@ -122,7 +122,7 @@ export function leaveJoint(confState: ConfState): ChangedConf {
 }
 
 /** Edits the incoming half of a configuration; the outgoing half stays. */
-class Editor {
+class ConfEditor {
   readonly #voters: Set<bigint>;
   readonly #learners: Set<bigint>;
   readonly #learnersNext: Set<bigint>;
@@ -166,8 +166,8 @@ class Editor {
       learnersNext: [...this.#learnersNext].sort(compareIds),
       autoLeave,
     };
-    const fault = confStateFault(confState);
-    assert(fault === null, `configuration change: ${fault ?? ""}`);
+    const problem = confStateError(confState);
+    assert(problem === null, `configuration change: ${problem ?? ""}`);
     return { confState, fresh: this.#fresh };
   }
 

@@ -54,7 +54,7 @@ export interface RawNodeConfig {
    * The followers of a leader that has fallen silent stand one after another, not by lot, so that two of them do not split
    * the votes and wait anew. Needs `preVote`: who stands in vain must not hold up the others. etcd draws lots.
    */
-  readonly takesTurns?: boolean;
+  readonly staggerElections?: boolean;
   /** A leader that is removed or made a learner gives leadership up at once. etcd leaves it off. */
   readonly stepDownOnRemoval?: boolean;
   readonly prng: Prng;
@@ -76,8 +76,8 @@ export class RaftStateError extends Error {
 
 /** Throws RaftConfigError unless `config` can work. */
 export function checkConfig(config: RawNodeConfig): void {
-  const require = (holds: boolean, fault: string): void => {
-    if (!holds) throw new RaftConfigError(fault);
+  const require = (holds: boolean, problem: string): void => {
+    if (!holds) throw new RaftConfigError(problem);
   };
   require(config.id !== none, "cannot use none as id");
   require(config.id !== localAppendThread && config.id !== localApplyThread, "cannot use local target as id");
@@ -90,6 +90,6 @@ export function checkConfig(config: RawNodeConfig): void {
     config.maxSizePerMessage, "max inflight bytes must be >= max message size");
   require(config.checkQuorum ||
     config.readOnlyOption !== "leaseBased", "CheckQuorum must be enabled when ReadOnlyOption is ReadOnlyLeaseBased");
-  require(config.preVote || config.takesTurns !== true, "PreVote must be enabled when elections are staggered");
+  require(config.preVote || config.staggerElections !== true, "PreVote must be enabled when elections are staggered");
   require((config.maxApplyingSize ?? 1) > 0, "max applying size must be greater than 0");
 }

@@ -10,7 +10,7 @@ export const CampaignType = { PreElection: 0, Election: 1, Transfer: 2 } as cons
 export type CampaignType = (typeof CampaignType)[keyof typeof CampaignType];
 
 /** Between the turns of two followers whose leader has ended, or is silent. */
-const turnTicks = 2;
+const staggerTicks = 2;
 
 /** Marks votes that a leadership transfer asks for; the text is etcd's. */
 const transferContext = new TextEncoder().encode("CampaignTransfer");
@@ -22,16 +22,16 @@ function isTransfer(context: Uint8Array | null): boolean {
 }
 
 /** The voters but the leader, by their IDs: the order of their turns. */
-function inTurn({ lead, tracker }: Raft): bigint[] {
+function campaignOrder({ lead, tracker }: Raft): bigint[] {
   return tracker.voterIds().filter((id) => id !== lead);
 }
 
 /** After how many ticks without a word of a leader this member stands. Whoever has stood in vain draws lots. */
 export function electionTimeout(raft: Raft): number {
   const { config, id, lead } = raft;
-  if (config.takesTurns !== true || lead === none) return raft.randomizedElectionTimeout;
+  if (config.staggerElections !== true || lead === none) return raft.randomizedElectionTimeout;
   // The first turn comes when the others' wait is over, too, though their ticks fall at other times.
-  return config.electionTicks + turnTicks * (1 + inTurn(raft).indexOf(id));
+  return config.electionTicks + staggerTicks * (1 + campaignOrder(raft).indexOf(id));
 }
 
 /** Stands for election, by pre-vote where that is configured. */
@@ -62,21 +62,21 @@ export function hup(raft: Raft, type: CampaignType): void {
  * one stands at once. Whoever was asked for a pre-vote before it knew of the end answers now, as if the request had been
  * late, and stands last. Without pre-votes a member that is wrong about the end would unseat a leader that lives.
  */
-export function leaderEnded(raft: Raft): void {
+export function leaderExited(raft: Raft): void {
   const { config, ignoredPreVote, lead, log } = raft;
   if (raft.role !== Role.Follower || lead === none) return;
   if (!config.preVote || config.readOnlyOption === "leaseBased") return;
-  const left = inTurn(raft);
-  let place = left.indexOf(raft.id);
+  const order = campaignOrder(raft);
+  let rank = order.indexOf(raft.id);
   raft.lead = none;
   raft.ignoredPreVote = null;
   if (ignoredPreVote !== null) {
     const { message } = ignoredPreVote;
     handleVote(raft, message);
-    if (log.isUpToDate(message.index, message.logTerm)) place = left.length;
+    if (log.isUpToDate(message.index, message.logTerm)) rank = order.length;
   }
-  if (place === 0) startCampaign(raft);
-  raft.electionElapsed = raft.randomizedElectionTimeout - turnTicks * (place > 0 ? place : left.length);
+  if (rank === 0) startCampaign(raft);
+  raft.electionElapsed = raft.randomizedElectionTimeout - staggerTicks * (rank > 0 ? rank : order.length);
 }
 
 /** Becomes (pre-)candidate and asks every voter. The vote for itself waits for the disk like any other. */
@@ -101,7 +101,7 @@ export function campaign(raft: Raft, type: CampaignType): void {
  * Whether a vote of a higher term is ignored, because a leader was heard from within the election timeout:
  * members that were removed or cut off then do not disturb the others (paper §6, thesis §4.2.3).
  */
-export function protectsLeader(raft: Raft, m: Message): boolean {
+export function isVoteBlockedByLease(raft: Raft, m: Message): boolean {
   if (m.type !== MessageType.Vote && m.type !== MessageType.PreVote) return false;
   if (!raft.config.checkQuorum || isTransfer(m.context)) return false;
   return raft.lead !== none && raft.electionElapsed < raft.config.electionTicks;
@@ -122,7 +122,7 @@ export function handleVote(raft: Raft, m: Message): void {
   raft.sendAfterAppend({ type, to: m.from, term: m.term });
   if (pre) {
     // Of two who ask at the same time one goes on: both would win the pre-votes, and split the votes.
-    const yields = raft.role === Role.PreCandidate && raft.config.takesTurns === true && m.from < raft.id;
+    const yields = raft.role === Role.PreCandidate && raft.config.staggerElections === true && m.from < raft.id;
     if (yields) raft.becomeFollower(raft.term, none);
     return;
   }

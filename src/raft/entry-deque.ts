@@ -133,7 +133,7 @@ export class EntryDeque {
     for (let next = first; next <= last; position++) {
       const batch = this.#batches[position]!;
       const wanted = Math.min(batch.lastIndex, last);
-      const fitting = budget.take(batch, next, wanted);
+      const fitting = budget.admitEntries(batch, next, wanted);
       if (fitting >= next) taken.push(batch.slice(next, fitting));
       if (fitting < wanted) break;
       next = wanted + 1;

@@ -47,21 +47,21 @@ export function entryCount(batches: readonly EntryBatch[]): number {
 
 /** Takes entries in order until `bytesMax` is used up; the first is always taken, whatever its size. */
 export class SizeBudget {
-  #room: number;
-  #taken = false;
+  #bytesLeft: number;
+  #hasAdmittedEntry = false;
 
   constructor(bytesMax: number) {
-    this.#room = bytesMax;
+    this.#bytesLeft = bytesMax;
   }
 
   /** Takes from entry `first` to at most `last`; returns the last one that fits, `first - 1` for none. */
-  take(batch: EntryBatch, first: number, last: number): number {
-    if (this.#room === Number.POSITIVE_INFINITY) return last;
+  admitEntries(batch: EntryBatch, first: number, last: number): number {
+    if (this.#bytesLeft === Number.POSITIVE_INFINITY) return last;
     for (let index = first; index <= last; index++) {
       const size = entrySize(batch, index - batch.firstIndex);
-      if (size > this.#room && this.#taken) return index - 1;
-      this.#room -= size;
-      this.#taken = true;
+      if (size > this.#bytesLeft && this.#hasAdmittedEntry) return index - 1;
+      this.#bytesLeft -= size;
+      this.#hasAdmittedEntry = true;
     }
     return last;
   }

@@ -12,13 +12,13 @@ export function stepFollower(raft: Raft, m: Message): StepResult {
     case MessageType.Prop:
       return forwardProposal(raft, m);
     case MessageType.App:
-      hearLeader(raft, m);
+      noteLeaderContact(raft, m);
       return handleAppend(raft, m);
     case MessageType.Heartbeat:
-      hearLeader(raft, m);
+      noteLeaderContact(raft, m);
       return handleHeartbeat(raft, m);
     case MessageType.Snap:
-      hearLeader(raft, m);
+      noteLeaderContact(raft, m);
       return handleSnapshot(raft, m);
     case MessageType.TransferLeader:
       return forwardTransfer(raft, m);
@@ -42,7 +42,7 @@ export function stepFollower(raft: Raft, m: Message): StepResult {
   }
 }
 
-function hearLeader(raft: Raft, m: Message): void {
+function noteLeaderContact(raft: Raft, m: Message): void {
   raft.electionElapsed = 0;
   raft.lead = m.from;
 }

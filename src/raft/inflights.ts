@@ -5,7 +5,7 @@
  */
 import { assert, fail } from "../platform/base/index.js";
 
-const firstCapacity = 16;
+const initialCapacity = 16;
 
 export class Inflights {
   readonly #countMax: number;
@@ -61,7 +61,7 @@ export class Inflights {
   }
 
   #grow(): void {
-    const capacity = Math.max(firstCapacity, this.#indexes.length * 2);
+    const capacity = Math.max(initialCapacity, this.#indexes.length * 2);
     const indexes = new Float64Array(capacity);
     const sizes = new Float64Array(capacity);
     for (let i = 0; i < this.#count; i++) {

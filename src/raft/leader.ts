@@ -15,7 +15,7 @@ import { none } from "./types.js";
 /** A candidate that has won: the term's first entry commits those of earlier terms with it (paper §5.4.2, §8). */
 export function startLeading(raft: Raft): void {
   raft.becomeLeader();
-  raft.appendOwn([EntryBatch.single({ term: 0, index: 0, type: EntryType.Normal, data: new Uint8Array(0) })]);
+  raft.appendAsLeader([EntryBatch.single({ term: 0, index: 0, type: EntryType.Normal, data: new Uint8Array(0) })]);
   broadcastAppend(raft);
 }
 
@@ -83,9 +83,9 @@ function handleAppendRejection(raft: Raft, member: Progress, m: Message): void {
 
 /** The follower's log, or this leader's own on disk, equals this log up to `index`. */
 function handleAppendAcknowledgement(raft: Raft, member: Progress, index: number): void {
-  const news = member.maybeUpdate(index);
+  const advanced = member.maybeUpdate(index);
   // A probe's answer may tell nothing new and still shows that the logs meet there.
-  if (!news && !(member.match === index && member.state === ProgressState.Probe)) return;
+  if (!advanced && !(member.match === index && member.state === ProgressState.Probe)) return;
   advanceState(raft, member, index);
   if (raft.maybeCommit()) {
     releaseEarlyReads(raft);

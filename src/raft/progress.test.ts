@@ -5,9 +5,9 @@ import { Inflights } from "./inflights.js";
 import { Progress, ProgressState } from "./progress.js";
 
 function progress(match: number, next: number, inflightMessagesMax = 4): Progress {
-  const made = new Progress({ id: 2n, next, inflightMessagesMax, inflightBytesMax: Number.POSITIVE_INFINITY });
-  made.match = match;
-  return made;
+  const member = new Progress({ id: 2n, next, inflightMessagesMax, inflightBytesMax: Number.POSITIVE_INFINITY });
+  member.match = match;
+  return member;
 }
 
 test("Inflights behaves like a plain queue", () => {

@@ -23,13 +23,13 @@ function propose(raft: Raft, proposed: readonly EntryBatch[]): StepResult {
   const size = payloadSize(entries);
   // Whatever its size, a proposal is taken when nothing is uncommitted; an empty one always, since leaving a joint
   // configuration must not fail.
-  const crosses = raft.uncommittedSize + size > raft.config.maxUncommittedSize;
-  if (raft.uncommittedSize > 0 && size > 0 && crosses) {
+  const exceedsLimit = raft.uncommittedSize + size > raft.config.maxUncommittedSize;
+  if (raft.uncommittedSize > 0 && size > 0 && exceedsLimit) {
     raft.pendingConfIndex = before;
     return "uncommittedLimit";
   }
   raft.uncommittedSize += size;
-  raft.appendOwn(entries);
+  raft.appendAsLeader(entries);
   broadcastAppend(raft);
   return "ok";
 }
@@ -40,10 +40,10 @@ function checkConfChanges(raft: Raft, proposed: readonly EntryBatch[]): readonly
   let next = raft.log.lastIndex + 1;
   for (let i = 0; i < proposed.length; i++) {
     const batch = proposed[i]!;
-    const refused = hasConfChange(batch) ? refusedChanges(raft, batch, next) : [];
-    if (refused.length > 0) {
+    const rejected = hasConfChange(batch) ? rejectedChanges(raft, batch, next) : [];
+    if (rejected.length > 0) {
       checked ??= [...proposed];
-      checked[i] = withoutEntries(batch, refused);
+      checked[i] = withoutEntries(batch, rejected);
     }
     next += batch.count;
   }
@@ -58,24 +58,24 @@ function hasConfChange(batch: EntryBatch): boolean {
 }
 
 /** The positions in `batch` of the changes that may not enter the log now. Notes the last that may. */
-function refusedChanges(raft: Raft, batch: EntryBatch, firstIndex: number): number[] {
-  const refused: number[] = [];
+function rejectedChanges(raft: Raft, batch: EntryBatch, firstIndex: number): number[] {
+  const rejected: number[] = [];
   for (let i = 0; i < batch.count; i++) {
     const type = batch.types[i]! as EntryType;
     if (type === EntryType.Normal) continue;
     const data = batch.dataOf(batch.firstIndex + i);
-    const fault = confChangeFault(raft, isEmptyConfChange(type, data) === true);
+    const fault = confChangeRejectionReason(raft, isEmptyConfChange(type, data) === true);
     if (fault === null || raft.config.disableConfChangeValidation === true) {
       raft.pendingConfIndex = firstIndex + i;
     } else {
       raft.logger.info("ignoring configuration change", { fault, pending: raft.pendingConfIndex });
-      refused.push(i);
+      rejected.push(i);
     }
   }
-  return refused;
+  return rejected;
 }
 
-function confChangeFault(raft: Raft, leavesJoint: boolean): string | null {
+function confChangeRejectionReason(raft: Raft, leavesJoint: boolean): string | null {
   const joint = isJoint(raft.tracker.confState);
   if (raft.hasPendingConfChange) return "possible unapplied conf change";
   if (joint && !leavesJoint) return "must transition out of joint config first";

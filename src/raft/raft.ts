@@ -206,8 +206,8 @@ export class Raft {
     this.#logRole("became leader");
   }
 
-  #logRole(what: string): void {
-    this.logger.info(what, { member: this.id.toString(16), term: this.#term });
+  #logRole(text: string): void {
+    this.logger.info(text, { member: this.id.toString(16), term: this.#term });
   }
 
   /** Forgets what belongs to a term or role. */
@@ -221,7 +221,7 @@ export class Raft {
     this.ignoredPreVote = null;
     this.electionElapsed = 0;
     this.heartbeatElapsed = 0;
-    this.drawElectionTimeout();
+    this.resetRandomizedElectionTimeout();
     this.leadTransferee = none;
     this.tracker.resetVotes();
     for (const member of this.tracker.members) {
@@ -235,7 +235,7 @@ export class Raft {
   }
 
   /** In [electionTicks, 2 * electionTicks - 1], so that votes are seldom split (paper §5.2). */
-  drawElectionTimeout(): void {
+  resetRandomizedElectionTimeout(): void {
     this.randomizedElectionTimeout = this.config.electionTicks + this.#prng.below(this.config.electionTicks);
   }
 
@@ -261,7 +261,7 @@ export class Raft {
   }
 
   /** Entries of this leader's own; it acknowledges them to itself when they are durable (thesis §10.2.1). */
-  appendOwn(batches: readonly EntryBatch[]): void {
+  appendAsLeader(batches: readonly EntryBatch[]): void {
     if (this.#role !== Role.Leader) fail("only a leader appends new entries", { role: roleNames[this.#role] });
     const stamped: EntryBatch[] = [];
     let next = this.log.lastIndex + 1;

@@ -12,7 +12,7 @@
 import { assert, EntryBatch, EntryType, fail } from "../platform/base/index.js";
 import { checkConfig, type RawNodeConfig } from "./config.js";
 import { ConfChangeTransition, type ConfChangeV2 } from "./conf-change.js";
-import { leaderEnded, startCampaign } from "./election.js";
+import { leaderExited, startCampaign } from "./election.js";
 import { applyConfChange } from "./membership.js";
 import { localAppendThread, localApplyThread, message, MessageType, noMessages, type Message } from "./message.js";
 import { Raft, type StepResult } from "./raft.js";
@@ -108,13 +108,13 @@ export class RawNode {
   }
 
   /** The leader's process has ended, as far as this member can tell. */
-  leaderEnded(): void {
-    leaderEnded(this.#raft);
+  leaderExited(): void {
+    leaderExited(this.#raft);
   }
 
   /** Proposes entries that have no place yet (term 0, index 0). A follower passes them on. */
   propose(batch: EntryBatch): StepResult {
-    return this.#stepOwn(MessageType.Prop, [batch]);
+    return this.#stepLocal(MessageType.Prop, [batch]);
   }
 
   /** Proposes an encoded configuration change. A leader replaces it by an empty entry while another one is pending. */
@@ -130,12 +130,12 @@ export class RawNode {
 
   /** Asks for an index from which reads are linearizable; the answer is a ReadState with this context, or none. */
   readIndex(context: Uint8Array): void {
-    this.#stepOwn(MessageType.ReadIndex, [
+    this.#stepLocal(MessageType.ReadIndex, [
       EntryBatch.single({ term: 0, index: 0, type: EntryType.Normal, data: context }),
     ]);
   }
 
-  #stepOwn(type: MessageType, entries: readonly EntryBatch[]): StepResult {
+  #stepLocal(type: MessageType, entries: readonly EntryBatch[]): StepResult {
     return step(this.#raft, message({ type, to: none, from: this.#raft.id, entries }));
   }
 
@@ -257,20 +257,20 @@ export class RawNode {
     const hardState = this.#hardStateChanged() ? raft.hardState : null;
     const readStates = raft.readStates.length > 0 ? raft.readStates : noReadStates;
     const mustSync = entries.length > 0 || this.#mustSyncHardState();
-    const stored = this.#storedMessage(snapshot);
+    const appendResponse = this.#storageAppendResponse(snapshot);
     const afterAppend = raft.messagesAfterAppend;
     const apply = committed.length > 0 ? this.#applyMessage(committed) : null;
     let { messages } = raft;
     let append: Message | null = null;
     if (this.#async) {
-      const responses = stored === null ? afterAppend : [...afterAppend, stored];
+      const responses = appendResponse === null ? afterAppend : [...afterAppend, appendResponse];
       const needed = entries.length > 0 || hardState !== null || snapshot !== null || afterAppend.length > 0;
       if (needed) append = this.#appendMessage({ entries, hardState, snapshot, responses });
     } else {
       messages = [...messages, ...afterAppend.filter((m) => m.to !== raft.id)];
       this.#onAdvance = [
         ...afterAppend.filter((m) => m.to === raft.id),
-        ...(stored === null ? noMessages : [stored]),
+        ...(appendResponse === null ? noMessages : [appendResponse]),
         ...(apply === null ? noMessages : apply.responses),
       ];
     }
@@ -280,15 +280,15 @@ export class RawNode {
   }
 
   /** Marks what `ready` hands out as handed out. */
-  #accept(taken: Pick<Ready, "softState" | "hardState" | "committed">): void {
+  #accept(ready: Pick<Ready, "softState" | "hardState" | "committed">): void {
     const raft = this.#raft;
-    if (taken.softState !== null) this.#lastSoftState = taken.softState;
-    if (taken.hardState !== null) this.#lastHardState = taken.hardState;
+    if (ready.softState !== null) this.#lastSoftState = ready.softState;
+    if (ready.hardState !== null) this.#lastHardState = ready.hardState;
     raft.messages = [];
     raft.messagesAfterAppend = [];
     raft.readStates = [];
     raft.log.acceptUnstable();
-    if (taken.committed.length > 0) raft.log.acceptApplying(taken.committed, !this.#async);
+    if (ready.committed.length > 0) raft.log.acceptApplying(ready.committed, !this.#async);
   }
 
   #appendMessage(
@@ -314,7 +314,7 @@ export class RawNode {
    * just what this Ready hands out: if a term change makes an earlier answer count for nothing, this one makes up
    * for it. After yet another change it counts for nothing itself, since a write under way may replace the entries.
    */
-  #storedMessage(snapshot: Snapshot | null): Message | null {
+  #storageAppendResponse(snapshot: Snapshot | null): Message | null {
     const { log, term, id } = this.#raft;
     if (!log.hasUnstable && snapshot === null) return null;
     return message({

@@ -16,7 +16,7 @@ export function handleReadIndex(raft: Raft, m: Message): void {
     if (raft.earlyReads.length < pendingReadsMax) raft.earlyReads.push(m);
     return;
   }
-  ask(raft, m);
+  startRead(raft, m);
 }
 
 /** The first commit of this term: reads that waited for it go on. */
@@ -24,13 +24,13 @@ export function releaseEarlyReads(raft: Raft): void {
   if (raft.earlyReads.length === 0 || !raft.committedInTerm) return;
   const early = raft.earlyReads;
   raft.earlyReads = [];
-  for (const m of early) ask(raft, m);
+  for (const m of early) startRead(raft, m);
 }
 
-function ask(raft: Raft, m: Message): void {
+function startRead(raft: Raft, m: Message): void {
   const { readOnly, log } = raft;
   if (raft.tracker.isOnlyVoter(raft.id) || raft.config.readOnlyOption === "leaseBased") {
-    answer(raft, m.from, m.entries, log.committed);
+    respondToRead(raft, m.from, m.entries, log.committed);
     return;
   }
   if (readOnly.full) return;
@@ -50,13 +50,13 @@ export function readPosition(raft: Raft, m: Message): number {
 export function acknowledgeReads(raft: Raft, from: bigint, position: number): void {
   const { readOnly } = raft;
   readOnly.acknowledge(from, position);
-  const reached = raft.tracker.quorumOf((id) => readOnly.acknowledgedBy(id));
+  const reached = raft.tracker.quorumValue((id) => readOnly.acknowledgedBy(id));
   for (const read of readOnly.releaseTo(Math.min(reached, readOnly.position))) {
-    answer(raft, read.from, read.request, read.index);
+    respondToRead(raft, read.from, read.request, read.index);
   }
 }
 
-function answer(raft: Raft, from: bigint, request: readonly EntryBatch[], index: number): void {
+function respondToRead(raft: Raft, from: bigint, request: readonly EntryBatch[], index: number): void {
   if (from === raft.id) {
     raft.readStates.push({ index, context: request[0]!.bytes });
   } else {

@@ -77,7 +77,7 @@ class Host {
     this.node = node;
   }
 
-  take(): Ready {
+  collectReady(): Ready {
     const ready = this.node.ready();
     if (ready.append !== null) this.appends.push(ready.append);
     if (ready.apply !== null) this.applies.push(ready.apply);
@@ -109,7 +109,7 @@ class Host {
 
   settle(): void {
     while (this.node.hasReady() || this.appends.length > 0 || this.applies.length > 0) {
-      if (this.node.hasReady()) this.take();
+      if (this.node.hasReady()) this.collectReady();
       if (this.appends.length > 0) this.writeNext();
       if (this.applies.length > 0) this.applyNext();
     }
@@ -129,13 +129,13 @@ function started(): Host {
 test("first start: writes the same initial records as etcd, then becomes leader in term 2", () => {
   const host = new Host(new RawNode(config()));
   host.node.bootstrap(bootstrapEntry, [id]);
-  const first = host.take();
+  const first = host.collectReady();
   assert.deepEqual(first.hardState, { term: 1, vote: none, commit: 1 });
   assert.deepEqual(first.entries, [bootstrapEntry]);
   assert.equal(first.committed.length, 0, "not durable yet, so not applied");
   host.settle();
   host.node.campaign();
-  const campaign = host.take();
+  const campaign = host.collectReady();
   assert.equal(host.node.role, Role.PreCandidate);
   assert.deepEqual(
     campaign.append?.responses.map((m) => m.type),
@@ -143,7 +143,7 @@ test("first start: writes the same initial records as etcd, then becomes leader 
   );
   host.writeNext();
   assert.equal(host.node.role, Role.Candidate);
-  const vote = host.take();
+  const vote = host.collectReady();
   assert.deepEqual(vote.hardState, { term: 2, vote: id, commit: 1 });
   assert.equal(host.node.role, Role.Candidate, "its own vote counts only once it is durable (§3.8)");
   host.settle();
@@ -165,7 +165,7 @@ test("a single voter elects itself after the election timeout", () => {
 test("does not campaign while committed configuration changes are unapplied", () => {
   const host = new Host(new RawNode(config()));
   host.node.bootstrap(bootstrapEntry, [id]);
-  host.take();
+  host.collectReady();
   host.writeNext();
   host.node.campaign();
   assert.equal(host.node.role, Role.Follower);
@@ -175,7 +175,7 @@ test("a proposal is committed when it is durable, and shares the proposer's byte
   const host = started();
   const proposal = batch("a", "bb", "ccc");
   assert.equal(host.node.propose(proposal), "ok");
-  const ready = host.take();
+  const ready = host.collectReady();
   assert.equal(ready.mustSync, true);
   assert.equal(ready.entries.length, 1);
   assert.equal(ready.entries[0]!.bytes, proposal.bytes);
@@ -183,7 +183,7 @@ test("a proposal is committed when it is durable, and shares the proposer's byte
   assert.equal(host.node.commitIndex, 2);
   host.writeNext();
   assert.equal(host.node.commitIndex, 5);
-  const committed = host.take();
+  const committed = host.collectReady();
   assert.equal(committed.mustSync, false, "a commit index alone needs no fdatasync");
   assert.equal(committed.append?.responses.length, 0);
   assert.equal(committed.apply?.entries[0]?.bytes, proposal.bytes);
@@ -195,15 +195,15 @@ test("a proposal is committed when it is durable, and shares the proposer's byte
 test("writes, fsyncs and applies overlap (thesis §10.2.1)", () => {
   const host = started();
   host.node.propose(batch("a"));
-  host.take();
+  host.collectReady();
   host.node.propose(batch("b"));
-  host.take();
+  host.collectReady();
   host.node.propose(batch("c", "d"));
-  host.take();
+  host.collectReady();
   assert.equal(host.appends.length, 3);
   host.writeNext();
   host.writeNext();
-  host.take();
+  host.collectReady();
   assert.equal(host.node.commitIndex, 4);
   assert.equal(host.applies.length, 1);
   assert.equal(entryCount(host.applies[0]!.entries), 2);
@@ -215,7 +215,7 @@ test("responds to a read immediately with the commit index", () => {
   const host = started();
   const context = text.encode("read 1");
   host.node.readIndex(context);
-  const ready = host.take();
+  const ready = host.collectReady();
   assert.deepEqual(ready.readStates, [{ index: 2, context }]);
   assert.equal(ready.append, null);
 });
@@ -228,13 +228,13 @@ test("a restarted leader serves no read before its first commit, so reads see ac
   const host = new Host(new RawNode(config({ hardState, confState, entries, applied: 2 })));
   host.node.campaign();
   while (host.node.role !== Role.Leader) {
-    if (host.node.hasReady()) host.take();
+    if (host.node.hasReady()) host.collectReady();
     if (host.appends.length > 0) host.writeNext();
   }
   host.node.readIndex(text.encode("r"));
-  assert.deepEqual(host.take().readStates, []);
+  assert.deepEqual(host.collectReady().readStates, []);
   host.writeNext();
-  assert.deepEqual(host.take().readStates, [{ index: 5, context: text.encode("r") }]);
+  assert.deepEqual(host.collectReady().readStates, [{ index: 5, context: text.encode("r") }]);
   host.settle();
   assert.deepEqual(host.applied, ["x", "y", ""]);
 });
@@ -260,8 +260,8 @@ test("rejects inconsistent state from disk with RaftStateError", () => {
   assert.throws(() => new RawNode(config(lost)), RaftStateError);
   assert.throws(() => new RawNode(config({ confState, entries: [bootstrapEntry], applied: 2 })), RaftStateError);
   assert.throws(() => new RawNode(config({ confState, entries: [batch("a").at(1, 2)] })), RaftStateError);
-  const back = [batch("a").at(2, 1), batch("a").at(1, 2)];
-  assert.throws(() => new RawNode(config({ confState, entries: back })), RaftStateError);
+  const decreasingTerms = [batch("a").at(2, 1), batch("a").at(1, 2)];
+  assert.throws(() => new RawNode(config({ confState, entries: decreasingTerms })), RaftStateError);
 });
 
 test("rejects an invalid config", () => {
@@ -274,7 +274,7 @@ test("appends a configuration change as an entry, and only one at a time (thesis
   const change = Uint8Array.of(0x10, 0, 0x18, 9);
   assert.equal(host.node.proposeConfChange(EntryType.ConfChange, change), "ok");
   assert.equal(host.node.proposeConfChange(EntryType.ConfChange, change), "ok");
-  const { entries } = host.take();
+  const { entries } = host.collectReady();
   assert.deepEqual(
     entries.map((b) => [b.types[0], b.bytes.length]),
     [

@@ -4,7 +4,7 @@
  */
 import { EntryBatch, EntryType } from "../platform/base/index.js";
 import { stepCandidate } from "./candidate.js";
-import { electionTimeout, handleVote, protectsLeader, startCampaign } from "./election.js";
+import { electionTimeout, handleVote, isVoteBlockedByLease, startCampaign } from "./election.js";
 import { encodedSize, payloadSize } from "./entry-size.js";
 import { stepFollower } from "./follower.js";
 import { checkQuorum, stepLeader } from "./leader.js";
@@ -16,14 +16,14 @@ import { none, Role } from "./types.js";
 /** Takes one message. It is valid, or this member's own. Term 0 belongs to none and is taken in any. */
 export function step(raft: Raft, m: Message): StepResult {
   if (m.term > raft.term) {
-    if (protectsLeader(raft, m)) {
+    if (isVoteBlockedByLease(raft, m)) {
       raft.logger.info("ignored vote: lease is not expired", { candidate: m.from.toString(16), term: raft.term });
       if (m.type === MessageType.PreVote) raft.ignoredPreVote = { message: m, ticksLeft: raft.config.electionTicks };
       return "ok";
     }
-    takeHigherTerm(raft, m);
+    handleHigherTerm(raft, m);
   } else if (m.term < raft.term && m.term !== 0) {
-    answerLowerTerm(raft, m);
+    handleLowerTerm(raft, m);
     return "ok";
   }
   switch (m.type) {
@@ -33,10 +33,10 @@ export function step(raft: Raft, m: Message): StepResult {
       return "ok";
     case MessageType.StorageAppendResp:
       if (m.index !== 0) raft.log.stableTo(m.index, m.logTerm);
-      installed(raft, m);
+      handleSnapshotInstalled(raft, m);
       return "ok";
     case MessageType.StorageApplyResp:
-      applied(raft, m);
+      handleEntriesApplied(raft, m);
       return "ok";
     default:
       return stepRole(raft, m);
@@ -56,7 +56,7 @@ function stepRole(raft: Raft, m: Message): StepResult {
 }
 
 /** Whoever hears of a newer term follows in it (paper §5.1). Pre-votes only ask about one (thesis §9.6). */
-function takeHigherTerm(raft: Raft, m: Message): void {
+function handleHigherTerm(raft: Raft, m: Message): void {
   if (m.type === MessageType.PreVote) return;
   // A granted pre-vote carries the term that was asked for; a rejection carries a term that exists.
   if (m.type === MessageType.PreVoteResp && !m.reject) return;
@@ -66,7 +66,7 @@ function takeHigherTerm(raft: Raft, m: Message): void {
 }
 
 /** Old messages are ignored (paper §5.1), unless silence would leave the sender stuck. */
-function answerLowerTerm(raft: Raft, m: Message): void {
+function handleLowerTerm(raft: Raft, m: Message): void {
   switch (m.type) {
     case MessageType.Heartbeat:
     case MessageType.App:
@@ -82,7 +82,7 @@ function answerLowerTerm(raft: Raft, m: Message): void {
     case MessageType.StorageAppendResp:
       // Entries written under an older term may be overwritten by a write under way: they count as durable only
       // with the answer to a write of this term. A snapshot is committed state and counts whatever the term.
-      installed(raft, m);
+      handleSnapshotInstalled(raft, m);
       return;
     default:
       return;
@@ -90,14 +90,14 @@ function answerLowerTerm(raft: Raft, m: Message): void {
 }
 
 /** A snapshot has been installed and is durable. */
-function installed(raft: Raft, m: Message): void {
+function handleSnapshotInstalled(raft: Raft, m: Message): void {
   if (m.snapshot === null) return;
   raft.log.stableSnapshotTo(m.snapshot.index);
   appliedTo(raft, m.snapshot.index, 0);
 }
 
 /** The entries of `m` have been applied. */
-function applied(raft: Raft, m: Message): void {
+function handleEntriesApplied(raft: Raft, m: Message): void {
   const last = m.entries.at(-1);
   if (last === undefined) return;
   appliedTo(raft, last.lastIndex, encodedSize(m.entries));

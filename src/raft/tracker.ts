@@ -3,7 +3,7 @@
  * Invariant: there is exactly one Progress for every voter of either half and every learner.
  */
 import { assert } from "../platform/base/index.js";
-import { confStateFault, isJoint, type ChangedConf } from "./conf-change.js";
+import { confStateError, isJoint, type ChangedConf } from "./conf-change.js";
 import { Progress } from "./progress.js";
 import { jointIndex, jointVote, majorityIndex, type Ballot, type VoteResult } from "./quorum.js";
 import { compareIds } from "./types.js";
@@ -62,8 +62,8 @@ export class Tracker {
   /** Puts a configuration in force. New members are probed from `lastIndex`. */
   switchTo(changed: ChangedConf, lastIndex: number): void {
     const { confState, fresh } = changed;
-    const fault = confStateFault(confState);
-    assert(fault === null, `configuration: ${fault ?? ""}`);
+    const problem = confStateError(confState);
+    assert(problem === null, `configuration: ${problem ?? ""}`);
     const progress = new Map<bigint, Progress>();
     const { voters, votersOutgoing, learners } = confState;
     for (const id of [...voters, ...votersOutgoing, ...learners].sort(compareIds)) {
@@ -95,7 +95,7 @@ export class Tracker {
   }
 
   /** The highest of the given numbers, one a voter, that a quorum has reached. */
-  quorumOf(valueOf: (id: bigint) => number): number {
+  quorumValue(valueOf: (id: bigint) => number): number {
     return jointIndex(
       this.#incoming.map((member) => valueOf(member.id)),
       this.#outgoing.map((member) => valueOf(member.id)),

@@ -23,7 +23,7 @@ const knownTypes: ReadonlySet<number> = new Set(Object.values(MessageType));
 export function validateMessage(raft: Raft, m: Message): StepResult {
   if (isLocalType(m.type) || m.from === localAppendThread || m.from === localApplyThread) return "localMessage";
   if (!knownTypes.has(m.type) || m.to !== raft.id || m.from === none) return "invalidMessage";
-  if (m.from === raft.id && !mayComeBack(m.type)) return "invalidMessage";
+  if (m.from === raft.id && !isForwardable(m.type)) return "invalidMessage";
   if (isResponseType(m.type) && raft.tracker.progressOf(m.from) === undefined) return "unknownPeer";
   if (!isPosition(m.term) || !isPosition(m.index) || !isPosition(m.logTerm)) return "invalidMessage";
   if (!isPosition(m.commit) || !isPosition(m.rejectHint)) return "invalidMessage";
@@ -31,7 +31,7 @@ export function validateMessage(raft: Raft, m: Message): StepResult {
 }
 
 /** Requests that are passed on under the asker's ID, so that they can reach the asker again. */
-function mayComeBack(type: MessageType): boolean {
+function isForwardable(type: MessageType): boolean {
   return type === MessageType.Prop || type === MessageType.ReadIndex || type === MessageType.TransferLeader;
 }
 
@@ -48,7 +48,7 @@ function isWellFormed(m: Message): boolean {
     case MessageType.ReadIndexResp:
       return m.term > 0 && entryCount(m.entries) === 1;
     case MessageType.App:
-      return m.term > 0 && followsOn(m);
+      return m.term > 0 && hasContiguousEntries(m);
     case MessageType.Snap:
       return m.term > 0 && m.snapshot !== null && isRestorable(m.snapshot, m.term);
     case MessageType.PreVoteResp:
@@ -73,7 +73,7 @@ function isProposable(batch: EntryBatch): boolean {
 }
 
 /** Whether the entries follow (index, logTerm) without gap, and no term goes back or is above the leader's. */
-function followsOn(m: Message): boolean {
+function hasContiguousEntries(m: Message): boolean {
   let index = m.index;
   let term = m.logTerm;
   for (const batch of m.entries) {

@@ -12,22 +12,22 @@ export interface AuthCall {
 
 export const users = ["root", ...Array.from({ length: 9 }, (_, i) => `user${i}`)];
 /** Whose token is made up. */
-export const stranger = "stranger";
+export const invalidTokenUser = "stranger";
 const roles = ["root", "r1", "r2", "r3", "r4", "r5"];
 const passwords = ["one", "two", ""];
 const keys = ["a", "ab", "b", "ba", "c", "d", "e"];
 /** An open end, no end, ends before their begin, and others. */
-const ends = ["", "", "", "\0", "b", "bb", "c", "f", "a"];
+const rangeEnds = ["", "", "", "\0", "b", "bb", "c", "f", "a"];
 const leases = ["1", "2", "3"];
 
 /** What may be called, as "Service/Method". */
-type Kind = readonly [path: string, request: JsonObject];
-type Weighted = readonly [weight: number, ...Kind];
+type CallSpec = readonly [path: string, request: JsonObject];
+type WeightedCallSpec = readonly [weight: number, ...CallSpec];
 
 const z = base64("z");
 const leadership = { name: z, key: z, rev: "1", lease: "1" };
 /** What the random calls leave out: root would get a member that is not there, or wait for a lock. */
-const forOthersThanRoot: readonly Kind[] = [
+const nonRootCalls: readonly CallSpec[] = [
   // Others may be empty, and then anybody's; and a new member's URLs are judged before its caller.
   ["KV/Txn", { success: [{ request_range: { key: z } }] }],
   ["Cluster/MemberAdd", { peerURLs: ["http://127.0.0.1:1"] }],
@@ -40,12 +40,12 @@ const forOthersThanRoot: readonly Kind[] = [
   ["v3electionpb.Election/Resign", { leader: leadership }],
 ];
 
-const callBy = (by: string | null, [path, request]: Kind): AuthCall => {
+const callBy = (by: string | null, [path, request]: CallSpec): AuthCall => {
   const [service = "", method = ""] = path.split("/");
   return { by, service, method, request };
 };
 
-export const passwordOf = (prng: Prng): string => prng.pick(passwords);
+export const randomPassword = (prng: Prng): string => prng.pick(passwords);
 
 /** What makes a random call. */
 export class AuthCalls {
@@ -59,26 +59,26 @@ export class AuthCalls {
     const prng = this.#prng;
     const isChange = prng.below(100) < 35;
     // Most changes should happen, and most other calls be judged by ranges.
-    const by = prng.below(100) < (isChange ? 85 : 8) ? "root" : this.#anybody();
-    const [, ...kind] = this.#weighted(isChange ? this.#changes() : this.#others());
+    const by = prng.below(100) < (isChange ? 85 : 8) ? "root" : this.#randomCaller();
+    const [, ...kind] = this.#weighted(isChange ? this.#changes() : this.#otherCalls());
     return callBy(by, kind);
   }
 
   /** Every kind of call once, by somebody who is not root and may not touch the key "z". */
   ofEachKind(by: string | null): readonly AuthCall[] {
-    const kinds = [...this.#changes(), ...this.#others()].map(([, ...kind]): Kind => kind);
-    return [...kinds, ...forOthersThanRoot].map((kind) => callBy(by, kind));
+    const kinds = [...this.#changes(), ...this.#otherCalls()].map(([, ...kind]): CallSpec => kind);
+    return [...kinds, ...nonRootCalls].map((kind) => callBy(by, kind));
   }
 
-  #anybody(): string | null {
+  #randomCaller(): string | null {
     const prng = this.#prng;
     if (prng.oneIn(20)) return null;
-    return prng.oneIn(20) ? stranger : prng.pick(users);
+    return prng.oneIn(20) ? invalidTokenUser : prng.pick(users);
   }
 
   #range(): JsonObject {
     const { pick } = this.#bound;
-    return { key: base64(pick(keys)), range_end: base64(pick(ends)) };
+    return { key: base64(pick(keys)), range_end: base64(pick(rangeEnds)) };
   }
 
   get #bound(): { pick: <T>(list: readonly T[]) => T } {
@@ -86,11 +86,11 @@ export class AuthCalls {
   }
 
   /** Of users and roles. */
-  #changes(): readonly Weighted[] {
+  #changes(): readonly WeightedCallSpec[] {
     const prng = this.#prng;
     const [user, role] = [prng.pick(prng.oneIn(8) ? users : users.slice(1)), prng.pick(roles)];
     const perm = { permType: prng.below(3), ...this.#range() };
-    const password = passwordOf(prng);
+    const password = randomPassword(prng);
     return [
       [8, "Auth/UserAdd", prng.oneIn(8) ? { name: user, options: { no_password: true } } : { name: user, password }],
       [3, "Auth/UserDelete", { name: user }],
@@ -107,7 +107,7 @@ export class AuthCalls {
     ];
   }
 
-  #others(): readonly Weighted[] {
+  #otherCalls(): readonly WeightedCallSpec[] {
     const prng = this.#prng;
     const [user, role, lease] = [prng.pick(users), prng.pick(roles), prng.pick(leases)];
     return [
@@ -166,7 +166,7 @@ export class AuthCalls {
     return { compare, success: ops(), failure: ops() };
   }
 
-  #weighted(choices: readonly Weighted[]): Weighted {
+  #weighted(choices: readonly WeightedCallSpec[]): WeightedCallSpec {
     let at = this.#prng.below(choices.reduce((sum, [weight]) => sum + weight, 0));
     return choices.find(([weight]) => (at -= weight) < 0)!;
   }

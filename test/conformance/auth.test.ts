@@ -19,10 +19,10 @@ import {
   type JsonObject,
   ourCommand,
   Prng,
-  steady,
+  stableLeaderFlags,
 } from "../support/index.js";
-import { type AuthCall, AuthCalls, passwordOf, stranger, users } from "./auth-calls.js";
-import { type Answer, Both, fullName, Side } from "./both.js";
+import { type AuthCall, AuthCalls, randomPassword, invalidTokenUser, users } from "./auth-calls.js";
+import { type RpcResult, ServerPair, fullName, Side } from "./both.js";
 import { reduced } from "./reduced.js";
 
 const cache = await etcdBinaries();
@@ -31,7 +31,7 @@ const seed = chooseSeed();
 const operations = Number(process.env["OPERATIONS"] ?? 1200);
 
 /** What is each server's own. */
-const ownFields = [
+const serverSpecificFields = [
   "token",
   "dbSize",
   "dbSizeInUse",
@@ -52,7 +52,7 @@ const comparable = (message: JsonObject): JsonObject => {
   return reduced({
     header: { revision: revision ?? "0" },
     ...(part !== undefined && { range_response: comparable(part as JsonObject) }),
-    ...Object.fromEntries(Object.entries(rest).filter(([name]) => !ownFields.includes(name))),
+    ...Object.fromEntries(Object.entries(rest).filter(([name]) => !serverSpecificFields.includes(name))),
   });
 };
 
@@ -65,15 +65,15 @@ const pathOf = ({ service, method }: AuthCall): string | undefined =>
     : Object.entries(gatewayRoutes).find(([, call]) => call === `/${fullName(service)}/${method}`)?.[0];
 
 /** Whom the next call asks: etcd's side first. */
-interface Compared {
+interface ComparedServers {
   readonly sides: readonly [Side, Side];
-  about(what: string): string;
+  failureMessage(what: string): string;
 }
 
 /** Two clusters of three: each call asks one member, of the same place in both. */
-class Clusters implements Compared {
+class Clusters implements ComparedServers {
   readonly #clusters: readonly Cluster[];
-  readonly #places: readonly (readonly [Side, Side])[];
+  readonly #memberPairs: readonly (readonly [Side, Side])[];
   readonly #prng: Prng;
   sides: readonly [Side, Side];
 
@@ -81,47 +81,47 @@ class Clusters implements Compared {
     this.#clusters = clusters;
     this.#prng = prng;
     const [etcd, ours] = clusters.map(({ members }) => members.map(({ member }) => new Side(member!)));
-    this.#places = etcd!.map((side, i) => [side, ours![i]!] as const);
-    this.sides = this.#places[0]!;
+    this.#memberPairs = etcd!.map((side, i) => [side, ours![i]!] as const);
+    this.sides = this.#memberPairs[0]!;
   }
 
   static async start(etcd: string, prng: Prng): Promise<Clusters> {
-    const flags = ["--bcrypt-cost=4", ...steady];
+    const flags = ["--bcrypt-cost=4", ...stableLeaderFlags];
     const start = (command: readonly string[]): Promise<Cluster> => Cluster.start([command, command, command], flags);
     return new Clusters([await start([etcd]), await start(ourCommand())], prng);
   }
 
-  about(what: string): string {
+  failureMessage(what: string): string {
     return `SEED=${seed}, on clusters: ${what}`;
   }
 
   /** The seed chooses who is asked next, once all have applied what is committed: a linearizable read waits for that. */
   async choose(): Promise<void> {
-    await Promise.all(this.#places.flat().map((side) => side.call("KV", "Range", { key: base64("x") })));
-    this.sides = this.#prng.pick(this.#places);
+    await Promise.all(this.#memberPairs.flat().map((side) => side.call("KV", "Range", { key: base64("x") })));
+    this.sides = this.#prng.pick(this.#memberPairs);
   }
 
   async stop(): Promise<void> {
-    await Promise.all(this.#places.flat().map((side) => side.stop()));
+    await Promise.all(this.#memberPairs.flat().map((side) => side.stop()));
     for (const cluster of this.#clusters) await cluster.stop();
   }
 }
 
 /** The two servers, and the tokens that each has given out. */
 class Pair {
-  readonly both: Compared;
-  readonly #tokens = new Map<string, readonly [string, string]>([[stranger, ["abc.1", "abc.1"]]]);
+  readonly both: ComparedServers;
+  readonly #tokens = new Map<string, readonly [string, string]>([[invalidTokenUser, ["abc.1", "abc.1"]]]);
 
-  constructor(both: Compared) {
+  constructor(both: ComparedServers) {
     this.both = both;
   }
 
   async logIn(name: string, password: string): Promise<void> {
     const [etcd, ours] = (await Promise.all(
       this.both.sides.map((side) => side.call("Auth", "Authenticate", { name, password })),
-    )) as [Answer, Answer];
-    const about = this.both.about(`Authenticate ${name} ${password}`);
-    assert.deepEqual([ours.status, ours.text], [etcd.status, etcd.text], about);
+    )) as [RpcResult, RpcResult];
+    const message = this.both.failureMessage(`Authenticate ${name} ${password}`);
+    assert.deepEqual([ours.status, ours.text], [etcd.status, etcd.text], message);
     if (etcd.status === 0)
       this.#tokens.set(
         name,
@@ -130,7 +130,7 @@ class Pair {
   }
 
   /** Makes the call on both, over gRPC or by this path of the JSON gateway, and wants the same of both. */
-  async call({ by, service, method, request }: AuthCall, step = 0, path?: string): Promise<Answer> {
+  async call({ by, service, method, request }: AuthCall, step = 0, path?: string): Promise<RpcResult> {
     const tokens = by === null ? undefined : this.#tokens.get(by);
     const [etcd, ours] = (await Promise.all(
       this.both.sides.map(async (side, i) => {
@@ -138,17 +138,17 @@ class Pair {
         const { messages, ...rest } = await (path === undefined
           ? side.callWith({ headers: token === undefined ? {} : { token } }, service, method, request)
           : side.post(path, request, token === undefined ? {} : { Authorization: token }));
-        return { ...rest, messages: this.#isOwn(method) ? [] : messages.map(comparable) };
+        return { ...rest, messages: this.#isServerSpecific(method) ? [] : messages.map(comparable) };
       }),
-    )) as unknown as [Answer, Answer];
+    )) as unknown as [RpcResult, RpcResult];
     const what = `step ${step}: ${by ?? "anonymous"} ${path ?? `${service}/${method}`} ${JSON.stringify(request)}`;
-    assert.deepEqual(ours, etcd, this.both.about(what));
+    assert.deepEqual(ours, etcd, this.both.failureMessage(what));
     return etcd;
   }
 
   /** What a watch by WebSocket is told first, on both the same. */
   async watchBySocket(by: string, request: JsonObject): Promise<JsonObject> {
-    const ask = async ({ port }: Side, token: string): Promise<JsonObject> => {
+    const firstResponse = async ({ port }: Side, token: string): Promise<JsonObject> => {
       const socket = new WebSocket(`ws://127.0.0.1:${port}/v3/watch`, ["Bearer", token]);
       socket.on("error", () => {}).on("open", () => socket.send(JSON.stringify(request)));
       const text = await new Promise<string>((resolve) => {
@@ -159,17 +159,17 @@ class Pair {
       return comparable((JSON.parse(text) as { result: JsonObject }).result);
     };
     const tokens = this.#tokens.get(by)!;
-    const [etcd, ours] = await Promise.all(this.both.sides.map((side, i) => ask(side, tokens[i]!)));
-    assert.deepEqual(ours, etcd, this.both.about(`${by} watches ${JSON.stringify(request)} over WebSocket`));
+    const [etcd, ours] = await Promise.all(this.both.sides.map((side, i) => firstResponse(side, tokens[i]!)));
+    assert.deepEqual(ours, etcd, this.both.failureMessage(`${by} watches ${JSON.stringify(request)} over WebSocket`));
     return etcd!;
   }
 
   /** Whether the answer tells of the server more than of what it holds. */
-  #isOwn(method: string): boolean {
+  #isServerSpecific(method: string): boolean {
     return method === "Snapshot" || (this.both instanceof Clusters && ["Status", "MemberList"].includes(method));
   }
 
-  asRoot(method: string, request: JsonObject): Promise<Answer> {
+  asRoot(method: string, request: JsonObject): Promise<RpcResult> {
     return this.call({ by: "root", service: "Auth", method, request });
   }
 
@@ -192,18 +192,18 @@ class Pair {
 const userWithoutRole = "user4";
 
 /** What a watch stream answers to a further request, or to a change. */
-async function nextOn(stream: GrpcStream, request?: JsonObject): Promise<JsonObject> {
+async function nextWatchResponse(stream: GrpcStream, request?: JsonObject): Promise<JsonObject> {
   if (request !== undefined) stream.send(encodeMessage("etcdserverpb.WatchRequest", { create_request: request }));
   const [message] = await stream.next();
   return comparable(decodeMessage("etcdserverpb.WatchResponse", message!).plain);
 }
 
 describe("enabling authentication", { skip }, () => {
-  let both: Both;
+  let both: ServerPair;
   let pair: Pair;
 
   before(async () => {
-    both = await Both.start({ etcd: cache, seed, flags: ["--bcrypt-cost=4"] });
+    both = await ServerPair.start({ etcd: cache, seed, flags: ["--bcrypt-cost=4"] });
     pair = new Pair(both);
   });
   after(() => both?.stop());
@@ -211,24 +211,24 @@ describe("enabling authentication", { skip }, () => {
   test("an existing watch continues, and new requests on its stream are authorized", async (t) => {
     const streams = both.sides.map(({ port }) => new GrpcStream(port, "/etcdserverpb.Watch/Watch"));
     t.after(() => streams.forEach((stream) => stream.close()));
-    const alike = async (request?: JsonObject): Promise<JsonObject> => {
-      const [etcd, ours] = await Promise.all(streams.map((stream) => nextOn(stream, request)));
+    const expectSameResponse = async (request?: JsonObject): Promise<JsonObject> => {
+      const [etcd, ours] = await Promise.all(streams.map((stream) => nextWatchResponse(stream, request)));
       assert.deepEqual(ours, etcd);
       return etcd!;
     };
     const watched = { key: base64("a") };
-    assert.equal((await alike(watched))["created"], true);
+    assert.equal((await expectSameResponse(watched))["created"], true);
     await pair.prepare();
-    assert.match(String((await alike(watched))["cancel_reason"]), /user name is empty/);
+    assert.match(String((await expectSameResponse(watched))["cancel_reason"]), /user name is empty/);
     await pair.call({ by: "root", service: "KV", method: "Put", request: { ...watched, value: base64("1") } });
-    assert.ok((await alike())["events"]);
+    assert.ok((await expectSameResponse())["events"]);
   });
 
   // CVE-2026-33413: lists of members, alarms, leases and compactions were open to everybody.
   test("every RPC checks its caller", async () => {
     const calls = new AuthCalls(new Prng(seed));
     const made = new Set<string>();
-    for (const by of [null, stranger, userWithoutRole]) {
+    for (const by of [null, invalidTokenUser, userWithoutRole]) {
       for (const call of calls.ofEachKind(by)) {
         await pair.call(call);
         made.add(`/${fullName(call.service)}/${call.method}`);
@@ -254,8 +254,8 @@ describe("enabling authentication", { skip }, () => {
     ] as const) {
       const request = { create_request: { key, range_end: base64(end) } };
       const { messages } = await pair.call({ by, service: "Watch", method: "Watch", request });
-      for (const answer of [messages[0]!, await pair.watchBySocket(by, request)])
-        assert.equal(/permission denied/.test(String(answer["cancel_reason"])), !isAllowed, JSON.stringify(answer));
+      for (const response of [messages[0]!, await pair.watchBySocket(by, request)])
+        assert.equal(/permission denied/.test(String(response["cancel_reason"])), !isAllowed, JSON.stringify(response));
     }
   });
 });
@@ -272,7 +272,7 @@ async function compareCalls(
   for (let step = 0; step < steps; step++) {
     await before(step);
     if (prng.oneIn(8))
-      await pair.logIn(prng.oneIn(3) ? "root" : prng.pick(users), prng.oneIn(3) ? passwordOf(prng) : "one");
+      await pair.logIn(prng.oneIn(3) ? "root" : prng.pick(users), prng.oneIn(3) ? randomPassword(prng) : "one");
     const call = calls.next();
     // Root stays able to change things; and only a leader moves itself.
     if (call.request["name"] === "root" && call.method === "UserChangePassword") continue;
@@ -290,7 +290,7 @@ async function compareCalls(
 
 test("random users, roles and calls are authorized as in etcd and get the same responses", { skip }, async (t) => {
   t.diagnostic(`SEED=${seed}`);
-  const both = await Both.start({ etcd: cache, seed, flags: ["--bcrypt-cost=4"] });
+  const both = await ServerPair.start({ etcd: cache, seed, flags: ["--bcrypt-cost=4"] });
   t.after(() => both.stop());
   const pair = new Pair(both);
   const before = async (step: number): Promise<void> => {

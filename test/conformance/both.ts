@@ -11,10 +11,10 @@ import {
   GrpcClient,
   HttpClient,
   Member,
-  optionsAlike,
+  optionsWithFixedIds,
   ourCommand,
   rpcTypes,
-  temporaryFolder,
+  temporaryDir,
   waitForStorageVersion,
   type CacheResult,
   type JsonObject,
@@ -22,7 +22,7 @@ import {
 } from "../support/index.js";
 
 /** What an RPC gave: its status, and its messages in plain form. */
-export interface Answer {
+export interface RpcResult {
   readonly status: number;
   readonly text: string;
   readonly messages: readonly JsonObject[];
@@ -48,7 +48,7 @@ export class Side {
   }
 
   /** A call with these requests, one after another, and then no more. */
-  call(service: string, method: string, ...requests: readonly JsonObject[]): Promise<Answer> {
+  call(service: string, method: string, ...requests: readonly JsonObject[]): Promise<RpcResult> {
     return this.callWith({}, service, method, ...requests);
   }
 
@@ -58,7 +58,7 @@ export class Side {
     service: string,
     method: string,
     ...requests: readonly JsonObject[]
-  ): Promise<Answer> {
+  ): Promise<RpcResult> {
     const types = rpcTypes(fullName(service), method);
     const body = Buffer.concat(requests.map((request) => frame(encodeMessage(types.request, request))));
     const path = `/${fullName(service)}/${method}`;
@@ -75,7 +75,7 @@ export class Side {
   }
 
   /** A call by the JSON gateway: its status is 0 or that of HTTP, and an error's text is in the message. */
-  async post(path: string, request: JsonObject, headers: Readonly<Record<string, string>> = {}): Promise<Answer> {
+  async post(path: string, request: JsonObject, headers: Readonly<Record<string, string>> = {}): Promise<RpcResult> {
     const body = Buffer.from(JSON.stringify(request));
     const reply = await this.#http.send({ method: "POST", path, headers, body });
     return {
@@ -102,7 +102,7 @@ export class Side {
 }
 
 /** How two are started and compared. */
-interface BothOptions {
+interface ServerPairOptions {
   readonly etcd: CacheResult;
   /** Stands in the text of every failure. */
   readonly seed: number;
@@ -112,50 +112,50 @@ interface BothOptions {
 }
 
 /** Both; what they answer must be equal. */
-export class Both {
+export class ServerPair {
   readonly sides: readonly [Side, Side];
-  readonly #options: BothOptions;
+  readonly #options: ServerPairOptions;
   readonly #remove: () => Promise<void>;
 
-  private constructor(sides: readonly [Side, Side], options: BothOptions, remove: () => Promise<void>) {
+  private constructor(sides: readonly [Side, Side], options: ServerPairOptions, remove: () => Promise<void>) {
     this.sides = sides;
     this.#options = options;
     this.#remove = remove;
   }
 
-  static async start(options: BothOptions): Promise<Both> {
+  static async start(options: ServerPairOptions): Promise<ServerPair> {
     const { etcd, flags = [] } = options;
     if (etcd.kind === "skipped") throw new Error(etcd.reason);
-    const folder = await temporaryFolder();
+    const dir = await temporaryDir();
     const sides: Side[] = [];
     for (const command of [[etcd.binaries.etcd], ourCommand()]) {
-      const dataDir = join(folder.path, String(sides.length));
-      const member = await Member.start(await optionsAlike(command, dataDir, flags));
+      const dataDir = join(dir.path, String(sides.length));
+      const member = await Member.start(await optionsWithFixedIds(command, dataDir, flags));
       await waitForStorageVersion(member.port);
       sides.push(new Side(member));
     }
-    return new Both(sides as unknown as [Side, Side], options, folder.remove);
+    return new ServerPair(sides as unknown as [Side, Side], options, dir.remove);
   }
 
   /** Both answers, etcd's first. */
-  async ask(service: string, method: string, ...requests: readonly JsonObject[]): Promise<[Answer, Answer]> {
+  async callEach(service: string, method: string, ...requests: readonly JsonObject[]): Promise<[RpcResult, RpcResult]> {
     const { comparable = (message) => message } = this.#options;
-    const ask = async (side: Side): Promise<Answer> => {
+    const callSide = async (side: Side): Promise<RpcResult> => {
       const { messages, ...rest } = await side.call(service, method, ...requests);
       return { ...rest, messages: messages.map(comparable) };
     };
-    return Promise.all([ask(this.sides[0]), ask(this.sides[1])]);
+    return Promise.all([callSide(this.sides[0]), callSide(this.sides[1])]);
   }
 
   /** The answer of both, which is the same. */
-  async call(service: string, method: string, ...requests: readonly JsonObject[]): Promise<Answer> {
-    const [etcd, ours] = await this.ask(service, method, ...requests);
-    assert.deepEqual(ours, etcd, this.about(`${method} ${JSON.stringify(requests).slice(0, 300)}`));
+  async call(service: string, method: string, ...requests: readonly JsonObject[]): Promise<RpcResult> {
+    const [etcd, ours] = await this.callEach(service, method, ...requests);
+    assert.deepEqual(ours, etcd, this.failureMessage(`${method} ${JSON.stringify(requests).slice(0, 300)}`));
     return etcd;
   }
 
   /** A failure's text, with the seed. */
-  about(what: string): string {
+  failureMessage(what: string): string {
     return `SEED=${this.#options.seed}: ${what}`;
   }
 

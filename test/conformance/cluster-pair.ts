@@ -7,24 +7,24 @@ import {
   encodeMessage,
   GrpcClient,
   Prng,
-  steady,
+  stableLeaderFlags,
   until,
   waitForStorageVersion,
   type ClusterMember,
   type JsonObject,
 } from "../support/index.js";
 import { compareOutcomes, type Difference } from "./compare.js";
-import { Names } from "./names.js";
+import { OutcomeNormalizer } from "./names.js";
 import type { Operation, Outcome, RequestOperation } from "./operation.js";
 import { Target } from "./runner.js";
-import type { Compared } from "./session.js";
+import type { ComparedPair } from "./session.js";
 
 const size = 3;
 
 const read = encodeMessage("etcdserverpb.RangeRequest", { key: "eA==" });
 
 /** One member, as the conversation sees it. */
-interface Place {
+interface Endpoint {
   readonly id: string;
   readonly member: ClusterMember;
   readonly target: Target;
@@ -33,48 +33,48 @@ interface Place {
 
 const idOf = (status: JsonObject): string => String((status["header"] as JsonObject)["member_id"]);
 
-class Side {
+class ComparedCluster {
   readonly #cluster: Cluster;
   /** In the order of their IDs, in which members are listed. */
-  #places: readonly Place[] = [];
-  #names!: Names;
+  #endpoints: readonly Endpoint[] = [];
+  #normalizer!: OutcomeNormalizer;
   #term = "";
 
   private constructor(cluster: Cluster) {
     this.#cluster = cluster;
   }
 
-  static async start(command: readonly string[], leads: number): Promise<Side> {
-    const side = new Side(
+  static async start(command: readonly string[], leaderIndex: number): Promise<ComparedCluster> {
+    const side = new ComparedCluster(
       await Cluster.start(
         Array.from({ length: size }, () => command),
-        steady,
+        stableLeaderFlags,
       ),
     );
-    await side.#settle(leads);
+    await side.#settle(leaderIndex);
     return side;
   }
 
   get ids(): readonly string[] {
-    return this.#places.map(({ id }) => id);
+    return this.#endpoints.map(({ id }) => id);
   }
 
   /** kill -9 of all, and a start on what they hold. */
-  async restart(leads: number): Promise<void> {
+  async restart(leaderIndex: number): Promise<void> {
     this.#disconnect();
     await Promise.all(this.#cluster.members.map(({ member }) => member!.kill()));
     await Promise.all(this.#cluster.members.map((member) => member.relaunch().ready()));
-    await this.#settle(leads);
+    await this.#settle(leaderIndex);
   }
 
-  async run(operation: RequestOperation, at: number): Promise<Outcome> {
-    await Promise.all(this.#places.map((place) => this.#catchUp(place)));
-    return this.#names.given(await this.#places[at]!.target.run(operation));
+  async run(operation: RequestOperation, memberIndex: number): Promise<Outcome> {
+    await Promise.all(this.#endpoints.map((place) => this.#catchUp(place)));
+    return this.#normalizer.normalize(await this.#endpoints[memberIndex]!.target.run(operation));
   }
 
   /** No other member has come to lead since the start. */
   async hasKeptLeader(): Promise<boolean> {
-    const { raftTerm } = await this.#places[0]!.member.ask("Maintenance/Status");
+    const { raftTerm } = await this.#endpoints[0]!.member.callWithRetry("Maintenance/Status");
     return raftTerm === this.#term;
   }
 
@@ -88,39 +88,39 @@ class Side {
   }
 
   #disconnect(): void {
-    for (const { target, client } of this.#places) {
+    for (const { target, client } of this.#endpoints) {
       target.close();
       client.close();
     }
   }
 
   /** Returns once member `leads` leads, and nothing more comes into the log by itself. */
-  async #settle(leads: number): Promise<void> {
+  async #settle(leaderIndex: number): Promise<void> {
     const { members } = this.#cluster;
     await Promise.all(members.map(({ clientPort }) => waitForStorageVersion(clientPort)));
-    const places = await Promise.all(
+    const endpoints = await Promise.all(
       members.map(async (member) => {
         const [target, client] = [new Target(member.clientPort), new GrpcClient(member.clientPort)];
-        return { id: idOf(await member.ask("Maintenance/Status")), member, target, client };
+        return { id: idOf(await member.callWithRetry("Maintenance/Status")), member, target, client };
       }),
     );
-    this.#places = places.toSorted((a, b) => (BigInt(a.id) < BigInt(b.id) ? -1 : 1));
-    const { id, member } = this.#places[leads]!;
+    this.#endpoints = endpoints.toSorted((a, b) => (BigInt(a.id) < BigInt(b.id) ? -1 : 1));
+    const { id, member } = this.#endpoints[leaderIndex]!;
     await until(async () => {
       const leader = await this.#cluster.leader();
       // A member that has just started to follow may not be taken yet.
       if (leader !== member) await leader.call("Maintenance/MoveLeader", { targetID: id }).catch(() => {});
       return leader === member;
     }, `${member.name} is the leader`);
-    await Promise.all(this.#places.map((place) => this.#catchUp(place)));
-    const status = await member.ask("Maintenance/Status");
+    await Promise.all(this.#endpoints.map((place) => this.#catchUp(place)));
+    const status = await member.callWithRetry("Maintenance/Status");
     this.#term = String(status["raftTerm"]);
-    this.#names = new Names(Number(this.#term), this.#ownTexts(status));
+    this.#normalizer = new OutcomeNormalizer(Number(this.#term), this.#placeholders(status));
   }
 
-  #ownTexts(status: JsonObject): [string, string][] {
+  #placeholders(status: JsonObject): [string, string][] {
     const clusterId = String((status["header"] as JsonObject)["cluster_id"]);
-    const ofMembers = this.#places.flatMap(({ id, member }, i): [string, string][] => [
+    const ofMembers = this.#endpoints.flatMap(({ id, member }, i): [string, string][] => [
       [id, `ID ${i}`],
       [BigInt(id).toString(16), `hexadecimal ID ${i}`],
       [member.peerUrl, `peer URL ${i}`],
@@ -131,7 +131,7 @@ class Side {
   }
 
   /** A linearizable read is answered, or refused by an alarm, when all that is committed is applied there. */
-  async #catchUp({ client }: Place): Promise<void> {
+  async #catchUp({ client }: Endpoint): Promise<void> {
     await until(async () => {
       const { status, message } = await client.unary("/etcdserverpb.KV/Range", read);
       return status === 0 || message.includes("corrupt cluster");
@@ -142,12 +142,12 @@ class Side {
 const isBarrier = (operation: RequestOperation): boolean =>
   operation.kind === "grpc" && operation.rpc === "etcdserverpb.KV/Compact" && operation.request["revision"] === "1";
 
-export class ClusterPair implements Compared {
-  readonly #etcd: Side;
-  readonly #other: Side;
+export class ClusterPair implements ComparedPair {
+  readonly #etcd: ComparedCluster;
+  readonly #other: ComparedCluster;
   readonly #prng: Prng;
 
-  private constructor(etcd: Side, other: Side, prng: Prng) {
+  private constructor(etcd: ComparedCluster, other: ComparedCluster, prng: Prng) {
     this.#etcd = etcd;
     this.#other = other;
     this.#prng = prng;
@@ -156,8 +156,11 @@ export class ClusterPair implements Compared {
   /** `seed` chooses who leads and who is asked. */
   static async start(etcd: readonly string[], other: readonly string[], seed: number): Promise<ClusterPair> {
     const prng = new Prng(seed);
-    const leads = prng.below(size);
-    const [first, second] = await Promise.allSettled([Side.start(etcd, leads), Side.start(other, leads)]);
+    const leaderIndex = prng.below(size);
+    const [first, second] = await Promise.allSettled([
+      ComparedCluster.start(etcd, leaderIndex),
+      ComparedCluster.start(other, leaderIndex),
+    ]);
     if (first.status === "fulfilled" && second.status === "fulfilled")
       return new ClusterPair(first.value, second.value, prng);
     for (const side of [first, second]) if (side.status === "fulfilled") await side.value.close();
@@ -171,16 +174,16 @@ export class ClusterPair implements Compared {
 
   async run(operation: Operation): Promise<{ etcd: Outcome | null; differences: Difference[] }> {
     if (operation.kind === "restart") {
-      const leads = this.#prng.below(size);
-      await Promise.all([this.#etcd.restart(leads), this.#other.restart(leads)]);
+      const leaderIndex = this.#prng.below(size);
+      await Promise.all([this.#etcd.restart(leaderIndex), this.#other.restart(leaderIndex)]);
       return { etcd: null, differences: [] };
     }
     const chosen = this.#prng.below(size);
     // Each member has watches that stay, and each compacts in its own time.
-    const asksAll = (operation.kind === "live" && operation.creates.length === 0) || isBarrier(operation);
+    const goesToAllMembers = (operation.kind === "live" && operation.creates.length === 0) || isBarrier(operation);
     const differences: Difference[] = [];
     let last: Outcome | null = null;
-    for (const at of asksAll ? Array.from({ length: size }, (_, i) => i) : [chosen]) {
+    for (const at of goesToAllMembers ? Array.from({ length: size }, (_, i) => i) : [chosen]) {
       const [etcd, other] = await Promise.all([
         this.#etcd.run(operation, at),
         this.#other.run(this.#forOther(operation), at),

@@ -9,7 +9,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { base64, chooseSeed, etcdBinaries, Prng, type Json, type JsonObject } from "../support/index.js";
-import { Both } from "./both.js";
+import { ServerPair } from "./both.js";
 
 const cache = await etcdBinaries();
 const skip = cache.kind === "skipped" ? cache.reason : false;
@@ -22,7 +22,7 @@ const putOp = (prng: Prng, key: string): JsonObject => ({
 });
 
 /** A put, a delete of a range, or a transaction on different keys. */
-const write = async (both: Both, prng: Prng): Promise<void> => {
+const write = async (both: ServerPair, prng: Prng): Promise<void> => {
   const key = keyOf(prng);
   const kind = prng.weighted({ put: 5, delete: 2, txn: 2 });
   if (kind === "put") await both.call("KV", "Put", putOp(prng, key)["request_put"] as JsonObject);
@@ -39,7 +39,7 @@ const write = async (both: Both, prng: Prng): Promise<void> => {
 };
 
 /** Every revision, one below and one above included. */
-const readAll = async (both: Both, revision: number): Promise<void> => {
+const readAll = async (both: ServerPair, revision: number): Promise<void> => {
   for (let at = 1; at <= revision + 1; at++) {
     await both.call("KV", "Range", { key: base64("\0"), range_end: base64("\0"), revision: at });
     await both.call("Maintenance", "HashKV", { revision: at });
@@ -49,7 +49,7 @@ const readAll = async (both: Both, revision: number): Promise<void> => {
 
 test(`compactions at random revisions (seed ${seed})`, { skip }, async () => {
   const prng = new Prng(seed);
-  const both = await Both.start({
+  const both = await ServerPair.start({
     etcd: cache,
     seed,
     flags: ["--compaction-batch-limit=7", "--compaction-sleep-interval=1ms"],
@@ -78,7 +78,7 @@ const plainOf = (message: JsonObject | undefined): JsonObject => (message?.["ran
 const kvsOf = (response: JsonObject): readonly Json[] => (response["kvs"] ?? []) as readonly Json[];
 
 /** A stream is a range in pieces, all but the last of keys alone. */
-const checkStream = async (both: Both, request: JsonObject): Promise<number> => {
+const checkStream = async (both: ServerPair, request: JsonObject): Promise<number> => {
   const streamed = await both.call("KV", "RangeStream", request);
   const whole = await both.call("KV", "Range", request);
   assert.equal(streamed.status, whole.status);
@@ -96,7 +96,7 @@ test(
   { skip },
   async () => {
     const prng = new Prng(seed + 1);
-    const both = await Both.start({ etcd: cache, seed, flags: ["--max-request-bytes=200000"] });
+    const both = await ServerPair.start({ etcd: cache, seed, flags: ["--max-request-bytes=200000"] });
     try {
       for (let n = 0; n < 800; n++) {
         const length = prng.weighted({ none: 1, short: 4, middle: 3, long: 1 });
@@ -131,13 +131,13 @@ test(
         const { status } = await both.call("KV", "RangeStream", { ...all, ...sorted });
         assert.equal(status, 0);
       }
-      for (const refused of [
+      for (const invalid of [
         {},
         { ...all, sort_order: 2 },
         { ...all, min_mod_revision: 1 },
         { ...all, sort_target: 9 },
       ]) {
-        await both.call("KV", "RangeStream", refused);
+        await both.call("KV", "RangeStream", invalid);
       }
     } finally {
       await both.stop();

@@ -99,11 +99,11 @@ test("compares the events of each long-lived watch in order", () => {
 
 test("tolerates a small difference in a lease's TTL, but none in its existence or its keys", () => {
   const operation: RequestOperation = { kind: "grpc", rpc: "etcdserverpb.Lease/LeaseTimeToLive", request: {} };
-  const answer = (TTL: string, ...keys: string[]): Outcome => outcome([{ TTL, grantedTTL: "9003000", keys }]);
-  const differences = (ours: Outcome): number => compareOutcomes(operation, answer("9002990", "a", "b"), ours).length;
-  assert.equal(differences(answer("9002985", "a", "b")), 0);
-  assert.equal(differences(answer("2600", "a", "b")), 1);
-  assert.equal(differences(answer("-1", "a", "b")), 1);
-  assert.equal(differences(answer("9002990", "a", "c")), 1);
-  assert.equal(compareOutcomes(operation, answer("-1"), answer("0")).length, 1);
+  const response = (TTL: string, ...keys: string[]): Outcome => outcome([{ TTL, grantedTTL: "9003000", keys }]);
+  const differences = (ours: Outcome): number => compareOutcomes(operation, response("9002990", "a", "b"), ours).length;
+  assert.equal(differences(response("9002985", "a", "b")), 0);
+  assert.equal(differences(response("2600", "a", "b")), 1);
+  assert.equal(differences(response("-1", "a", "b")), 1);
+  assert.equal(differences(response("9002990", "a", "c")), 1);
+  assert.equal(compareOutcomes(operation, response("-1"), response("0")).length, 1);
 });

@@ -61,10 +61,10 @@ const withoutTieOrder = (request: JsonObject, response: JsonObject): JsonObject 
   const field = sortField(request);
   const kvs = asList(response["kvs"]).filter(isJsonObject);
   if (field === null) return response;
-  const cut = response["more"] === true;
+  const isTruncated = response["more"] === true;
   if (field === "value" && request["keys_only"] === true) {
     const texts = kvs.map((kv) => JSON.stringify(kv)).toSorted(compareText);
-    return { ...response, kvs: cut ? kvs.length : texts };
+    return { ...response, kvs: isTruncated ? kvs.length : texts };
   }
   // A map keeps the order in which its keys came first: a group out of place stays out of place.
   const groups = new Map<string, string[]>();
@@ -75,14 +75,14 @@ const withoutTieOrder = (request: JsonObject, response: JsonObject): JsonObject 
     else members.push(JSON.stringify(kv));
   }
   const lastValue = String(kvs.at(-1)?.[field] ?? "");
-  const settled = [...groups].map(([value, members]) => ({
+  const normalized = [...groups].map(([value, members]) => ({
     value,
-    members: cut && value === lastValue ? members.length : members.toSorted(compareText),
+    members: isTruncated && value === lastValue ? members.length : members.toSorted(compareText),
   }));
-  return { ...response, kvs: settled };
+  return { ...response, kvs: normalized };
 };
 
-const settleTxn = (request: JsonObject, response: JsonObject): JsonObject => {
+const normalizeTxn = (request: JsonObject, response: JsonObject): JsonObject => {
   const ops = asList(response["succeeded"] === true ? request["success"] : request["failure"]);
   const responses = asList(response["responses"]).map((item, i) => {
     const op = ops[i];
@@ -91,7 +91,7 @@ const settleTxn = (request: JsonObject, response: JsonObject): JsonObject => {
       return { ...item, response_range: withoutTieOrder(op["request_range"], item["response_range"]) };
     }
     if (isJsonObject(op["request_txn"]) && isJsonObject(item["response_txn"])) {
-      return { ...item, response_txn: settleTxn(op["request_txn"], item["response_txn"]) };
+      return { ...item, response_txn: normalizeTxn(op["request_txn"], item["response_txn"]) };
     }
     return item;
   });
@@ -109,10 +109,10 @@ const joinHistory = (responses: readonly Json[]): Json => {
     const { events, fragment, ...rest } = response;
     const before = joined.at(-1);
     if (before !== undefined && isJsonList(events) && isJsonList(before["events"])) {
-      const { events: former, fragment: _, ...others } = before;
+      const { events: previousEvents, fragment: _, ...others } = before;
       if (JSON.stringify(others) === JSON.stringify(rest)) {
-        const isCut = fragment === undefined ? {} : { fragment };
-        joined[joined.length - 1] = { ...rest, ...isCut, events: [...former, ...events] };
+        const fragmentField = fragment === undefined ? {} : { fragment };
+        joined[joined.length - 1] = { ...rest, ...fragmentField, events: [...previousEvents, ...events] };
         continue;
       }
     }
@@ -122,17 +122,17 @@ const joinHistory = (responses: readonly Json[]): Json => {
 };
 
 /** One watch's responses, or several watches' by their IDs. */
-const settleWatch = (body: Json): Json =>
+const normalizeWatch = (body: Json): Json =>
   isJsonObject(body)
-    ? Object.fromEntries(Object.entries(body).map(([watch, responses]) => [watch, settleWatch(responses)]))
+    ? Object.fromEntries(Object.entries(body).map(([watch, responses]) => [watch, normalizeWatch(responses)]))
     : joinHistory(asList(body));
 
-const settleBody = (rpc: string, request: JsonObject, body: Json): Json => {
-  if (rpc === "etcdserverpb.Watch/Watch") return settleWatch(body);
-  if (isJsonList(body)) return body.map((message) => settleBody(rpc, request, message));
+const normalizeBody = (rpc: string, request: JsonObject, body: Json): Json => {
+  if (rpc === "etcdserverpb.Watch/Watch") return normalizeWatch(body);
+  if (isJsonList(body)) return body.map((message) => normalizeBody(rpc, request, message));
   if (!isJsonObject(body)) return body;
   if (rpc === "etcdserverpb.KV/Range") return withoutTieOrder(request, body);
-  return rpc === "etcdserverpb.KV/Txn" ? settleTxn(request, body) : body;
+  return rpc === "etcdserverpb.KV/Txn" ? normalizeTxn(request, body) : body;
 };
 
 /** What a raw operation asked for, if it asked for anything readable. */
@@ -157,26 +157,26 @@ const requestOf = (operation: RequestOperation): JsonObject => {
   }
 };
 
-const settle = (operation: RequestOperation, outcome: Outcome): JsonObject => {
+const normalize = (operation: RequestOperation, outcome: Outcome): JsonObject => {
   const rpc = operation.kind === "http" ? "" : (operation.rpc ?? "");
   return {
     status: outcome.status,
     message: outcome.message,
     httpStatus: outcome.httpStatus,
     headers: outcome.headers,
-    body: settleBody(rpc, requestOf(operation), outcome.body),
+    body: normalizeBody(rpc, requestOf(operation), outcome.body),
   };
 };
 
 /** Seconds by which the two may differ in what is left of a lease: they take unlike times to start. */
-const leftSecondsDiffer = hangMs / 1000;
+const ttlToleranceSeconds = hangMs / 1000;
 
 /** A lease's TTL in our answer is etcd's when it is near it; -1 says that there is no such lease. */
 const withNearTtl = (etcd: Json, ours: Json): Json => {
   if (isJsonList(etcd) && isJsonList(ours)) return ours.map((message, i) => withNearTtl(etcd[i] ?? null, message));
   if (!isJsonObject(etcd) || !isJsonObject(ours) || etcd["TTL"] === undefined) return ours;
   const [left, ourLeft] = [Number(etcd["TTL"]), Number(ours["TTL"])];
-  const isNear = left >= 0 && ourLeft >= 0 && Math.abs(left - ourLeft) <= leftSecondsDiffer;
+  const isNear = left >= 0 && ourLeft >= 0 && Math.abs(left - ourLeft) <= ttlToleranceSeconds;
   return isNear ? { ...ours, TTL: etcd["TTL"] } : ours;
 };
 
@@ -189,6 +189,6 @@ export const compareOutcomes = (operation: RequestOperation, etcd: Outcome, ours
   // Where etcd's own bytes are not in the usual form (a map), ours are free as well.
   if (etcd.canonical && !ours.canonical) differences.push({ path: "(order of the fields)", etcd: true, ours: false });
   const comparable = isTimeToLive(operation) ? { ...ours, body: withNearTtl(etcd.body, ours.body) } : ours;
-  diff("", settle(operation, etcd), settle(operation, comparable), differences);
+  diff("", normalize(operation, etcd), normalize(operation, comparable), differences);
   return differences;
 };

@@ -103,8 +103,8 @@ const quotaOperations = async (pair: Pair): Promise<Operation[]> => {
   ];
   const disarm = call("etcdserverpb.Maintenance/Alarm", { action: 2, memberID, alarm: 1 });
   // Whoever is refused finds the alarm on at once.
-  const refused = [call("etcdserverpb.KV/Put", { key }), call("etcdserverpb.Lease/LeaseGrant", { ID: 5, TTL: 60 })];
-  const raised = refused.flatMap((write) => [disarm, write, call("etcdserverpb.Maintenance/Status", {})]);
+  const rejected = [call("etcdserverpb.KV/Put", { key }), call("etcdserverpb.Lease/LeaseGrant", { ID: 5, TTL: 60 })];
+  const raised = rejected.flatMap((write) => [disarm, write, call("etcdserverpb.Maintenance/Status", {})]);
   const repeated = [...raised, ...raised, ...raised];
   const restart = { kind: "restart" } as const;
   return [...writes.slice(0, 2), get("/health"), ...writes, ...repeated, disarm, ...writes, restart, ...writes];

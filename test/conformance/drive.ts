@@ -5,9 +5,9 @@
  */
 import { isJsonList, isJsonObject } from "../support/index.js";
 import type { Difference } from "./compare.js";
-import { defaultLimits, Generator, opening, type Limits } from "./generator.js";
+import { defaultLimits, Generator, openingOperations, type Limits } from "./generator.js";
 import { describe, type Operation, type Outcome } from "./operation.js";
-import { Pair, type Compared, type Mismatch } from "./session.js";
+import { Pair, type ComparedPair, type Mismatch } from "./session.js";
 
 /** What a run found. */
 export interface RunResult {
@@ -65,7 +65,7 @@ const failed = (error: unknown): Difference => ({
 
 /** One operation; a side that gives no answer at all is a difference too. */
 const step = async (
-  pair: Compared,
+  pair: ComparedPair,
   operation: Operation,
 ): Promise<{ etcd: Outcome | null; differences: Difference[] }> => {
   try {
@@ -96,13 +96,13 @@ const operationAt = (i: number, count: number): Operation | null => {
 
 /** Runs the fixed opening and then random operations until `count` were executed. */
 export const runSeed = async (
-  pair: Compared,
+  pair: ComparedPair,
   seed: number,
   count: number,
   limits: Limits = defaultLimits,
 ): Promise<RunResult> => {
   const generator = new Generator(seed, await pair.memberId(), limits);
-  const fixed = opening();
+  const fixed = openingOperations();
   const operations: Operation[] = [];
   const findings = new Findings();
   const counts: Record<string, number> = {};
@@ -110,7 +110,7 @@ export const runSeed = async (
   let current = 1;
   for (let i = 0; i < count; i++) {
     const planned = operationAt(i, count) ?? fixed[i];
-    if (planned !== undefined) generator.interrupted(planned);
+    if (planned !== undefined) generator.noteExternalOperation(planned);
     const operation = planned ?? generator.next(current);
     operations.push(operation);
     const kind = operation.kind === "raw" || operation.kind === "http" ? operation.kind : kindOf(operation);
@@ -123,15 +123,15 @@ export const runSeed = async (
     }
     if (differences.length === 0) continue;
     findings.add(i, operation, differences);
-    if (findings.mismatches.length >= mismatchesMax || (await haveComeApart(pair))) break;
+    if (findings.mismatches.length >= mismatchesMax || (await haveDiverged(pair))) break;
   }
   return { executed: operations.length, mismatches: findings.mismatches, operations, counts, statuses };
 };
 
-const haveComeApart = async (pair: Compared): Promise<boolean> => (await step(pair, hashKv)).differences.length > 0;
+const haveDiverged = async (pair: ComparedPair): Promise<boolean> => (await step(pair, hashKv)).differences.length > 0;
 
 /** Runs given operations to their end. */
-export const runOperations = async (pair: Compared, operations: readonly Operation[]): Promise<Mismatch[]> => {
+export const runOperations = async (pair: ComparedPair, operations: readonly Operation[]): Promise<Mismatch[]> => {
   const findings = new Findings();
   for (const [index, operation] of operations.entries()) {
     const { differences } = await step(pair, operation);

@@ -13,7 +13,7 @@ import {
   GrpcClient,
   Member,
   ourCommand,
-  temporaryFolder,
+  temporaryDir,
   type JsonObject,
 } from "../support/index.js";
 
@@ -21,20 +21,20 @@ const command = ourCommand();
 
 let member: Member | null = null;
 let client = new GrpcClient(0);
-let removeFolder = async (): Promise<void> => {};
+let removeDir = async (): Promise<void> => {};
 
 before(async () => {
-  const folder = await temporaryFolder();
-  removeFolder = folder.remove;
+  const dir = await temporaryDir();
+  removeDir = dir.remove;
   const [clientPort = 0, peerPort = 0] = await freePorts(2);
-  member = await Member.start({ command, dataDir: join(folder.path, "data"), clientPort, peerPort });
+  member = await Member.start({ command, dataDir: join(dir.path, "data"), clientPort, peerPort });
   client = new GrpcClient(clientPort);
 });
 
 after(async () => {
   client.close();
   await member?.kill();
-  await removeFolder();
+  await removeDir();
 });
 
 const call = async (
@@ -56,7 +56,7 @@ const store = async (): Promise<JsonObject> => {
 
 const hash = async (): Promise<unknown> => (await call("Maintenance/HashKV", {})).body["hash"];
 
-const expectRefused = async (method: string, request: JsonObject): Promise<void> => {
+const expectRejected = async (method: string, request: JsonObject): Promise<void> => {
   const before = [await store(), await hash()];
   const { status } = await call(method, request);
   assert.notEqual(status, 0, `${method} was not rejected`);
@@ -65,8 +65,8 @@ const expectRefused = async (method: string, request: JsonObject): Promise<void>
 
 test("rejects an Alarm request with an unknown action", async () => {
   await call("KV/Put", { key: base64("k"), value: base64("v") });
-  for (const action of [3, 99, -1]) await expectRefused("Maintenance/Alarm", { action });
-  await expectRefused("Maintenance/Alarm", { action: 3, memberID: "1", alarm: 1 });
+  for (const action of [3, 99, -1]) await expectRejected("Maintenance/Alarm", { action });
+  await expectRejected("Maintenance/Alarm", { action: 3, memberID: "1", alarm: 1 });
 });
 
 for (const option of ["ignore_value", "ignore_lease"]) {
@@ -74,7 +74,7 @@ for (const option of ["ignore_value", "ignore_lease"]) {
     await call("KV/Put", { key: base64("k"), value: base64("v") });
     const remove = { request_delete_range: { key: base64("\0"), range_end: base64("\0") } };
     const keep = { request_put: { key: base64("k"), [option]: true } };
-    await expectRefused("KV/Txn", { success: [remove, keep] });
-    await expectRefused("KV/Txn", { success: [remove, { request_txn: { success: [keep] } }] });
+    await expectRejected("KV/Txn", { success: [remove, keep] });
+    await expectRejected("KV/Txn", { success: [remove, { request_txn: { success: [keep] } }] });
   });
 }

@@ -64,7 +64,7 @@ const live = (creates: readonly JsonObject[]): Operation => ({
 });
 
 /** What the watches that stay have been told. */
-export const lookAtWatches = live([]);
+export const pollWatches = live([]);
 
 /** Watches that stay: of everything, so that progress is always answered, and of ranges from now or from the past. */
 export const someLiveWatches = (prng: Prng, current: number): Operation => {
@@ -84,7 +84,7 @@ export class CompactionPoints {
   #current = 1;
 
   /** What `operation` brought the store to. */
-  seen(operation: Operation | null, current: number): void {
+  noteRevision(operation: Operation | null, current: number): void {
     const isPlain =
       (operation?.kind === "grpc" || operation?.kind === "gateway") && /\/(Put|DeleteRange)$/.test(operation.rpc);
     if (isPlain && current === this.#current + 1) this.#points.push(current);
@@ -93,7 +93,7 @@ export class CompactionPoints {
   }
 
   /** A compaction, and one that is refused once that one is done: until then hashes are a matter of time. */
-  some(prng: Prng): Operation[] {
+  randomCompaction(prng: Prng): Operation[] {
     const revision = prng.oneIn(8)
       ? prng.pick([0, -1, this.#current + 1, 1])
       : prng.pick(this.#points.length === 0 ? [1] : this.#points.slice(-60));

@@ -136,7 +136,7 @@ const badJson = (prng: Prng): HttpOperation => {
 };
 
 /** A good body with one character changed, removed or doubled. */
-const damagedJson = (prng: Prng): HttpOperation => {
+const corruptedJson = (prng: Prng): HttpOperation => {
   const body = '{"key":"YQ==","range_end":"eg==","limit":"3","sort_order":"DESCEND","keys_only":true}';
   const at = prng.below(body.length);
   const changed = prng.pick(["", '"', "}", "{", ",", ":", "\\", "\u0001", "0", "x", " ", "]"]);
@@ -236,7 +236,7 @@ export const someHttp = ({ prng }: Context): HttpOperation => {
     case "json":
       return badJson(prng);
     case "damaged":
-      return damagedJson(prng);
+      return corruptedJson(prng);
     case "path":
       return oddPath(prng);
     case "headers":

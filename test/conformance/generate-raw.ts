@@ -60,7 +60,7 @@ const lengthDelimited = (number: number, bytes: Buffer): Buffer =>
   field(number, 2, varint(BigInt(bytes.length)), bytes);
 
 /** Changes that leave a message readable, by Go's rules, or break it: which of the two is etcd's to say. */
-const oddities: Readonly<Record<string, (prng: Prng, message: Buffer) => Buffer>> = {
+const mutations: Readonly<Record<string, (prng: Prng, message: Buffer) => Buffer>> = {
   truncated: (prng, m) => m.subarray(0, prng.below(m.length + 1)),
   "one byte changed": (prng, m) => {
     const copy = Buffer.from(m);
@@ -102,8 +102,8 @@ const oddities: Readonly<Record<string, (prng: Prng, message: Buffer) => Buffer>
 const oddMessage = (context: Context): RawOperation => {
   const { prng } = context;
   const target = prng.pick(targets);
-  const note = prng.pick(Object.keys(oddities));
-  const bytes = oddities[note]?.(prng, encodeMessage(target.message, target.make(context))) ?? Buffer.alloc(0);
+  const note = prng.pick(Object.keys(mutations));
+  const bytes = mutations[note]?.(prng, encodeMessage(target.message, target.make(context))) ?? Buffer.alloc(0);
   return raw(`${note} in ${target.message}`, `/${target.rpc}`, frame(bytes), {}, target.rpc);
 };
 
@@ -262,7 +262,7 @@ export const someRaw = (context: Context): RawOperation => {
 
 /** Each kind of raw operation once: what a random run may miss. */
 export const everyRaw = (context: Context): RawOperation[] => {
-  const messages = Object.entries(oddities).flatMap(([note, change]) =>
+  const messages = Object.entries(mutations).flatMap(([note, change]) =>
     targets.map(({ rpc, message, make }) =>
       raw(
         `${note} in ${message}`,

@@ -8,13 +8,13 @@ import { bulkTxn, someDelete, somePut, someRange, someTxn, type Context } from "
 import {
   CompactionPoints,
   everyTimeToLive,
-  lookAtWatches,
+  pollWatches,
   someLeaseCall,
   someLiveWatches,
   someWatch,
 } from "./generate-history.js";
 import { someRaw } from "./generate-raw.js";
-import { spell } from "./json-style.js";
+import { toRandomJson } from "./json-style.js";
 import type { GatewayOperation, Operation, RpcName } from "./operation.js";
 import { int64Max, int64Min, someKey, someRevision } from "./vocabulary.js";
 
@@ -47,7 +47,7 @@ export const defaultLimits: Limits = { requestBytes: 1_572_864, txnOps: 128 };
 const receiveExtraBytes = 524_288;
 
 /** So often the watches that stay are looked at: few enough operations that real etcd keeps what those gave rise to. */
-const lookEvery = 20;
+const watchPollEvery = 20;
 
 interface AlarmPair {
   readonly memberID: string;
@@ -69,15 +69,15 @@ export class Generator {
   readonly #prng: Prng;
   readonly #memberId: string;
   readonly #limits: Limits;
-  readonly #active: AlarmPair[] = [];
+  readonly #activeAlarms: AlarmPair[] = [];
   #sinceAlarm = 0;
   readonly #compactions = new CompactionPoints();
   /** Operations that are to follow the last one. */
   #queued: Operation[] = [];
   #last: Operation | null = null;
   /** The members have just been started. */
-  #isNew = true;
-  #sinceLook = 0;
+  #justStarted = true;
+  #sinceWatchPoll = 0;
 
   /** `memberId`: the member's ID, for alarms about itself. */
   constructor(seed: number, memberId: string, limits: Limits) {
@@ -88,24 +88,24 @@ export class Generator {
 
   /** The next operation, for a store at revision `current`. */
   next(current: number): Operation {
-    this.#compactions.seen(this.#last, current);
-    if (this.#isNew) this.#queued = [...everyTimeToLive(), someLiveWatches(this.#prng, current)];
-    this.#isNew = false;
+    this.#compactions.noteRevision(this.#last, current);
+    if (this.#justStarted) this.#queued = [...everyTimeToLive(), someLiveWatches(this.#prng, current)];
+    this.#justStarted = false;
     this.#last = this.#queued.shift() ?? this.#choose(current);
     return this.#last;
   }
 
   /** `operation`, which is none of this one's, has been run meanwhile. */
-  interrupted(operation: Operation): void {
+  noteExternalOperation(operation: Operation): void {
     this.#last = null;
-    this.#isNew ||= operation.kind === "restart";
+    this.#justStarted ||= operation.kind === "restart";
   }
 
   #choose(current: number): Operation {
     const context: Context = { prng: this.#prng, current };
     // Alarms refuse most writes: the time under one is short.
-    if (this.#active.length > 0 && this.#sinceAlarm++ > 12) return this.#disarm();
-    if (this.#sinceLook++ >= lookEvery) return this.#look();
+    if (this.#activeAlarms.length > 0 && this.#sinceAlarm++ > 12) return this.#disarm();
+    if (this.#sinceWatchPoll++ >= watchPollEvery) return this.#pollWatches();
     switch (
       this.#prng.weighted({
         kv: 760,
@@ -146,8 +146,8 @@ export class Generator {
         return this.#call(...someLeaseCall(this.#prng));
       case "compaction":
         // With prev_kv a watch is told less once its revisions are compacted.
-        this.#queued = this.#compactions.some(this.#prng);
-        return this.#look();
+        this.#queued = this.#compactions.randomCompaction(this.#prng);
+        return this.#pollWatches();
       case "watch":
         return someWatch(this.#prng, current);
       case "live":
@@ -157,9 +157,9 @@ export class Generator {
     }
   }
 
-  #look(): Operation {
-    this.#sinceLook = 0;
-    return lookAtWatches;
+  #pollWatches(): Operation {
+    this.#sinceWatchPoll = 0;
+    return pollWatches;
   }
 
   #kv(context: Context): Operation {
@@ -181,7 +181,7 @@ export class Generator {
   #call(rpc: RpcName, request: JsonObject): Operation {
     const path = gatewayPaths[rpc];
     if (path === undefined || !this.#prng.oneIn(3)) return { kind: "grpc", rpc, request };
-    const gateway: GatewayOperation = { kind: "gateway", rpc, request, path, json: spell(this.#prng, request) };
+    const gateway: GatewayOperation = { kind: "gateway", rpc, request, path, json: toRandomJson(this.#prng, request) };
     return gateway;
   }
 
@@ -199,12 +199,12 @@ export class Generator {
 
   #noteActivated(pair: AlarmPair): void {
     this.#sinceAlarm = 0;
-    if (!this.#active.some((one) => one.memberID === pair.memberID && one.alarm === pair.alarm))
-      this.#active.push(pair);
+    if (!this.#activeAlarms.some((one) => one.memberID === pair.memberID && one.alarm === pair.alarm))
+      this.#activeAlarms.push(pair);
   }
 
   #disarm(): Operation {
-    const { memberID = "0", alarm = 1 } = this.#active.pop() ?? {};
+    const { memberID = "0", alarm = 1 } = this.#activeAlarms.pop() ?? {};
     return this.#call("etcdserverpb.Maintenance/Alarm", { action: 2, memberID, alarm });
   }
 
@@ -222,7 +222,7 @@ export class Generator {
 
   /** With alarms of two kinds /health names one of them by chance: then it is not asked. */
   #withoutAmbiguousHealth(operation: Operation): Operation {
-    const kinds = new Set(this.#active.map(({ alarm }) => alarm));
+    const kinds = new Set(this.#activeAlarms.map(({ alarm }) => alarm));
     const isHealth = operation.kind === "http" && operation.path.startsWith("/health");
     return isHealth && kinds.size > 1 ? this.#call("etcdserverpb.Maintenance/Status", {}) : operation;
   }
@@ -262,7 +262,7 @@ const authCalls = (): Operation[] => {
 };
 
 /** A few fixed operations that every run starts with: the empty store, the ends of int64, and auth that is off. */
-export const opening = (): Operation[] => {
+export const openingOperations = (): Operation[] => {
   const range = (request: JsonObject): Operation => ({ kind: "grpc", rpc: "etcdserverpb.KV/Range", request });
   const all = base64(Buffer.of(0));
   return [

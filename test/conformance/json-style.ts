@@ -52,8 +52,8 @@ const styleValue = (prng: Prng, name: string, value: Json): string => {
 const styleObject = (prng: Prng, object: JsonObject): string => {
   const space = prng.oneIn(6) ? prng.pick([" ", "\n", "\t ", "\r\n"]) : "";
   const fields = Object.entries(object).map(([name, value]) => {
-    const spelt = prng.oneIn(3) ? camelCase(name) : name;
-    return `${space}${JSON.stringify(spelt)}:${space}${styleValue(prng, name, value)}`;
+    const fieldName = prng.oneIn(3) ? camelCase(name) : name;
+    return `${space}${JSON.stringify(fieldName)}:${space}${styleValue(prng, name, value)}`;
   });
   if (prng.oneIn(30)) fields.push(`"no_such_field":{"deep":[1,"x",null]}`);
   if (prng.oneIn(30)) fields.unshift(`"lease":null`);
@@ -61,4 +61,4 @@ const styleObject = (prng: Prng, object: JsonObject): string => {
 };
 
 /** One spelling of `request`. */
-export const spell = (prng: Prng, request: JsonObject): string => styleObject(prng, request);
+export const toRandomJson = (prng: Prng, request: JsonObject): string => styleObject(prng, request);

@@ -16,13 +16,13 @@ import {
   type Json,
   type JsonObject,
 } from "../support/index.js";
-import { Both, type Answer, type Side } from "./both.js";
+import { ServerPair, type RpcResult, type Side } from "./both.js";
 
 const cache = await etcdBinaries();
 const skip = cache.kind === "skipped" ? cache.reason : false;
 const seed = chooseSeed();
 /** Seconds by which remaining times may differ: the two have their grants one after the other, on a busy machine. */
-const tolerance = hangMs / 1000;
+const ttlToleranceSeconds = hangMs / 1000;
 
 /** Without the raft term; attached keys come in any order. */
 const comparable = (message: JsonObject): JsonObject => {
@@ -32,16 +32,26 @@ const comparable = (message: JsonObject): JsonObject => {
   return { header: headerRest, ...rest, ...sorted };
 };
 
-const start = (): Promise<Both> => Both.start({ etcd: cache, seed, comparable });
+const start = (): Promise<ServerPair> => ServerPair.start({ etcd: cache, seed, comparable });
 
 /** The same, but for the time that is left. */
-const timeToLive = async (both: Both, request: JsonObject): Promise<Answer> => {
-  const [etcd, ours] = await both.ask("Lease", "LeaseTimeToLive", request);
+const timeToLive = async (both: ServerPair, request: JsonObject): Promise<RpcResult> => {
+  const [etcd, ours] = await both.callEach("Lease", "LeaseTimeToLive", request);
   const [left, ourLeft] = [etcd, ours].map(({ messages }) => Number(messages[0]?.["TTL"]));
-  assert.ok(Math.abs(left! - ourLeft!) <= tolerance, both.about(`${left} s left on etcd, ${ourLeft} s on etcd-ts`));
+  assert.ok(
+    Math.abs(left! - ourLeft!) <= ttlToleranceSeconds,
+    both.failureMessage(`${left} s left on etcd, ${ourLeft} s on etcd-ts`),
+  );
   assert.equal(left === -1, ourLeft === -1);
-  const without = ({ messages, ...rest }: Answer): unknown => ({ ...rest, messages: [{ ...messages[0], TTL: "0" }] });
-  assert.deepEqual(without(ours), without(etcd), both.about(`LeaseTimeToLive ${JSON.stringify(request)}`));
+  const withoutTtl = ({ messages, ...rest }: RpcResult): unknown => ({
+    ...rest,
+    messages: [{ ...messages[0], TTL: "0" }],
+  });
+  assert.deepEqual(
+    withoutTtl(ours),
+    withoutTtl(etcd),
+    both.failureMessage(`LeaseTimeToLive ${JSON.stringify(request)}`),
+  );
   return etcd;
 };
 
@@ -50,7 +60,7 @@ const ids = ["1", "2", "3", "7587862094604697347", "9223372036854775807", "-1", 
 /** Each lease gets a time of its own, so that none ends by itself and their order is clear. */
 const ttls = ["3000", "4000", "5000", "6000", "9000000000", "9000000001", "9223372036854775807"];
 
-const inRandomWays = async (both: Both, prng: Prng, steps: number): Promise<void> => {
+const runRandomSteps = async (both: ServerPair, prng: Prng, steps: number): Promise<void> => {
   const pick = <T>(list: readonly T[]): T => list[prng.below(list.length)]!;
   // Some of the names are long.
   const key = (): string => base64(`k${prng.below(12)}`.padEnd(prng.below(8) === 0 ? 1500 : 0, "x"));
@@ -58,34 +68,34 @@ const inRandomWays = async (both: Both, prng: Prng, steps: number): Promise<void
   const put = (): JsonObject => ({ key: key(), value: base64(`v${prng.below(99)}`), lease: lease() });
   let restarted = false;
   for (let step = 0; step < steps; step++) {
-    const what = prng.below(100);
+    const roll = prng.below(100);
     if (step === Math.floor(steps / 3) || step === Math.floor((2 * steps) / 3)) {
       await Promise.all(both.sides.map((side) => side.restart()));
       restarted = true;
-    } else if (what < 20) await both.call("Lease", "LeaseGrant", { ID: pick(ids), TTL: pick(ttls) });
-    else if (what < 40) await both.call("KV", "Put", put());
-    else if (what < 45) {
+    } else if (roll < 20) await both.call("Lease", "LeaseGrant", { ID: pick(ids), TTL: pick(ttls) });
+    else if (roll < 40) await both.call("KV", "Put", put());
+    else if (roll < 45) {
       const keeping = { key: key(), value: base64("w"), ignore_lease: true };
       const { value: _, ...valueless } = put();
       await both.call("KV", "Put", prng.below(2) === 0 ? keeping : { ...valueless, ignore_value: true });
-    } else if (what < 52) {
+    } else if (roll < 52) {
       const ops = [{ request_put: put() }, { request_delete_range: { key: key() } }, { request_range: { key: key() } }];
       const compare = [{ key: key(), target: 4, result: prng.below(4), lease: pick(ids) }];
       await both.call("KV", "Txn", { compare, success: [pick(ops)], failure: [{ request_put: put() }] });
-    } else if (what < 57) await both.call("KV", "DeleteRange", { key: key(), range_end: base64("k3") });
-    else if (what < 65) await both.call("Lease", "LeaseRevoke", { ID: pick(ids) });
-    else if (what < 75) {
+    } else if (roll < 57) await both.call("KV", "DeleteRange", { key: key(), range_end: base64("k3") });
+    else if (roll < 65) await both.call("Lease", "LeaseRevoke", { ID: pick(ids) });
+    else if (roll < 75) {
       // Several at once may be renewed at one time here, and then have no order: only where none is looked at.
       const requests = Array.from({ length: restarted ? 1 + prng.below(6) : 1 }, () => ({ ID: lease() }));
       await both.call("Lease", "LeaseKeepAlive", ...requests);
-    } else if (what < 88) await timeToLive(both, { ID: lease(), keys: prng.below(2) === 0 });
-    else if (what < 94) await both.call("KV", "Range", { key: base64("k"), range_end: base64("l") });
+    } else if (roll < 88) await timeToLive(both, { ID: lease(), keys: prng.below(2) === 0 });
+    else if (roll < 94) await both.call("KV", "Range", { key: base64("k"), range_end: base64("l") });
     else {
-      const [etcd, ours] = await both.ask("Lease", "LeaseLeases", {});
-      const listed = ({ messages }: Answer): Json[] => (messages[0]?.["leases"] ?? []) as Json[];
+      const [etcd, ours] = await both.callEach("Lease", "LeaseLeases", {});
+      const listed = ({ messages }: RpcResult): Json[] => (messages[0]?.["leases"] ?? []) as Json[];
       const order = (list: Json[]): Json[] =>
         restarted ? list.toSorted((a, b) => (text(a) < text(b) ? -1 : 1)) : list;
-      assert.deepEqual(order(listed(ours)), order(listed(etcd)), both.about(`step ${step}`));
+      assert.deepEqual(order(listed(ours)), order(listed(etcd)), both.failureMessage(`step ${step}`));
       assert.deepEqual(ours.messages[0]?.["header"], etcd.messages[0]?.["header"]);
     }
   }
@@ -97,7 +107,7 @@ const text = (value: Json): string => JSON.stringify(value);
 test("random lease and key operations get the same responses, before and after restarts", { skip }, async () => {
   const both = await start();
   try {
-    await inRandomWays(both, new Prng(seed), 1500);
+    await runRandomSteps(both, new Prng(seed), 1500);
   } finally {
     await both.stop();
   }
@@ -106,7 +116,7 @@ test("random lease and key operations get the same responses, before and after r
 test("an expired lease deletes its keys and no others", { skip }, async () => {
   const both = await start();
   try {
-    const began = performance.now();
+    const startMs = performance.now();
     // The second lease lasts two seconds: its keys come all at once.
     for (const [id, TTL] of [
       ["12", "600"],
@@ -117,14 +127,14 @@ test("an expired lease deletes its keys and no others", { skip }, async () => {
       await both.call("KV", "Txn", { success: puts });
     }
     await both.call("KV", "Put", { key: base64("11-7") });
-    const gone = async (side: Side): Promise<number> => {
+    const waitForExpiry = async (side: Side): Promise<number> => {
       await until(async () => {
         const { messages } = await side.call("KV", "Range", { key: base64("11-9") });
         return Number(messages[0]?.["count"] ?? 0) === 0;
       }, "the lease to expire");
-      return performance.now() - began;
+      return performance.now() - startMs;
     };
-    const [etcd, ours] = await Promise.all(both.sides.map(gone));
+    const [etcd, ours] = await Promise.all(both.sides.map(waitForExpiry));
     // How much later than after the shortest time of a lease depends on the machine.
     for (const ms of [etcd!, ours!]) assert.ok(ms >= 2000, `etcd: ${etcd} ms, ours: ${ours} ms`);
     const { messages } = await both.call("KV", "Range", { key: base64("1"), range_end: base64("2") });
@@ -141,7 +151,7 @@ test("NOSPACE and CORRUPT alarms reject grants, and CORRUPT also rejects revokes
     await both.call("Lease", "LeaseGrant", { ID: "5", TTL: "100" });
     await both.call("Lease", "LeaseGrant", { ID: "6", TTL: "100" });
     const member = "1";
-    const alarm = (action: number, type: number): Promise<Answer> =>
+    const alarm = (action: number, type: number): Promise<RpcResult> =>
       both.call("Maintenance", "Alarm", { action, memberID: member, alarm: type });
     await alarm(1, 1);
     await both.call("Lease", "LeaseGrant", { ID: "7", TTL: "100" });

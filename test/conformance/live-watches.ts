@@ -17,7 +17,7 @@ import type { Outcome } from "./operation.js";
 import { reduced } from "./reduced.js";
 
 /** A progress request is dropped, not kept, while a watch is read up: so often it is made again. */
-const askEveryMs = 60;
+const progressRetryMs = 60;
 
 const asObject = (value: Json | undefined): JsonObject => (isJsonObject(value) ? value : {});
 
@@ -47,7 +47,7 @@ export class LiveWatches {
   readonly #port: number;
   readonly #client: GrpcClient;
   #stream: GrpcStream | null = null;
-  #told: JsonObject[] = [];
+  #responses: JsonObject[] = [];
   #isCanonical = true;
   /** The latest revision of a progress answer. */
   #progress = 0;
@@ -66,27 +66,30 @@ export class LiveWatches {
     this.#stream = stream;
     for (const create_request of creates) this.#send(stream, { create_request });
     // Real etcd may answer a progress request before a create that it has read earlier.
-    const created = (): number => this.#told.filter((response) => response["created"] === true).length;
-    await this.#until(stream, { isOver: () => created() === creates.length, asks: false });
-    return this.look();
+    const created = (): number => this.#responses.filter((response) => response["created"] === true).length;
+    await this.#until(stream, { isOver: () => created() === creates.length, requestsProgress: false });
+    return this.poll();
   }
 
   /** What the watches have been told since the last look; nothing when none are open. */
-  async look(): Promise<Outcome> {
+  async poll(): Promise<Outcome> {
     const stream = this.#stream;
     if (stream !== null) {
       // An answer to an earlier request may come late: it must tell of all that has been done by now.
       const current = await this.#currentRevision();
-      await this.#until(stream, { isOver: () => this.#progress >= current && this.#canceling === 0, asks: true });
+      await this.#until(stream, {
+        isOver: () => this.#progress >= current && this.#canceling === 0,
+        requestsProgress: true,
+      });
     }
-    const body = byWatch(this.#told.splice(0));
+    const body = byWatch(this.#responses.splice(0));
     return { status: 0, message: "", httpStatus: 200, headers: {}, body, canonical: this.#isCanonical };
   }
 
   close(): void {
     this.#stream?.close();
     this.#stream = null;
-    this.#told = [];
+    this.#responses = [];
     this.#isCanonical = true;
     this.#progress = this.#canceling = 0;
   }
@@ -101,22 +104,25 @@ export class LiveWatches {
     return revisionOf(decodeMessage("etcdserverpb.StatusResponse", reply.messages[0] ?? Buffer.alloc(0)).plain);
   }
 
-  async #until(stream: GrpcStream, { isOver, asks }: { isOver: () => boolean; asks: boolean }): Promise<void> {
-    let askedMs = -Infinity;
+  async #until(
+    stream: GrpcStream,
+    { isOver, requestsProgress }: { isOver: () => boolean; requestsProgress: boolean },
+  ): Promise<void> {
+    let lastRequestMs = -Infinity;
     for (const endMs = performance.now() + hangMs; !isOver();) {
       const nowMs = performance.now();
       if (stream.end !== null || nowMs > endMs)
         throw new Error("the watch stream ended or timed out before the watches were synced");
-      if (asks && nowMs - askedMs >= askEveryMs) {
-        askedMs = nowMs;
+      if (requestsProgress && nowMs - lastRequestMs >= progressRetryMs) {
+        lastRequestMs = nowMs;
         this.#send(stream, { progress_request: {} });
       }
-      await stream.changed(askEveryMs);
-      for (const bytes of stream.take()) this.#take(stream, bytes);
+      await stream.changed(progressRetryMs);
+      for (const bytes of stream.drainMessages()) this.#handleResponse(stream, bytes);
     }
   }
 
-  #take(stream: GrpcStream, bytes: Buffer): void {
+  #handleResponse(stream: GrpcStream, bytes: Buffer): void {
     const { plain, canonical } = decodeMessage("etcdserverpb.WatchResponse", bytes);
     this.#isCanonical &&= canonical;
     const isCreated = plain["created"] === true;
@@ -124,7 +130,7 @@ export class LiveWatches {
       this.#progress = Math.max(this.#progress, revisionOf(plain));
       return;
     }
-    this.#told.push(withoutLag(reduced(plain)));
+    this.#responses.push(withoutLag(reduced(plain)));
     if (plain["compact_revision"] !== undefined) {
       // Such a watch holds up every progress answer of its stream until it is canceled.
       this.#canceling++;

@@ -18,11 +18,11 @@ import {
   isJsonList,
   isJsonObject,
   Member,
-  optionsAlike,
+  optionsWithFixedIds,
   ourCommand,
   Prng,
   rpcTypes,
-  temporaryFolder,
+  temporaryDir,
   until,
   waitForStorageVersion,
   type Json,
@@ -33,7 +33,7 @@ const cache = await etcdBinaries();
 const skip = cache.kind === "skipped" ? cache.reason : false;
 const seed = chooseSeed();
 
-interface Answer {
+interface RpcResult {
   readonly status: number;
   readonly text: string;
   readonly message: Json;
@@ -57,7 +57,7 @@ class Side {
   }
 
   static async start(command: readonly string[], dataDir: string, flags: readonly string[]): Promise<Side> {
-    const member = await Member.start(await optionsAlike(command, dataDir, flags));
+    const member = await Member.start(await optionsWithFixedIds(command, dataDir, flags));
     await waitForStorageVersion(member.port);
     const side = new Side(member, "");
     const { message } = await side.call("Maintenance", "Status", {});
@@ -76,7 +76,7 @@ class Side {
     method: string,
     request: JsonObject,
     headers: Record<string, string> = {},
-  ): Promise<Answer> {
+  ): Promise<RpcResult> {
     const types = rpcTypes(`etcdserverpb.${service}`, method);
     const path = `/etcdserverpb.${service}/${method}`;
     const reply = await this.client.unary(path, encodeMessage(types.request, this.#withIds(request)), headers);
@@ -86,7 +86,7 @@ class Side {
     return { status: reply.status, text: reply.message, message: message?.plain ?? null };
   }
 
-  async post(path: string, request: JsonObject): Promise<Answer> {
+  async post(path: string, request: JsonObject): Promise<RpcResult> {
     const body = Buffer.from(JSON.stringify(this.#withIds(request)));
     const http = new HttpClient(this.member.port);
     const reply = await http.send({ method: "POST", path, body });
@@ -104,22 +104,22 @@ class Side {
   }
 
   /** The answer as both sides should give it: IDs by slot, members sorted by it, no term. */
-  comparable({ status, text, message }: Answer): Json {
-    return { status, text, message: this.#plain(message, "") };
+  comparable({ status, text, message }: RpcResult): Json {
+    return { status, text, message: this.#normalize(message, "") };
   }
 
-  #plain(value: Json, name: string): Json {
+  #normalize(value: Json, name: string): Json {
     if (name === "raft_term") return 0;
     if ((name === "ID" || name === "member_id") && typeof value === "string") return this.#slotOf(value);
     if (isJsonList(value)) {
-      const items = value.map((item) => this.#plain(item, ""));
+      const items = value.map((item) => this.#normalize(item, ""));
       return name === "members" ? items.sort((a, b) => JSON.stringify(a).localeCompare(JSON.stringify(b))) : items;
     }
     if (!isJsonObject(value)) return value;
     return Object.fromEntries(
       Object.keys(value)
         .sort()
-        .map((key) => [key, this.#plain(value[key]!, key)]),
+        .map((key) => [key, this.#normalize(value[key]!, key)]),
     );
   }
 
@@ -134,24 +134,28 @@ type Sides = readonly [Side, Side];
 
 async function onBoth(flags: readonly string[], run: (sides: Sides) => Promise<void>): Promise<void> {
   if (cache.kind !== "ready") return;
-  const folder = await temporaryFolder();
+  const dir = await temporaryDir();
   const starts = [
-    Side.start([cache.binaries.etcd], join(folder.path, "etcd"), flags),
-    Side.start(ourCommand(), join(folder.path, "ours"), flags),
+    Side.start([cache.binaries.etcd], join(dir.path, "etcd"), flags),
+    Side.start(ourCommand(), join(dir.path, "ours"), flags),
   ] as const;
   const sides = await Promise.all(starts);
   try {
     await run(sides);
   } finally {
     await Promise.all(sides.map((side) => side.stop()));
-    await folder.remove();
+    await dir.remove();
   }
 }
 
-async function same(sides: Sides, what: string, ask: (side: Side) => Promise<Answer>): Promise<Answer> {
+async function expectSame(
+  sides: Sides,
+  what: string,
+  sendRequest: (side: Side) => Promise<RpcResult>,
+): Promise<RpcResult> {
   const [etcd, ours] = await Promise.all(
     sides.map((side) =>
-      ask(side).catch((error: unknown) => {
+      sendRequest(side).catch((error: unknown) => {
         throw new Error(
           `${what}: no response from ${side.member.options.command.join(" ")}\n${side.member.log.slice(-15).join("\n")}`,
           { cause: error },
@@ -192,7 +196,7 @@ const oddUrls = [
   "http://[fe80::1%25lo]:6",
 ];
 
-class Random {
+class CallGenerator {
   readonly #prng: Prng;
   #next = 0;
   /** Slots in use so far, on both sides alike. */
@@ -255,17 +259,19 @@ class Random {
 for (const flags of [[], ["--max-learners=3", "--initial-election-tick-advance=false"]]) {
   test(`${flags.join(" ") || "defaults"}: 300 random calls get the same responses (SEED=${seed})`, { skip }, () =>
     onBoth(flags, async (sides) => {
-      const random = new Random(new Prng(seed + flags.length));
+      const random = new CallGenerator(new Prng(seed + flags.length));
       const prng = new Prng(seed + 100);
       for (let i = 0; i < 300; i++) {
         const { service, method, path, request } = random.call();
         const what = `call ${i}: ${method} ${JSON.stringify(request)}`;
         const isHttp = prng.below(3) === 0;
-        await same(sides, what, (side) => (isHttp ? side.post(path, request) : side.call(service, method, request)));
+        await expectSame(sides, what, (side) =>
+          isHttp ? side.post(path, request) : side.call(service, method, request),
+        );
         random.slots = sides[0].ids.length;
       }
-      await same(sides, "members", (side) => side.call("Cluster", "MemberList", { linearizable: true }));
-      await same(sides, "hash", (side) => side.call("Maintenance", "HashKV", {}));
+      await expectSame(sides, "members", (side) => side.call("Cluster", "MemberList", { linearizable: true }));
+      await expectSame(sides, "hash", (side) => side.call("Maintenance", "HashKV", {}));
     }),
   );
 }
@@ -274,27 +280,27 @@ test("accepts, rejects and formats unusual URLs as etcd does", { skip }, () =>
   onBoth(["--max-learners=100"], async (sides) => {
     for (const url of oddUrls) {
       const request = { peerURLs: [url], isLearner: true };
-      await same(sides, JSON.stringify(url), (side) => side.call("Cluster", "MemberAdd", request));
+      await expectSame(sides, JSON.stringify(url), (side) => side.call("Cluster", "MemberAdd", request));
     }
   }),
 );
 
 test("without --strict-reconfig-check, promotions and removals are validated when applied, as in etcd", { skip }, () =>
   onBoth(["--strict-reconfig-check=false"], async (sides) => {
-    await same(sides, "add", (side) =>
+    await expectSame(sides, "add", (side) =>
       side.call("Cluster", "MemberAdd", { peerURLs: ["http://127.0.0.2:1"], isLearner: true }),
     );
     for (const ID of [slotName(2), slotName(2), slotName(1)])
-      await same(sides, `promote ${ID}`, (side) => side.call("Cluster", "MemberPromote", { ID }));
+      await expectSame(sides, `promote ${ID}`, (side) => side.call("Cluster", "MemberPromote", { ID }));
     for (const ID of [slotName(2), slotName(2), slotName(1)])
-      await same(sides, `remove ${ID}`, (side) => side.call("Cluster", "MemberRemove", { ID }));
+      await expectSame(sides, `remove ${ID}`, (side) => side.call("Cluster", "MemberRemove", { ID }));
   }),
 );
 
 test("validates, enables and cancels downgrades as etcd does", { skip }, () =>
   onBoth([], async (sides) => {
-    const ask = (action: number, version: string): Promise<Answer> =>
-      same(sides, `${action} ${version}`, (side) => side.call("Maintenance", "Downgrade", { action, version }));
+    const downgrade = (action: number, version: string): Promise<RpcResult> =>
+      expectSame(sides, `${action} ${version}`, (side) => side.call("Maintenance", "Downgrade", { action, version }));
     for (const version of [
       "",
       "3",
@@ -309,13 +315,13 @@ test("validates, enables and cancels downgrades as etcd does", { skip }, () =>
       "3.6.0-rc.1",
       "3.6-rc.1",
     ])
-      await ask(0, version);
-    await ask(7, "3.6");
-    await ask(2, "");
-    await ask(1, "3.5");
-    await ask(1, "3.6.2");
-    await ask(1, "3.6");
-    await ask(0, "3.6");
+      await downgrade(0, version);
+    await downgrade(7, "3.6");
+    await downgrade(2, "");
+    await downgrade(1, "3.5");
+    await downgrade(1, "3.6.2");
+    await downgrade(1, "3.6");
+    await downgrade(0, "3.6");
     const info = (side: Side): Promise<Json> =>
       side.call("Maintenance", "Status", {}).then(({ message }) => {
         const { downgradeInfo, storageVersion } = message as JsonObject;
@@ -333,7 +339,7 @@ test("validates, enables and cancels downgrades as etcd does", { skip }, () =>
         );
         assert.deepEqual(seen, { downgradeInfo: expected, storageVersion: target }, side.member.options.dataDir);
       }
-      if (target === "3.6.0") await ask(2, "");
+      if (target === "3.6.0") await downgrade(2, "");
     }
   }),
 );
@@ -341,9 +347,9 @@ test("validates, enables and cancels downgrades as etcd does", { skip }, () =>
 test("responds as etcd does after losing quorum to an added voter that never starts", { skip }, () =>
   onBoth([], async (sides) => {
     const put = { key: base64("k"), value: base64("v") };
-    await same(sides, "put before", (side) => side.call("KV", "Put", put));
-    await same(sides, "lease", (side) => side.call("Lease", "LeaseGrant", { ID: "77", TTL: "600" }));
-    await same(sides, "add", (side) => side.call("Cluster", "MemberAdd", { peerURLs: ["http://127.0.0.2:1"] }));
+    await expectSame(sides, "put before", (side) => side.call("KV", "Put", put));
+    await expectSame(sides, "lease", (side) => side.call("Lease", "LeaseGrant", { ID: "77", TTL: "600" }));
+    await expectSame(sides, "add", (side) => side.call("Cluster", "MemberAdd", { peerURLs: ["http://127.0.0.2:1"] }));
     for (const side of sides) {
       await until(async () => {
         const { message } = await side.call("Maintenance", "Status", {});
@@ -351,7 +357,7 @@ test("responds as etcd does after losing quorum to an added voter that never sta
       }, "a member without a leader");
     }
     const noLeader = { hasleader: "true" };
-    const asked: readonly [string, (side: Side) => Promise<Answer>][] = [
+    const requests: readonly [string, (side: Side) => Promise<RpcResult>][] = [
       ["put", (side) => side.call("KV", "Put", put)],
       ["get", (side) => side.call("KV", "Range", { key: put.key })],
       ["serializable get", (side) => side.call("KV", "Range", { key: put.key, serializable: true })],
@@ -380,7 +386,7 @@ test("responds as etcd does after losing quorum to an added voter that never sta
       ["gateway put", (side) => side.post("/v3/kv/put", put)],
       ["gateway get", (side) => side.post("/v3/kv/range", { key: put.key })],
     ];
-    await Promise.all(asked.map(([what, ask]) => same(sides, what, ask)));
+    await Promise.all(requests.map(([what, sendRequest]) => expectSame(sides, what, sendRequest)));
     for (const path of ["/health", "/health?serializable=true"]) {
       const [etcd, ours] = await Promise.all(sides.map((side) => side.http.send({ method: "GET", path })));
       assert.deepEqual([ours!.status, ours!.body.toString()], [etcd!.status, etcd!.body.toString()], path);

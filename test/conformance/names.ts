@@ -8,20 +8,20 @@ import { reduced } from "./reduced.js";
 
 const termFields = new Set(["raft_term", "raftTerm"]);
 
-export class Names {
-  readonly #names: readonly (readonly [text: string, name: string])[];
+export class OutcomeNormalizer {
+  readonly #placeholders: readonly (readonly [text: string, name: string])[];
   readonly #term: number;
 
   /** `term`: that of its first leader. `names`: by the text that stands for each. */
-  constructor(term: number, names: readonly (readonly [text: string, name: string])[]) {
-    this.#names = names;
+  constructor(term: number, placeholders: readonly (readonly [text: string, name: string])[]) {
+    this.#placeholders = placeholders;
     this.#term = term;
   }
 
   /** The outcome with names. */
-  given(outcome: Outcome): Outcome {
+  normalize(outcome: Outcome): Outcome {
     let text = JSON.stringify(outcome);
-    for (const [own, name] of this.#names) text = text.replaceAll(own, name);
+    for (const [own, name] of this.#placeholders) text = text.replaceAll(own, name);
     const named = JSON.parse(text, (field, value: unknown) =>
       termFields.has(field) ? Number(value) - this.#term : value,
     ) as Outcome;

@@ -108,7 +108,7 @@ const gatewayBody = ({ json, padValue }: GatewayOperation): string =>
   padValue === undefined ? json : json.replace('"PAD"', JSON.stringify(base64(Buffer.alloc(padValue, "x"))));
 
 /** A progress request is dropped, not kept, while a watch is read up: so often it is made again. */
-const askEveryMs = 60;
+const progressRetryMs = 60;
 
 /** All that a watch is told until it has all there is, or is canceled; then what it was told of progress is left out. */
 const watchOutcome = async (port: number, { request }: WatchOperation): Promise<Outcome> => {
@@ -122,8 +122,8 @@ const watchOutcome = async (port: number, { request }: WatchOperation): Promise<
     for (const end = performance.now() + hangMs; !isOver;) {
       if (stream.end !== null || performance.now() > end)
         throw new Error("the watch stream ended or timed out before the watch was synced");
-      await stream.changed(askEveryMs);
-      for (const bytes of stream.take()) {
+      await stream.changed(progressRetryMs);
+      for (const bytes of stream.drainMessages()) {
         const decoded = decodeMessage("etcdserverpb.WatchResponse", bytes);
         const isProgress = decoded.plain["watch_id"] === "-1" && decoded.plain["created"] === undefined;
         isOver ||= isProgress || decoded.plain["canceled"] === true;
@@ -177,7 +177,7 @@ export class Target {
       case "watch":
         return watchOutcome(this.#port, operation);
       case "live":
-        return operation.creates.length > 0 ? this.#live.open(operation.creates) : this.#live.look();
+        return operation.creates.length > 0 ? this.#live.open(operation.creates) : this.#live.poll();
       case "raw": {
         const { path, headers, rpc } = operation;
         const body = Buffer.from(operation.body, "base64");

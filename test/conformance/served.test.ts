@@ -3,21 +3,21 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { methods } from "../../src/proto/index.js";
-import { freePorts, GrpcClient, Member, ourCommand, temporaryFolder } from "../support/index.js";
+import { freePorts, GrpcClient, Member, ourCommand, temporaryDir } from "../support/index.js";
 
 const command = ourCommand();
 const internal = 13;
 /** No message of any type: a field of 5 bytes that has none. */
-const cutShort = Buffer.of(0x0a, 5);
+const truncatedMessage = Buffer.of(0x0a, 5);
 
 let member: Member | null = null;
 let cleanUp = async (): Promise<void> => {};
 
 before(async () => {
-  const folder = await temporaryFolder();
+  const dir = await temporaryDir();
   const [clientPort = 0, peerPort = 0] = await freePorts(2);
-  cleanUp = folder.remove;
-  member = await Member.start({ command, dataDir: join(folder.path, "data"), clientPort, peerPort });
+  cleanUp = dir.remove;
+  member = await Member.start({ command, dataDir: join(dir.path, "data"), clientPort, peerPort });
 });
 
 after(async () => {
@@ -28,11 +28,11 @@ after(async () => {
 test("every RPC in the .proto files is implemented and decodes its request", async () => {
   const client = new GrpcClient(member?.port ?? 0);
   for (const { path, clientStreams, serverStreams } of methods) {
-    const reply = await client.unary(path, cutShort);
-    const refusal =
+    const reply = await client.unary(path, truncatedMessage);
+    const expectedError =
       clientStreams || serverStreams ? "failed to unmarshal the received message" : "error unmarshalling request";
     assert.equal(reply.status, internal, `${path}: ${reply.status} ${reply.message}`);
-    assert.ok(reply.message.startsWith(`grpc: ${refusal}: proto:`), `${path}: ${reply.message}`);
+    assert.ok(reply.message.startsWith(`grpc: ${expectedError}: proto:`), `${path}: ${reply.message}`);
   }
   client.close();
 });

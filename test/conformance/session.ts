@@ -5,9 +5,9 @@
 import { join } from "node:path";
 import {
   Member,
-  optionsAlike,
+  optionsWithFixedIds,
   readStatus,
-  temporaryFolder,
+  temporaryDir,
   waitForStorageVersion,
   type MemberOptions,
 } from "../support/index.js";
@@ -23,7 +23,7 @@ export interface Mismatch {
 }
 
 /** Servers of both kinds, which are asked the same. */
-export interface Compared {
+export interface ComparedPair {
   /** In decimal; operations name a member of the real etcd, whoever is asked. */
   memberId(): Promise<string>;
   run(operation: Operation): Promise<{ etcd: Outcome | null; differences: Difference[] }>;
@@ -48,15 +48,15 @@ const restartSide = async ({ member, target }: Side): Promise<Side> => {
 };
 
 /** The two servers of one run. */
-export class Pair implements Compared {
+export class Pair implements ComparedPair {
   #etcd: Side;
   #other: Side;
-  readonly #removeFolder: () => Promise<void>;
+  readonly #removeDir: () => Promise<void>;
 
-  private constructor(etcd: Side, other: Side, removeFolder: () => Promise<void>) {
+  private constructor(etcd: Side, other: Side, removeDir: () => Promise<void>) {
     this.#etcd = etcd;
     this.#other = other;
-    this.#removeFolder = removeFolder;
+    this.#removeDir = removeDir;
   }
 
   /** `flags` are given to both. */
@@ -65,17 +65,17 @@ export class Pair implements Compared {
     otherCommand: readonly string[],
     flags: readonly string[] = [],
   ): Promise<Pair> {
-    const folder = await temporaryFolder();
+    const dir = await temporaryDir();
     const sides = await Promise.allSettled([
-      optionsAlike(etcdCommand, join(folder.path, "etcd"), flags).then(startSide),
-      optionsAlike(otherCommand, join(folder.path, "other"), flags).then(startSide),
+      optionsWithFixedIds(etcdCommand, join(dir.path, "etcd"), flags).then(startSide),
+      optionsWithFixedIds(otherCommand, join(dir.path, "other"), flags).then(startSide),
     ]);
     const [etcd, other] = sides;
     if (etcd?.status === "fulfilled" && other?.status === "fulfilled") {
-      return new Pair(etcd.value, other.value, folder.remove);
+      return new Pair(etcd.value, other.value, dir.remove);
     }
     for (const side of sides) if (side.status === "fulfilled") await side.value.member.kill();
-    await folder.remove();
+    await dir.remove();
     throw sides.find((side) => side.status === "rejected")?.reason;
   }
 
@@ -104,6 +104,6 @@ export class Pair implements Compared {
       target.close();
       await member.kill();
     }
-    await this.#removeFolder();
+    await this.#removeDir();
   }
 }

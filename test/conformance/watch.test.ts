@@ -14,18 +14,18 @@ import {
   GrpcClient,
   GrpcStream,
   Member,
-  optionsAlike,
+  optionsWithFixedIds,
   ourCommand,
   Prng,
-  temporaryFolder,
+  temporaryDir,
   waitForStorageVersion,
   type Json,
   type JsonObject,
 } from "../support/index.js";
 
 const watchPath = "/etcdserverpb.Watch/Watch";
-const answerMsMax = 300_000;
-const askAgainMs = 20_000;
+const responseMsMax = 300_000;
+const resendMs = 20_000;
 /** Real etcd looks for watchers to be caught up so often, and answers no progress request before. */
 const catchUpMs = 120;
 const cache = await etcdBinaries();
@@ -67,43 +67,47 @@ class Side {
   }
 
   /** Responses of the stream until one fits; resends `ask` while none does. */
-  async until(stream: number, fits: (response: JsonObject) => boolean, ask: JsonObject | null): Promise<JsonObject[]> {
+  async until(
+    stream: number,
+    matches: (response: JsonObject) => boolean,
+    probe: JsonObject | null,
+  ): Promise<JsonObject[]> {
     const responses: JsonObject[] = [];
-    const deadline = performance.now() + answerMsMax;
-    let asked = performance.now();
-    if (ask !== null) this.request(stream, ask);
+    const deadline = performance.now() + responseMsMax;
+    let lastSentMs = performance.now();
+    if (probe !== null) this.request(stream, probe);
     for (;;) {
       await this.streams[stream]!.changed(100);
-      const arrived = this.streams[stream]!.take();
+      const arrived = this.streams[stream]!.drainMessages();
       for (const bytes of arrived) {
         const { plain, canonical } = decodeMessage("etcdserverpb.WatchResponse", bytes);
         assert.ok(canonical, "fields are not in Go's order");
         responses.push(plain);
       }
-      if (responses.some(fits)) return responses;
+      if (responses.some(matches)) return responses;
       assert.equal(this.streams[stream]!.end, null, "the stream has ended");
       assert.ok(
         performance.now() < deadline,
-        `no matching response in ${answerMsMax} ms: ${responses.length} others, the last being ${JSON.stringify(responses.at(-1) ?? null).slice(0, 500)}`,
+        `no matching response in ${responseMsMax} ms: ${responses.length} others, the last being ${JSON.stringify(responses.at(-1) ?? null).slice(0, 500)}`,
       );
       // An answer that is only late must not be asked for again: it would be taken for the next one.
-      if (ask === null || performance.now() - asked < askAgainMs) continue;
-      asked = performance.now();
-      this.request(stream, ask);
+      if (probe === null || performance.now() - lastSentMs < resendMs) continue;
+      lastSentMs = performance.now();
+      this.request(stream, probe);
     }
   }
 }
 
 let sides: Side[] = [];
-let removeFolder = async (): Promise<void> => {};
+let removeDir = async (): Promise<void> => {};
 
 before(async () => {
   if (cache.kind === "skipped") return;
-  const folder = await temporaryFolder();
-  removeFolder = folder.remove;
+  const dir = await temporaryDir();
+  removeDir = dir.remove;
   for (const [name, program] of [["etcd", [cache.binaries.etcd]] as const, ["ours", command] as const]) {
     const flags = ["--watch-progress-notify-interval=300ms", "--max-request-bytes=20000"];
-    const member = await Member.start(await optionsAlike(program, join(folder.path, name), flags));
+    const member = await Member.start(await optionsWithFixedIds(program, join(dir.path, name), flags));
     await waitForStorageVersion(member.port);
     sides.push(new Side(member));
   }
@@ -116,7 +120,7 @@ after(async () => {
     await side.member.kill();
   }
   sides = [];
-  await removeFolder();
+  await removeDir();
 });
 
 const isProgress = (response: JsonObject): boolean =>
@@ -135,15 +139,15 @@ const byWatch = (responses: readonly JsonObject[]): Record<string, JsonObject[]>
 };
 
 /** The same on both sides; both must say the same. */
-const both = async <T extends Json>(act: (side: Side) => Promise<T>, what: string): Promise<T> => {
+const expectSame = async <T extends Json>(act: (side: Side) => Promise<T>, what: string): Promise<T> => {
   const [etcd, ours] = await Promise.all(sides.map(act));
   assert.deepEqual(ours, etcd, what);
   return etcd!;
 };
 
 const progress = { progress_request: {} };
-const settle = (stream: number, what: string): Promise<Record<string, JsonObject[]>> =>
-  both(
+const compareUntilProgress = (stream: number, what: string): Promise<Record<string, JsonObject[]>> =>
+  expectSame(
     async (side) => byWatch(await side.until(stream, isProgress, progress)) as unknown as JsonObject,
     what,
   ) as Promise<Record<string, JsonObject[]>>;
@@ -199,7 +203,7 @@ const write = async (generator: Generator): Promise<void> => {
       : kind === 1
         ? ["KV/Txn", { success: ops.map((put) => ({ request_put: put })) }]
         : ["KV/Put", generator.put()];
-  const { body } = await both(
+  const { body } = await expectSame(
     (side) => side.call(method as string, request as JsonObject) as Promise<JsonObject>,
     "a write",
   );
@@ -211,11 +215,11 @@ const compact = async (generator: Generator): Promise<void> => {
   if (generator.revision <= generator.compacted + 1) return;
   generator.compacted += 1 + generator.below(generator.revision - generator.compacted);
   const request = { revision: String(generator.compacted) };
-  await both((side) => side.call("KV/Compact", request) as Promise<JsonObject>, "a compaction");
+  await expectSame((side) => side.call("KV/Compact", request) as Promise<JsonObject>, "a compaction");
 };
 
 /** One create or cancel; its answer comes on its own, then what it gives rise to. */
-const control = async (generator: Generator): Promise<void> => {
+const createOrCancel = async (generator: Generator): Promise<void> => {
   const ids = [...generator.open];
   const cancels = ids.length > 0 && (ids.length > 30 || generator.below(3) === 0);
   const id = ids[generator.below(Math.max(1, ids.length))]!;
@@ -224,11 +228,11 @@ const control = async (generator: Generator): Promise<void> => {
   const create = (request as JsonObject)["create_request"] as JsonObject | undefined;
   const startRevision = create?.["start_revision"] ?? "0";
   if (cancels) generator.open.delete(id);
-  const isAnswer = (response: JsonObject): boolean =>
+  const isAcknowledgment = (response: JsonObject): boolean =>
     cancels ? response["canceled"] === true : response["created"] === true;
-  const answered = await both(async (side) => {
-    const responses = await side.until(0, isAnswer, null);
-    const created = responses.find(isAnswer)!;
+  const result = await expectSame(async (side) => {
+    const responses = await side.until(0, isAcknowledgment, null);
+    const created = responses.find(isAcknowledgment)!;
     // What the watch is told at once may come with the answer, or later.
     if (cancels || created["canceled"] === true) return { created, later: [] };
     const isOver = (response: JsonObject): boolean =>
@@ -237,7 +241,7 @@ const control = async (generator: Generator): Promise<void> => {
     const later = responses.some(isOver) ? [] : await side.until(0, isOver, progress);
     return { created, later: byWatch([...responses, ...later]) as unknown as JsonObject };
   }, JSON.stringify(request));
-  const { created, later } = answered as unknown as { created: JsonObject; later: Record<string, JsonObject[]> };
+  const { created, later } = result as unknown as { created: JsonObject; later: Record<string, JsonObject[]> };
   if (cancels || created["canceled"] === true) return;
   const watch = (created["watch_id"] ?? "0") as string;
   generator.open.add(watch);
@@ -246,7 +250,7 @@ const control = async (generator: Generator): Promise<void> => {
   if (!isCompacted) return;
   generator.open.delete(watch);
   for (const side of sides) side.request(0, { cancel_request: { watch_id: watch } });
-  await both(
+  await expectSame(
     async (side) => byWatch(await side.until(0, (each) => each["canceled"] === true, null)) as unknown as JsonObject,
     "cancel",
   );
@@ -259,14 +263,14 @@ test(`random watches and changes (SEED=${seed})`, { skip }, async () => {
   const generator = new Generator(seed);
   for (const side of sides) side.open();
   for (const side of sides) side.request(0, { create_request: { key: base64("~"), watch_id: "1000000" } });
-  await both(async (side) => byWatch(await side.until(0, isCreated, null)) as unknown as JsonObject, "first");
+  await expectSame(async (side) => byWatch(await side.until(0, isCreated, null)) as unknown as JsonObject, "first");
   for (let step = 0; step < steps; step++) {
-    const what = generator.below(40);
-    if (what < 26) {
+    const roll = generator.below(40);
+    if (roll < 26) {
       for (let i = generator.below(4); i >= 0; i--) await write(generator);
-      await settle(0, `step ${step}: events`);
-    } else if (what === 39) await compact(generator);
-    else await control(generator);
+      await compareUntilProgress(0, `step ${step}: events`);
+    } else if (roll === 39) await compact(generator);
+    else await createOrCancel(generator);
   }
   assert.ok(generator.revision > 100);
 });
@@ -274,7 +278,10 @@ test(`random watches and changes (SEED=${seed})`, { skip }, async () => {
 test("replays 2,500 revisions of history at 1,000 per response", { skip }, async () => {
   const stream = sides[0]!.streams.length;
   for (const side of sides) side.open();
-  const { body } = await both((side) => side.call("KV/Put", { key: base64("h") }) as Promise<JsonObject>, "a put");
+  const { body } = await expectSame(
+    (side) => side.call("KV/Put", { key: base64("h") }) as Promise<JsonObject>,
+    "a put",
+  );
   const first = ((body as JsonObject)["header"] as JsonObject)["revision"] as string;
   for (let i = 0; i < 2499; i++) {
     await Promise.all(sides.map((side) => side.call("KV/Put", { key: base64("h"), value: base64(String(i)) })));
@@ -284,7 +291,7 @@ test("replays 2,500 revisions of history at 1,000 per response", { skip }, async
   const last = String(Number(first) + 2499);
   const isLast = ({ events = [] }: JsonObject): boolean =>
     (events as readonly { kv: JsonObject }[]).some(({ kv }) => kv["mod_revision"] === last);
-  const groups = (await both(
+  const groups = (await expectSame(
     async (side) => byWatch(await side.until(stream, isLast, null)) as unknown as JsonObject,
     "history",
   )) as unknown as Record<string, JsonObject[]>;
@@ -301,7 +308,7 @@ test("splits fragments at the same points as etcd", { skip }, async () => {
   for (const prev_kv of [false, true]) {
     for (const side of sides) side.request(stream, { create_request: { ...create, prev_kv } });
     // A put made before the watch is there is none of its events.
-    await both(async (side) => (await side.until(stream, isCreated, null)) as unknown as Json, "created");
+    await expectSame(async (side) => (await side.until(stream, isCreated, null)) as unknown as Json, "created");
   }
   for (let round = 0; round < 2; round++) {
     for (let i = 0; i < 60; i++) {
@@ -309,12 +316,12 @@ test("splits fragments at the same points as etcd", { skip }, async () => {
       await Promise.all(sides.map((side) => side.call("KV/Put", put)));
     }
   }
-  await both(
+  await expectSame(
     (side) => side.call("KV/DeleteRange", { key: base64("f"), range_end: base64("g") }) as Promise<JsonObject>,
     "delete",
   );
   // Both are told of all of it: a progress request would only be dropped while so much is on its way.
-  const groups = (await both(async (side) => {
+  const groups = (await expectSame(async (side) => {
     const over = new Set<Json | undefined>();
     const isOver = (response: JsonObject): boolean => {
       const list = (response["events"] ?? []) as readonly JsonObject[];
@@ -335,7 +342,7 @@ test("sends periodic progress notifications", { skip }, async () => {
   for (const side of sides) side.request(stream, { create_request: { key: base64("q"), progress_notify: true } });
   const isNotice = (response: JsonObject): boolean =>
     response["created"] === undefined && response["events"] === undefined;
-  await both(
+  await expectSame(
     async (side) => (await side.until(stream, isNotice, null)).slice(0, 2) as unknown as Json,
     "a progress notification",
   );
@@ -353,20 +360,20 @@ test("handles malformed messages, half-closed streams and unknown requests as et
     side.request(stream, { create_request: { key: base64("half") } });
     side.streams[stream]!.halfClose();
   }
-  await both(
+  await expectSame(
     async (side) =>
       byWatch(await side.until(stream, (each) => each["watch_id"] === undefined, null)) as unknown as JsonObject,
     "responses",
   );
-  await both((side) => side.call("KV/Put", { key: base64("half") }) as Promise<JsonObject>, "a put");
-  await both(
+  await expectSame((side) => side.call("KV/Put", { key: base64("half") }) as Promise<JsonObject>, "a put");
+  await expectSame(
     async (side) =>
       byWatch(await side.until(stream, (each) => each["events"] !== undefined, null)) as unknown as JsonObject,
     "an event after the half-close",
   );
   const bad = sides[0]!.streams.length;
   for (const side of sides) side.open();
-  await both(async (side) => {
+  await expectSame(async (side) => {
     side.streams[bad]!.send(Buffer.of(0x0a, 9, 1));
     while (side.streams[bad]!.end === null) await side.streams[bad]!.changed(1000);
     const { status, message } = side.streams[bad]!.end!;

@@ -26,13 +26,13 @@ import {
   type ClusterMember,
   type JsonObject,
 } from "../support/index.js";
-import { belowStrace } from "./cluster/faults.js";
+import { underStrace } from "./cluster/faults.js";
 
 const ours = ourCommand();
 const rulesFile = process.env["ALERTS"] ?? join(packageRoot, "scripts", "monitoring", "alerts.yml");
 
 /** Of ours, those whose causes are not made here. */
-const notMade = new Set([
+const notTriggered = new Set([
   "EtcdAlarm",
   "EtcdApplyBehind",
   "EtcdMemberBehind",
@@ -45,7 +45,7 @@ const notMade = new Set([
 /** Each alert with its severity, as it may be there twice. */
 const expected = (parse(readFileSync(rulesFile, "utf8")) as Rules).groups
   .flatMap(({ rules }) => rules)
-  .filter(({ alert }) => !notMade.has(alert))
+  .filter(({ alert }) => !notTriggered.has(alert))
   .map(({ alert, labels }) => `${alert} ${labels.severity}`);
 
 interface Rules {
@@ -106,20 +106,20 @@ function load(cluster: Cluster, port: number, callers: number, headers: Readonly
 /** Members, which are slow to reach, lead in turn; then two of the three are gone. */
 async function loseQuorum(cluster: Cluster, prometheus: Prometheus): Promise<void> {
   const [first, ...others] = cluster.members as [ClusterMember, ...ClusterMember[]];
-  const impatient = { "grpc-timeout": "300m" };
-  load(cluster, first.clientPort, 10, impatient);
+  const shortTimeout = { "grpc-timeout": "300m" };
+  load(cluster, first.clientPort, 10, shortTimeout);
   const ids = await Promise.all(cluster.members.map((member) => member.id()));
   while (!prometheus.hasReached(quorumLostMinute)) {
-    const { leader } = await first.ask("Maintenance/Status");
+    const { leader } = await first.callWithRetry("Maintenance/Status");
     const at = ids.indexOf(String(leader));
     const targetID = ids[(at + 1) % 3]!;
     const port = cluster.members[at]?.clientPort;
     // It may have lost its leadership meanwhile.
-    if (port !== undefined) await callAt(port, "Maintenance/MoveLeader", { targetID }, impatient).catch(() => {});
+    if (port !== undefined) await callAt(port, "Maintenance/MoveLeader", { targetID }, shortTimeout).catch(() => {});
     await delay(500);
   }
   await Promise.all(others.map(({ member }) => member!.kill()));
-  load(cluster, first.clientPort, 130, impatient);
+  load(cluster, first.clientPort, 130, shortTimeout);
 }
 
 /** A database that is nearly as large as it may be, though little of it is in use, on a disk that has become slow. */
@@ -137,7 +137,7 @@ async function fillSlowDisk(cluster: Cluster): Promise<void> {
   const { header } = await member.call("KV/DeleteRange", { key: base64(key(0)), range_end });
   await member.call("KV/Compact", { revision: (header as JsonObject)["revision"]!, physical: true });
   await member.member!.stop();
-  await member.launch(belowStrace(ours, "-e", "inject=fdatasync:delay_enter=1200000"), "").ready();
+  await member.launch(underStrace(ours, "-e", "inject=fdatasync:delay_enter=1200000"), "").ready();
   load(cluster, member.clientPort, 1, {});
 }
 

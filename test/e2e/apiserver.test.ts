@@ -5,18 +5,18 @@
  * that it is told to.
  */
 import { test } from "node:test";
-import { apiserverTests, freePorts, ourCommand, temporaryFolder } from "../support/index.js";
+import { apiserverTests, freePorts, ourCommand, temporaryDir } from "../support/index.js";
 import { goTestsPass } from "./go-tests.js";
 
 test("the apiserver's own storage tests pass", async (t) => {
   const program = await apiserverTests("storage");
   if (program === null) return t.skip("skipped: Go is missing");
-  const folder = await temporaryFolder();
-  t.after(() => folder.remove());
+  const dir = await temporaryDir();
+  t.after(() => dir.remove());
   await goTestsPass(t, {
     command: [program, "-test.timeout=0"],
     passedMin: 500,
-    cwd: folder.path,
+    cwd: dir.path,
     env: { ETCD_COMMAND: ourCommand().join(" "), ETCD_PORTS: (await freePorts(200)).join() },
   });
 });

@@ -15,24 +15,24 @@ import {
   Member,
   ourCommand,
   readMetric,
-  temporaryFolder,
+  temporaryDir,
   until,
   type JsonObject,
 } from "../support/index.js";
 import { waitForLine, type AuditLine } from "./audited-member.js";
 
 describe("a member with an audit log and a trace collector", () => {
-  let folder: Awaited<ReturnType<typeof temporaryFolder>>;
+  let dir: Awaited<ReturnType<typeof temporaryDir>>;
   let server: Member;
   const spans: { name: string; traceId: string }[] = [];
   const collector = createServer();
 
   before(async () => {
     collector.on("stream", (stream: ServerHttp2Stream) => {
-      const pieces: Buffer[] = [];
-      stream.on("data", (piece: Buffer) => pieces.push(piece));
+      const chunks: Buffer[] = [];
+      stream.on("data", (chunk: Buffer) => chunks.push(chunk));
       stream.on("end", () => {
-        const { resourceSpans } = decodeOtlpTraceRequest(Buffer.concat(pieces).subarray(5));
+        const { resourceSpans } = decodeOtlpTraceRequest(Buffer.concat(chunks).subarray(5));
         const all = resourceSpans.flatMap(({ scopeSpans }) => scopeSpans.flatMap((scope) => scope.spans));
         for (const { name, traceId } of all.map((bytes) => decodeOtlpSpan(bytes)))
           spans.push({ name, traceId: Buffer.from(traceId).toString("hex") });
@@ -43,15 +43,15 @@ describe("a member with an audit log and a trace collector", () => {
     });
     collector.listen(0, "127.0.0.1");
     await once(collector, "listening");
-    folder = await temporaryFolder();
+    dir = await temporaryDir();
     const [clientPort = 0, peerPort = 0] = await freePorts(2);
     server = await Member.start({
       command: ourCommand(),
-      dataDir: join(folder.path, "data"),
+      dataDir: join(dir.path, "data"),
       clientPort,
       peerPort,
       flags: [
-        `--audit-log=${join(folder.path, "audit.log")}`,
+        `--audit-log=${join(dir.path, "audit.log")}`,
         "--audit-prefixes=shop/",
         "--enable-distributed-tracing",
         `--distributed-tracing-address=127.0.0.1:${(collector.address() as AddressInfo).port}`,
@@ -63,13 +63,13 @@ describe("a member with an audit log and a trace collector", () => {
   after(async () => {
     await server.kill();
     collector.close();
-    await folder.remove();
+    await dir.remove();
   });
 
   const call = (path: string, request: JsonObject, headers = {}): Promise<JsonObject> =>
     callAt(server.port, path, request, headers);
   const lineOf = (matches: (line: AuditLine) => boolean): Promise<AuditLine> =>
-    waitForLine(join(folder.path, "audit.log"), matches);
+    waitForLine(join(dir.path, "audit.log"), matches);
 
   test("logs a call's client, keys and result over gRPC and JSON, and skips keys outside the audited prefixes", async () => {
     await call("KV/Put", { key: base64("other"), value: base64("v") });
@@ -86,7 +86,7 @@ describe("a member with an audit log and a trace collector", () => {
       assert.deepEqual([line.method, line.result, line.revision], ["KV/Put", "OK", revision]);
       assert.match(line.remote, /^127\.0\.0\.1:\d+$/);
     }
-    const text = await readFile(join(folder.path, "audit.log"), "utf8");
+    const text = await readFile(join(dir.path, "audit.log"), "utf8");
     assert.doesNotMatch(text, /other|secret/);
     assert.ok((await readMetric(server.port, "etcd_audit_lines_total")) >= 2);
   });
@@ -112,8 +112,8 @@ describe("a member with an audit log and a trace collector", () => {
     await call("KV/Put", { key: base64("shop/d"), value: base64("v") }, { token: await tokenOf("root") });
     await assert.rejects(call("KV/Range", { key: base64("shop/d") }, { token: await tokenOf("bob") }));
     const put = await lineOf(({ method, request }) => method === "KV/Put" && request["key"] === "shop/d");
-    const refused = await lineOf(({ method, request }) => method === "KV/Range" && request["key"] === "shop/d");
-    assert.deepEqual([put.user, put.result, refused.user, refused.result], ["root", "OK", "bob", "PermissionDenied"]);
+    const denied = await lineOf(({ method, request }) => method === "KV/Range" && request["key"] === "shop/d");
+    assert.deepEqual([put.user, put.result, denied.user, denied.result], ["root", "OK", "bob", "PermissionDenied"]);
     const login = await lineOf(({ method }) => method === "Auth/Authenticate");
     assert.deepEqual(login.request, { name: "root" });
   });

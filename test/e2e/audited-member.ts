@@ -2,7 +2,7 @@
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
-import { Member, optionsAlike, ourCommand, temporaryFolder, until, type JsonObject } from "../support/index.js";
+import { Member, optionsWithFixedIds, ourCommand, temporaryDir, until, type JsonObject } from "../support/index.js";
 
 export interface AuditLine {
   readonly user?: string;
@@ -35,15 +35,15 @@ export async function waitForLine(path: string, matches: (line: AuditLine) => bo
 
 /** Returns a directory that is removed after the test. */
 export async function testDirectory(t: TestContext): Promise<string> {
-  const directory = await temporaryFolder();
+  const directory = await temporaryDir();
   t.after(() => directory.remove());
   return directory.path;
 }
 
 /** Starts a member that is killed after the test. */
 export async function startAudited(t: TestContext, destination: string, ...flags: string[]): Promise<Member> {
-  const directory = await temporaryFolder();
-  const options = await optionsAlike(ourCommand(), join(directory.path, "data"), [
+  const directory = await temporaryDir();
+  const options = await optionsWithFixedIds(ourCommand(), join(directory.path, "data"), [
     `--audit-log=${destination}`,
     ...flags,
   ]);

@@ -9,20 +9,20 @@ import {
   base64,
   callAt,
   Cluster,
-  longRequests,
+  longTimeoutFlags,
   Member,
-  optionsAlike,
+  optionsWithFixedIds,
   ourCommand,
   readMetric,
-  StandingDisk,
-  temporaryFolder,
+  FreezableDisk,
+  temporaryDir,
   until,
   type ClusterMember,
 } from "../support/index.js";
 
 const skip = process.platform === "linux" ? false : "needs /proc";
 
-const root = await temporaryFolder();
+const root = await temporaryDir();
 after(() => root.remove());
 
 /** Returns the files that a process has open. */
@@ -84,11 +84,11 @@ test(
 
 test("a store process that cannot be killed is not replaced, and does not block a shutdown", { skip }, async (t) => {
   const mount = mkdtempSync(join(root.path, "disk-"));
-  const disk = StandingDisk.mount(mount, `${mount}.image`, 100);
+  const disk = FreezableDisk.mount(mount, `${mount}.image`, 100);
   if (typeof disk === "string") return t.skip(disk);
   t.after(() => disk.unmount());
   // A call on a frozen file system ignores SIGKILL.
-  disk.stand();
+  disk.freeze();
   const cluster = await Cluster.start([[...ourCommand(), `--backup-to=${join(mount, "backup")}`], ourCommand()]);
   t.after(() => cluster.stop());
   const [hung, other] = cluster.members as [ClusterMember, ClusterMember];
@@ -104,7 +104,7 @@ test("a store process that cannot be killed is not replaced, and does not block 
   // Backup jobs start once a second, and the backend commits at most ten times a second.
   for (let i = 0; i < 25; i++) await assertCommits(hung.clientPort);
   assert.deepEqual(childrenOf(member.pid), [child]);
-  await member.stopWhole();
+  await member.stopCleanly();
   assert.ok(!member.log.some((line) => line.includes("thread has failed")));
 });
 
@@ -124,8 +124,8 @@ async function startHung(t: TestContext, variable: (typeof hangs)[number]): Prom
     AWS_ENDPOINT_URL: bucket.url.replace("127.0.0.1", "localhost"),
     [variable]: fifo,
   };
-  const options = await optionsAlike(ourCommand(), join(directory, "data"), [
-    ...longRequests,
+  const options = await optionsWithFixedIds(ourCommand(), join(directory, "data"), [
+    ...longTimeoutFlags,
     "--backup-to=s3://bucket",
   ]);
   const member = await Member.start({ ...options, env });
@@ -142,7 +142,7 @@ for (const variable of hangs)
   test(`commits and shuts down gracefully while reading ${variable} hangs`, { skip }, async (t) => {
     const { member, child } = await startHung(t, variable);
     await assertCommits(member.port);
-    await member.stopWhole();
+    await member.stopCleanly();
     await exitOf(child);
   });
 

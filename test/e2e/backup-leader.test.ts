@@ -8,14 +8,14 @@ import {
   etcdTest,
   ourCommand,
   readMetric,
-  temporaryFolder,
+  temporaryDir,
   test,
   until,
   type ClusterMember,
 } from "../support/index.js";
 
 async function startWith(t: TestContext, others: readonly (readonly string[])[]): Promise<[Cluster, string]> {
-  const root = await temporaryFolder();
+  const root = await temporaryDir();
   const backup = join(root.path, "backup");
   const cluster = await Cluster.start([[...ourCommand(), `--backup-to=${backup}`], ...others]);
   t.after(async () => {
@@ -47,10 +47,10 @@ test("a restarted leader reports a corrupt or missing snapshot, and takes a new 
     readdirSync(backup, { recursive: true, encoding: "utf8" })
       .filter((name) => name.endsWith(".db"))
       .map((name) => join(backup, name));
-  const restartAfter = async (damage: (path: string) => void, warning: string): Promise<void> => {
+  const restartAfter = async (corrupt: (path: string) => void, warning: string): Promise<void> => {
     await own.member!.stop();
     const before = snapshots();
-    before.forEach((path) => damage(path));
+    before.forEach((path) => corrupt(path));
     const member = own.launch([...ourCommand(), `--backup-to=${backup}`], `${own.name}=${own.peerUrl}`);
     await member.waitForLog(warning);
     await until(() => snapshots().some((path) => !before.includes(path)), "there is a new snapshot");

@@ -23,19 +23,19 @@ import {
   condaPackage,
   extendedTest,
   freePorts,
-  longRequests,
+  longTimeoutFlags,
   Member,
-  optionsAlike,
+  optionsWithFixedIds,
   ourCommand,
   packageRoot,
-  temporaryFolder,
+  temporaryDir,
   test,
   until,
   type JsonObject,
 } from "../support/index.js";
 import { runProgram } from "./pair.js";
 
-const root = await temporaryFolder();
+const root = await temporaryDir();
 after(() => root.remove());
 
 const keyFlag = (keyFile: string): string => `--backup-encryption-key-file=${keyFile}`;
@@ -58,9 +58,9 @@ class Site {
   }
 
   async launch(...flags: readonly string[]): Promise<Member> {
-    const all = [...longRequests, `--backup-to=${this.place}`, ...flags];
+    const all = [...longTimeoutFlags, `--backup-to=${this.place}`, ...flags];
     const member = Member.launch({
-      ...(await optionsAlike(ourCommand(), join(this.directory, "data"), all)),
+      ...(await optionsWithFixedIds(ourCommand(), join(this.directory, "data"), all)),
       env: this.env,
     });
     this.#t.after(() => member.kill());

@@ -13,7 +13,7 @@ import {
   Member,
   packageRoot,
   Prng,
-  temporaryFolder,
+  temporaryDir,
   until,
   type JsonObject,
 } from "../support/index.js";
@@ -26,21 +26,21 @@ const PATH = `${join(packageRoot, "dist", "bin")}:${process.env["PATH"]}`;
 const serving: Member[] = [];
 
 const bucket = new Bucket();
-let folder: Awaited<ReturnType<typeof temporaryFolder>>;
+let dir: Awaited<ReturnType<typeof temporaryDir>>;
 /** The page's commands, in their order. */
 let commands: readonly string[];
 
 /** The page's addresses and folders as they are here. */
-const here = (command: string): string =>
+const localize = (command: string): string =>
   command
     .replaceAll("10.0.0.", `${net}.`)
     .replaceAll("localhost", `${net}.1`)
-    .replaceAll("/var/lib/", `${folder.path}/`)
-    .replaceAll("/mnt/backup/", `${folder.path}/backup/`);
+    .replaceAll("/var/lib/", `${dir.path}/`)
+    .replaceAll("/mnt/backup/", `${dir.path}/backup/`);
 
-const type = async (command: string): Promise<string> => {
+const runCommand = async (command: string): Promise<string> => {
   const env = { PATH, ...bucket.variables };
-  const { code, stdout, stderr } = await runProgram("bash", ["--norc", "-c", `set -e\n${here(command)}`], { env });
+  const { code, stdout, stderr } = await runProgram("bash", ["--norc", "-c", `set -e\n${localize(command)}`], { env });
   assert.equal(code, 0, `${command}\n${stderr}`);
   return stdout;
 };
@@ -59,7 +59,7 @@ const serve = async (command: string, host = 1): Promise<Member> => {
     ...bucket.variables,
     ...(command.includes("--listen") ? {} : variables),
   };
-  const line = here(command).replace(/^etcd /m, "exec etcd ");
+  const line = localize(command).replace(/^etcd /m, "exec etcd ");
   const options = { command: ["bash", "--norc", "-c", line], dataDir: "", clientPort: 2379, peerPort: 2380, env };
   const member = Member.launchBare(options, []);
   serving.push(member);
@@ -68,19 +68,19 @@ const serve = async (command: string, host = 1): Promise<Member> => {
 };
 
 /** What the server had at a moment: the last write until then was acknowledged, and the next one not begun. */
-interface Moment {
+interface RestorePoint {
   readonly revision: number;
   readonly time: string;
   readonly hash: unknown;
-  readonly besides: readonly unknown[];
+  readonly nonKeyState: readonly unknown[];
 }
 
-const moments: Moment[] = [];
+const restorePoints: RestorePoint[] = [];
 /** Behind the last write. */
 let lastRevision = 0;
 let member: Member;
 
-const callHere = async (path: string, request: JsonObject, host = 1): Promise<JsonObject> => {
+const callHost = async (path: string, request: JsonObject, host = 1): Promise<JsonObject> => {
   const client = new GrpcClient(2379, `${net}.${host}`);
   try {
     return await callOn(client, path, request);
@@ -95,7 +95,7 @@ const hashNow = async (client: GrpcClient): Promise<{ hash: unknown; revision: n
 };
 
 /** What a server has besides keys: leases, users and alarms. */
-const besidesKeys = async (client: GrpcClient): Promise<readonly unknown[]> => {
+const readNonKeyState = async (client: GrpcClient): Promise<readonly unknown[]> => {
   const { leases } = await callOn(client, "Lease/LeaseLeases", {});
   const { users } = await callOn(client, "Auth/UserList", {});
   const { alarms } = await callOn(client, "Maintenance/Alarm", {});
@@ -103,17 +103,17 @@ const besidesKeys = async (client: GrpcClient): Promise<readonly unknown[]> => {
 };
 
 /** Notes a moment with a user and an alarm that the moments before have not. */
-const noteMoment = async (client: GrpcClient): Promise<void> => {
+const noteRestorePoint = async (client: GrpcClient): Promise<void> => {
   const key = base64("moment");
-  const alarm = { memberID: String(moments.length + 1), alarm: "NOSPACE" };
+  const alarm = { memberID: String(restorePoints.length + 1), alarm: "NOSPACE" };
   await callOn(client, "KV/Put", { key });
-  await callOn(client, "Auth/UserAdd", { name: `user${moments.length}`, options: { no_password: true } });
+  await callOn(client, "Auth/UserAdd", { name: `user${restorePoints.length}`, options: { no_password: true } });
   await callOn(client, "Maintenance/Alarm", { action: "ACTIVATE", ...alarm });
   // Puts are refused now. A revision is the state right behind the write that made it.
   await callOn(client, "KV/DeleteRange", { key });
-  const [{ hash, revision }, besides] = [await hashNow(client), await besidesKeys(client)];
+  const [{ hash, revision }, nonKeyState] = [await hashNow(client), await readNonKeyState(client)];
   const now = Date.now();
-  moments.push({ hash, revision, besides, time: new Date(now).toISOString() });
+  restorePoints.push({ hash, revision, nonKeyState, time: new Date(now).toISOString() });
   await until(() => Date.now() > now, "the clock advances");
   await callOn(client, "Maintenance/Alarm", { action: "DEACTIVATE", ...alarm });
 };
@@ -135,13 +135,13 @@ const write = async (client: GrpcClient, prng: Prng, calls: number): Promise<voi
       const { revision } = await hashNow(client);
       await callOn(client, "KV/Compact", { revision: String(revision - 10), physical: true });
     }
-    if (i % 50 === 49) await noteMoment(client);
+    if (i % 50 === 49) await noteRestorePoint(client);
   }
 };
 
 /** Returns the restorable ranges; none while the location is empty. */
 const ranges = async (location = "etcd"): Promise<{ toRevision: number }[]> =>
-  JSON.parse(await type(`etcdutl snapshot list /mnt/backup/${location} -w json || echo []`)) as {
+  JSON.parse(await runCommand(`etcdutl snapshot list /mnt/backup/${location} -w json || echo []`)) as {
     toRevision: number;
   }[];
 
@@ -151,7 +151,7 @@ const isStored = async (revision: number, location?: string): Promise<boolean> =
 before(async () => {
   if (skip !== false) return;
   await bucket.open();
-  folder = await temporaryFolder();
+  dir = await temporaryDir();
   const page = await readFile(join(packageRoot, "docs", "backup.md"), "utf8");
   commands = [...page.matchAll(/^```sh\n(.*?)^```$/gms)].map(([, command = ""]) => command);
   assert.equal(commands.length, 10);
@@ -167,45 +167,51 @@ before(async () => {
 after(async () => {
   await Promise.all(serving.map((each) => each.kill()));
   bucket.close();
-  await folder?.remove();
+  await dir?.remove();
 });
 
 test("etcdutl lists the restorable range, and the metrics report the backup's progress", { skip }, async () => {
-  let said = "";
+  let output = "";
   const isRestorable = /^etcd_backup_restorable_timestamp_seconds 1\.\d+e\+09$/m;
   // The metrics follow the files by a second.
-  await until(async () => isRestorable.test((said = await type(commands[1]!))), "the metrics report the backup");
-  assert.match(said, new RegExp(`│ +${lastRevision} │ +2\\S+Z │ +1 │`));
-  assert.match(said, /^etcd_backup_late 0$/m);
-  assert.match(said, /^etcd_backup_conflict 0$/m);
-  assert.match(await type(commands[2]!), new RegExp(`│ +${lastRevision} │`));
+  await until(
+    async () => isRestorable.test((output = await runCommand(commands[1]!))),
+    "the metrics report the backup",
+  );
+  assert.match(output, new RegExp(`│ +${lastRevision} │ +2\\S+Z │ +1 │`));
+  assert.match(output, /^etcd_backup_late 0$/m);
+  assert.match(output, /^etcd_backup_conflict 0$/m);
+  assert.match(await runCommand(commands[2]!), new RegExp(`│ +${lastRevision} │`));
 });
 
 test("restores the exact state at each revision and time", { skip }, async () => {
-  for (const [i, { revision, time, hash, besides }] of moments.entries()) {
+  for (const [i, { revision, time, hash, nonKeyState }] of restorePoints.entries()) {
     const target = i % 2 === 0 ? `--to-revision ${revision}` : `--to-time ${time}`;
-    await type(`etcdutl snapshot restore /mnt/backup/etcd ${target} --data-dir /var/lib/at${i}`);
-    const said = JSON.parse(await type(`etcdutl hashkv /var/lib/at${i} -w json`)) as JsonObject;
-    assert.deepEqual([said["hash"], said["hashRevision"]], [hash, revision], target);
+    await runCommand(`etcdutl snapshot restore /mnt/backup/etcd ${target} --data-dir /var/lib/at${i}`);
+    const output = JSON.parse(await runCommand(`etcdutl hashkv /var/lib/at${i} -w json`)) as JsonObject;
+    assert.deepEqual([output["hash"], output["hashRevision"]], [hash, revision], target);
     // One of each kind serves, beside the member that goes on with the backup.
     if (i > 1) continue;
     const restored = await serve(`etcd --data-dir /var/lib/at${i}`, 2);
     const client = new GrpcClient(2379, `${net}.2`);
-    assert.deepEqual(await besidesKeys(client), besides, target);
+    assert.deepEqual(await readNonKeyState(client), nonKeyState, target);
     client.close();
     await restored.kill();
   }
   const never =
     "etcdutl snapshot restore /mnt/backup/etcd --to-revision 1000000 --data-dir /var/lib/never 2>&1 || true";
-  assert.match(await type(never), /cannot restore revision 1000000: the backup covers revisions \d+ \(.*Z\) to \d+ /);
+  assert.match(
+    await runCommand(never),
+    /cannot restore revision 1000000: the backup covers revisions \d+ \(.*Z\) to \d+ /,
+  );
 });
 
 test("a killed member resumes its backup, and a graceful shutdown backs up the last writes", { skip }, async () => {
   await member.kill();
   member = await serve(commands[0]!);
   await member.waitForLog("the backup has a snapshot");
-  const { header } = await callHere("KV/Put", { key: base64("last"), value: base64("one") });
-  await member.stopWhole();
+  const { header } = await callHost("KV/Put", { key: base64("last"), value: base64("one") });
+  await member.stopCleanly();
   const { revision } = header as JsonObject;
   assert.deepEqual(
     (await ranges()).map(({ toRevision }) => String(toRevision)),
@@ -215,19 +221,22 @@ test("a killed member resumes its backup, and a graceful shutdown backs up the l
 
 test("restores a single member, also to an earlier state, and backs it up to an S3 bucket", { skip }, async () => {
   const [restore = "", start = ""] = commands[3]!.split("\n");
-  await type(restore);
-  await type(commands[4]!);
-  assert.match(await type("etcdutl hashkv /var/lib/earlier -w json"), /"hashRevision":5,/);
+  await runCommand(restore);
+  await runCommand(commands[4]!);
+  assert.match(await runCommand("etcdutl hashkv /var/lib/earlier -w json"), /"hashRevision":5,/);
   member = await serve(start.replace("/mnt/backup/etcd-2", "s3://bucket/etcd"));
   await member.waitForLog("the backup has a snapshot");
-  const { kvs } = await callHere("KV/Range", { key: base64("last") });
+  const { kvs } = await callHost("KV/Range", { key: base64("last") });
   assert.equal((kvs as JsonObject[])[0]!["value"], base64("one"));
-  assert.match(await type(`cd /var/lib/; ${commands[9]!}`), /│ +3\.7\.0 │/);
-  const { header } = await callHere("KV/Put", { key: base64("last"), value: base64("two") });
-  await member.stopWhole();
-  await type("etcdutl snapshot restore s3://bucket/etcd --data-dir /var/lib/again");
+  assert.match(await runCommand(`cd /var/lib/; ${commands[9]!}`), /│ +3\.7\.0 │/);
+  const { header } = await callHost("KV/Put", { key: base64("last"), value: base64("two") });
+  await member.stopCleanly();
+  await runCommand("etcdutl snapshot restore s3://bucket/etcd --data-dir /var/lib/again");
   const { revision } = header as JsonObject;
-  assert.match(await type("etcdutl hashkv /var/lib/again -w json"), new RegExp(`"hashRevision":${String(revision)},`));
+  assert.match(
+    await runCommand("etcdutl hashkv /var/lib/again -w json"),
+    new RegExp(`"hashRevision":${String(revision)},`),
+  );
 });
 
 test("restores a cluster, whose backup continues without a gap when the leader is killed", { skip }, async () => {
@@ -235,25 +244,25 @@ test("restores a cluster, whose backup continues without a gap when the leader i
   const hosts = [1, 2, 3];
   const on = (host: number, command: string): string =>
     variables.replace("n1", `n${host}`).replace("10.0.0.1", `10.0.0.${host}`) + command;
-  for (const host of hosts) await type(on(host, restore));
+  for (const host of hosts) await runCommand(on(host, restore));
   const started = await Promise.all(hosts.map((host) => serve(on(host, start), host)));
-  const { members } = await callHere("Cluster/MemberList", { linearizable: true });
+  const { members } = await callHost("Cluster/MemberList", { linearizable: true });
   assert.deepEqual((members as JsonObject[]).map(({ name }) => name).toSorted(), ["n1", "n2", "n3"]);
   await until(async () => (await ranges("etcd-2")).length === 1, "the new cluster has a backup");
-  const { header } = await callHere("KV/Put", { key: base64("next") });
+  const { header } = await callHost("KV/Put", { key: base64("next") });
   await until(() => isStored(Number((header as JsonObject)["revision"]), "etcd-2"), "the put is in the backup");
   let leader = -1;
   await until(async () => {
-    const states = await Promise.all(hosts.map((host) => callHere("Maintenance/Status", {}, host)));
+    const states = await Promise.all(hosts.map((host) => callHost("Maintenance/Status", {}, host)));
     leader = states.findIndex(({ leader: id, header }) => id === (header as JsonObject)["member_id"]);
     return leader !== -1;
   }, "there is a leader");
   await started[leader]!.kill();
   let revision = 0;
   const isPut = async (): Promise<boolean> => {
-    const answer = await callHere("KV/Put", { key: base64("next") }, hosts[(leader + 1) % 3]).catch(() => null);
-    revision = Number((answer?.["header"] as JsonObject | undefined)?.["revision"] ?? 0);
-    return answer !== null;
+    const response = await callHost("KV/Put", { key: base64("next") }, hosts[(leader + 1) % 3]).catch(() => null);
+    revision = Number((response?.["header"] as JsonObject | undefined)?.["revision"] ?? 0);
+    return response !== null;
   };
   await until(isPut, "there is a new leader");
   await until(() => isStored(revision, "etcd-2"), "the new leader resumes the backup");
@@ -261,17 +270,17 @@ test("restores a cluster, whose backup continues without a gap when the leader i
   await Promise.all(started.map((each) => each.kill()));
 });
 
-const checksums = (): Promise<string> => type("cd /mnt/backup/etcd; sha256sum */*");
+const checksums = (): Promise<string> => runCommand("cd /mnt/backup/etcd; sha256sum */*");
 
 test("a member continues a backup that has neither head nor lineage, as after an upgrade", { skip }, async () => {
-  await type(
+  await runCommand(
     "cp -a /var/lib/etcd /var/lib/copy; rm /mnt/backup/etcd/*/0-head.json /var/lib/etcd/member/backup-lineage",
   );
   member = await serve(commands[0]!);
   await member.waitForLog("the backup has a snapshot");
-  const { header } = await callHere("KV/Put", { key: base64("upgraded") });
+  const { header } = await callHost("KV/Put", { key: base64("upgraded") });
   await until(() => isStored(Number((header as JsonObject)["revision"])), "the put is stored");
-  await member.stopWhole();
+  await member.stopCleanly();
   assert.equal((await ranges()).length, 1);
 });
 
@@ -284,13 +293,13 @@ test(
     for (const dataDir of ["empty", "copy", "restored"]) {
       await member.kill();
       member = await serve(`etcd --data-dir /var/lib/${dataDir} --backup-to /mnt/backup/etcd --backup-retention 1s`);
-      await callHere("KV/Put", { key: base64("stranger") });
+      await callHost("KV/Put", { key: base64("stranger") });
       await member.waitForLog("the backup location belongs to another history; not backing up");
-      await until(async () => /^etcd_backup_conflict 1$/m.test(await type(metrics)), "the metric is set");
+      await until(async () => /^etcd_backup_conflict 1$/m.test(await runCommand(metrics)), "the metric is set");
     }
     assert.equal(await checksums(), before);
-    await type(commands[8]!);
+    await runCommand(commands[8]!);
     await member.waitForLog("the backup has a snapshot");
-    await until(async () => /^etcd_backup_conflict 0$/m.test(await type(metrics)), "the metric is cleared");
+    await until(async () => /^etcd_backup_conflict 0$/m.test(await runCommand(metrics)), "the metric is cleared");
   },
 );

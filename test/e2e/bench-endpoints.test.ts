@@ -21,8 +21,8 @@ after(() => cluster.stop());
 
 interface Run {
   readonly child: ChildProcess;
-  readonly said: () => string;
-  readonly ended: Promise<unknown[]>;
+  readonly output: () => string;
+  readonly exited: Promise<unknown[]>;
 }
 
 function load(...args: string[]): Run {
@@ -32,7 +32,7 @@ function load(...args: string[]): Run {
   });
   let text = "";
   for (const stream of [child.stdout, child.stderr]) stream.on("data", (chunk: Buffer) => (text += chunk.toString()));
-  return { child, said: () => text, ended: once(child, "close") };
+  return { child, output: () => text, exited: once(child, "close") };
 }
 
 const count = async (key: string, end: string): Promise<number> =>
@@ -41,26 +41,26 @@ const written = (): Promise<number> => count(prefix, "etcd-ts-bench0");
 
 describe("a running cluster", () => {
   test("is not benchmarked without --yes if it holds other data", async () => {
-    const { ended, said } = load();
-    assert.deepEqual(await ended, [1, null], said());
-    assert.match(said(), /holds 1 keys that are not the bench's.*--yes/s);
+    const { exited, output } = load();
+    assert.deepEqual(await exited, [1, null], output());
+    assert.match(output(), /holds 1 keys that are not the bench's.*--yes/s);
   });
 
   test("is benchmarked, gets a diagnosis, and keeps only its original data", async () => {
-    const { ended, said } = load("--yes", "--seconds=0.5");
-    assert.deepEqual(await ended, [0, null], said());
-    assert.match(said(), /fsync of the log, p99.*Puts a second are limited by/s);
+    const { exited, output } = load("--yes", "--seconds=0.5");
+    assert.deepEqual(await exited, [0, null], output());
+    assert.match(output(), /fsync of the log, p99.*Puts a second are limited by/s);
     assert.equal(await written(), 0);
     assert.equal(await count("\0", "\0"), 1);
   });
 
   test("keeps only its original data after Ctrl-C", async () => {
-    const { child, ended, said } = load("--yes", "--seconds=600");
+    const { child, exited, output } = load("--yes", "--seconds=600");
     await until(async () => (await written()) > 100, "the load has started");
     child.kill("SIGINT");
     // npm passes it on a second time.
     child.kill("SIGINT");
-    assert.deepEqual(await ended, [null, "SIGINT"], said());
+    assert.deepEqual(await exited, [null, "SIGINT"], output());
     assert.equal(await written(), 0);
     assert.equal(await count("\0", "\0"), 1);
   });

@@ -6,17 +6,23 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { promisify } from "node:util";
 import { copyOf } from "../../src/platform/base/index.js";
-import { drive, PageOutput, sizeBuckets, writeBuckets, type BucketSource } from "../../src/storage/bolt/index.js";
-import { chooseSeed, goProgram, packageRoot, Prng, temporaryFolder } from "../support/index.js";
+import {
+  runToCompletion,
+  PageOutput,
+  sizeBuckets,
+  writeBuckets,
+  type BucketSource,
+} from "../../src/storage/bolt/index.js";
+import { chooseSeed, goProgram, packageRoot, Prng, temporaryDir } from "../support/index.js";
 
 /** A bucket whose keys are numbered, so that nothing need be kept. */
-interface Kind {
+interface BucketShape {
   readonly entries: number;
   readonly keyBytes: number;
   readonly valueBytesMax: number;
 }
 
-const bucketOf = (name: string, kind: Kind, seed: number): BucketSource => ({
+const bucketOf = (name: string, kind: BucketShape, seed: number): BucketSource => ({
   name: Buffer.from(name),
   open: () => {
     const prng = new Prng(seed);
@@ -42,41 +48,41 @@ const bucketOf = (name: string, kind: Kind, seed: number): BucketSource => ({
 });
 
 const fileOf = (sources: readonly BucketSource[], freeList: boolean): Buffer => {
-  const layout = drive(sizeBuckets(sources, { freeList }));
+  const layout = runToCompletion(sizeBuckets(sources, { freeList }));
   const output = new PageOutput();
   const parts: Buffer[] = [];
-  const take = (): void => {
+  const drainOutput = (): void => {
     parts.push(Buffer.from(copyOf(output.bytes, 0, output.length)));
     output.drop(output.length);
   };
-  for (const _ of writeBuckets(sources, layout, output, 1 << 20)) take();
-  take();
+  for (const _ of writeBuckets(sources, layout, output, 1 << 20)) drainOutput();
+  drainOutput();
   return Buffer.concat(parts);
 };
 
 test("the files we write pass bbolt's consistency check, and bbolt can write to them", async (t) => {
   const program = await goProgram("bolt-check", join(packageRoot, "test", "e2e", "bolt-check"));
   if (program === null) return t.skip("Go is missing");
-  const folder = await temporaryFolder();
+  const dir = await temporaryDir();
   const seed = chooseSeed();
   t.diagnostic(`SEED=${seed}`);
   const prng = new Prng(seed);
   const paths: string[] = [];
   for (let i = 0; i < 24; i++) {
-    const kind = (): Kind => ({
+    const kind = (): BucketShape => ({
       entries: prng.below(1 + prng.below(20_000)),
       keyBytes: 4 + prng.below(1 + prng.below(2000)),
       valueBytesMax: prng.below(1 + prng.below(20_000)),
     });
-    const small = (): Kind => ({ ...kind(), entries: prng.below(1500) });
+    const small = (): BucketShape => ({ ...kind(), entries: prng.below(1500) });
     const kinds = [kind(), small(), { entries: 0, keyBytes: 4, valueBytesMax: 0 }, { ...small(), keyBytes: 9 }];
     if (kinds[0]!.entries * (kinds[0]!.keyBytes + kinds[0]!.valueBytesMax / 4) > 64e6) continue;
     const sources = kinds.map((one, n) => bucketOf(`bucket ${n}`, one, seed + n));
-    const path = join(folder.path, `${i}.db`);
+    const path = join(dir.path, `${i}.db`);
     await writeFile(path, fileOf(sources, i % 2 === 0));
     paths.push(path);
   }
   assert.ok(paths.length > 10);
   await promisify(execFile)(program, paths).catch((error: { stdout: string }) => assert.fail(error.stdout));
-  await folder.remove();
+  await dir.remove();
 });

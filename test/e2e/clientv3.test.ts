@@ -16,15 +16,15 @@ const ours = ourCommand();
 const skip = cache.kind === "skipped" ? cache.reason : false;
 
 /** Each with the fewest lines that its whole course prints. */
-const courses: Readonly<Record<string, { readonly about: string; readonly linesMin: number }>> = {
+const scenarios: Readonly<Record<string, { readonly about: string; readonly linesMin: number }>> = {
   kv: { about: "puts, gets, ranges, txns, deletes and errors", linesMin: 70 },
   kubernetes: { about: "the calls that a kube-apiserver makes", linesMin: 70 },
   concurrency: { about: "sessions, mutexes, elections and STM", linesMin: 24 },
   wrappers: { about: "namespaces, ordering, leasing, mirrors and snapshots", linesMin: 9 },
 };
 
-const linesOf = async (probe: string, course: string, side: PairMember): Promise<string[]> => {
-  const { stdout, stderr, code } = await runProgram(probe, [course, side.endpoint]);
+const linesOf = async (probe: string, scenario: string, side: PairMember): Promise<string[]> => {
+  const { stdout, stderr, code } = await runProgram(probe, [scenario, side.endpoint]);
   assert.equal(code, 0, `${side.name}: ${stdout.slice(-2000)}${stderr}`);
   return stdout.trimEnd().split("\n");
 };
@@ -32,8 +32,8 @@ const linesOf = async (probe: string, course: string, side: PairMember): Promise
 const buildProbe = (): Promise<string | null> =>
   goProgram("clientv3-probe", join(packageRoot, "test", "e2e", "clientv3"));
 
-for (const [course, { about, linesMin }] of Object.entries(courses)) {
-  test(`clientv3, ${course}: same results as with etcd for ${about}`, { skip }, async (t) => {
+for (const [scenario, { about, linesMin }] of Object.entries(scenarios)) {
+  test(`clientv3, ${scenario}: same results as with etcd for ${about}`, { skip }, async (t) => {
     if (cache.kind === "skipped") return;
     const probe = await buildProbe();
     if (probe === null) {
@@ -42,7 +42,9 @@ for (const [course, { about, linesMin }] of Object.entries(courses)) {
     }
     const pair = await startPair(cache.binaries.etcd, ours);
     try {
-      const [expected, actual] = await Promise.all([pair.etcd, pair.ours].map((side) => linesOf(probe, course, side)));
+      const [expected, actual] = await Promise.all(
+        [pair.etcd, pair.ours].map((side) => linesOf(probe, scenario, side)),
+      );
       t.diagnostic(`${expected!.length} lines`);
       assert.ok(expected!.length >= linesMin, "the probe ran the whole scenario");
       assert.deepEqual(actual, expected);
@@ -81,11 +83,11 @@ test("clientv3, restarts: watches, leases, locks and elections survive SIGKILL a
     return;
   }
   const pair = await startPair(cache.binaries.etcd, ours);
-  const ended: Member[] = [];
+  const restarted: Member[] = [];
   try {
     for (const side of [pair.etcd, pair.ours]) {
       const { lines, member } = await acrossRestarts(probe, side);
-      ended.push(member);
+      restarted.push(member);
       assert.deepEqual(
         lines,
         [
@@ -101,7 +103,7 @@ test("clientv3, restarts: watches, leases, locks and elections survive SIGKILL a
       );
     }
   } finally {
-    for (const member of ended) await member.kill();
+    for (const member of restarted) await member.kill();
     await pair.stop();
   }
 });

@@ -15,7 +15,7 @@ import {
   Member,
   ourCommand,
   putWithLease,
-  temporaryFolder,
+  temporaryDir,
   until,
   type JsonObject,
 } from "../support/index.js";
@@ -27,8 +27,8 @@ const longTtlMin = 25_000;
 
 /** What must be preloaded for a false clock, or why there is none. */
 function fakeClock(): { library: string } | string {
-  const asked = spawnSync("faketime", ["-m", "-f", "+0s", "env"], { encoding: "utf8" });
-  const library = /^LD_PRELOAD=(\S+)$/m.exec(asked.stdout ?? "")?.[1];
+  const result = spawnSync("faketime", ["-m", "-f", "+0s", "env"], { encoding: "utf8" });
+  const library = /^LD_PRELOAD=(\S+)$/m.exec(result.stdout ?? "")?.[1];
   return library === undefined ? "faketime is not installed" : { library };
 }
 
@@ -55,7 +55,7 @@ async function timeToLive(port: number, id: string): Promise<number> {
 }
 
 /** A lease of a second ends, and takes its key along. */
-async function checkLeasesEnd(port: number, key: string): Promise<void> {
+async function checkLeaseExpires(port: number, key: string): Promise<void> {
   const id = await putWithLease(port, key, 1);
   await until(async () => (await timeToLive(port, id)) === -1, "the one-second lease expires");
   assert.equal(await has(port, key), false);
@@ -63,14 +63,14 @@ async function checkLeasesEnd(port: number, key: string): Promise<void> {
 
 test("tolerates wall clock steps in both directions, while running and between runs", { skip }, async (t) => {
   assert.ok(typeof clock !== "string");
-  const folder = await temporaryFolder();
-  const offset = join(folder.path, "offset");
+  const dir = await temporaryDir();
+  const offset = join(dir.path, "offset");
   const setClock = (days: number): void =>
     writeFileSync(offset, `${days < 0 ? "-" : "+"}${Math.abs(days) * daySeconds}s\n`);
   const [clientPort = 0, peerPort = 0] = await freePorts(2);
   const options = {
     command: ourCommand(),
-    dataDir: join(folder.path, "data"),
+    dataDir: join(dir.path, "data"),
     clientPort,
     peerPort,
     env: {
@@ -86,14 +86,14 @@ test("tolerates wall clock steps in both directions, while running and between r
   // Also when it fails: a member that lives on would keep this process.
   t.after(async () => {
     await member.kill();
-    await folder.remove();
+    await dir.remove();
   });
   const long = await grant(clientPort, longTtl);
   await put(clientPort, "leased", long);
   let revision = await put(clientPort, "kept");
   for (const days of [1, -2]) {
     setClock(days);
-    await checkLeasesEnd(clientPort, `short${days}`);
+    await checkLeaseExpires(clientPort, `short${days}`);
     assert.ok((await timeToLive(clientPort, long)) > longTtlMin, `${days} days: a lease expired early`);
   }
   for (const days of [-400, 400]) {
@@ -108,6 +108,6 @@ test("tolerates wall clock steps in both directions, while running and between r
     const after = await put(clientPort, "kept");
     assert.ok(after > revision);
     revision = after;
-    await checkLeasesEnd(clientPort, `restarted${days}`);
+    await checkLeaseExpires(clientPort, `restarted${days}`);
   }
 });

@@ -7,7 +7,7 @@ import {
   etcdTest,
   testWithBoth,
   ourCommand,
-  steady,
+  stableLeaderFlags,
   test,
   type ClusterMember,
   type JsonObject,
@@ -21,11 +21,11 @@ after(async () => {
 });
 
 const start = async (kinds: readonly (readonly string[])[], flags: readonly string[] = []): Promise<Cluster> => {
-  const cluster = await Cluster.start(kinds, [...steady, ...flags]);
+  const cluster = await Cluster.start(kinds, [...stableLeaderFlags, ...flags]);
   started.push(cluster);
   return cluster;
 };
-const revisionOf = (answer: JsonObject): string => String((answer["header"] as JsonObject)["revision"]);
+const revisionOf = (response: JsonObject): string => String((response["header"] as JsonObject)["revision"]);
 const put = async (at: ClusterMember, key: string, value: string, lease = "0"): Promise<string> =>
   revisionOf(await at.call("KV/Put", { key: base64(key), value: base64(value), lease }));
 const get = async (at: ClusterMember, key: string): Promise<string> => {
@@ -89,10 +89,10 @@ describe("a cluster", () => {
       const cluster = await start([ours], ["--snapshot-count=20", "--snapshot-catchup-entries=5"]);
       const [first] = cluster.members as [ClusterMember];
       for (let i = 0; i < 100; i++) await put(first, `key ${i}`, "x".repeat(1000));
-      const foreign = await cluster.add([etcd]);
+      const etcdMember = await cluster.add([etcd]);
       await exercise(cluster, "joined by etcd");
-      await cluster.moveLeader(foreign);
-      for (let i = 0; i < 100; i++) await put(foreign, `key ${i}`, "y".repeat(1000));
+      await cluster.moveLeader(etcdMember);
+      for (let i = 0; i < 100; i++) await put(etcdMember, `key ${i}`, "y".repeat(1000));
       await cluster.add(ours);
       await exercise(cluster, "joined by ours");
     },

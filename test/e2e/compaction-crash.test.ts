@@ -13,13 +13,13 @@ import {
   decodeMessage,
   encodeMessage,
   GrpcClient,
-  longRequests,
+  longTimeoutFlags,
   Member,
-  optionsAlike,
+  optionsWithFixedIds,
   ourCommand,
   Prng,
   rpcTypes,
-  temporaryFolder,
+  temporaryDir,
   type JsonObject,
 } from "../support/index.js";
 import { CrashWatcher } from "./crash-watch.js";
@@ -75,19 +75,19 @@ test(`survives ${kills} SIGKILLs during compaction`, async (t) => {
   const seed = chooseSeed();
   t.diagnostic(`SEED=${seed}`);
   const prng = new Prng(seed);
-  const folder = await temporaryFolder();
+  const dir = await temporaryDir();
   const start = async (name: string): Promise<Member> => {
-    const flags = ["--compaction-batch-limit=10", "--compaction-sleep-interval=15ms", ...longRequests];
-    return Member.start(await optionsAlike(ourCommand(), join(folder.path, name), flags));
+    const flags = ["--compaction-batch-limit=10", "--compaction-sleep-interval=15ms", ...longTimeoutFlags];
+    return Member.start(await optionsWithFixedIds(ourCommand(), join(dir.path, name), flags));
   };
-  const calm = await start("calm");
+  const reference = await start("calm");
   let killed = await start("killed");
   const history = new History();
   const watchers = newWatchers();
   for (const watcher of watchers) watcher.open(killed.port);
   const writeBoth = async (count: number): Promise<void> => {
     const changes = drawChanges(prng, count);
-    await Promise.all([calm, killed].map(({ port }) => write(port, changes)));
+    await Promise.all([reference, killed].map(({ port }) => write(port, changes)));
     for (const change of changes) history.apply([change]);
   };
   const settle = (): Promise<unknown> => Promise.all(watchers.map((watcher) => watcher.settle(history.revision)));
@@ -99,7 +99,7 @@ test(`survives ${kills} SIGKILLs during compaction`, async (t) => {
       // Who is told of a revision once it is compacted is told so, and not what it was.
       await settle();
       const revision = history.revision - prng.below(30);
-      await Promise.all([calm, killed].map(({ port }) => call(port, "KV", "Compact", { revision })));
+      await Promise.all([reference, killed].map(({ port }) => call(port, "KV", "Compact", { revision })));
       await writeBoth(20);
       // A random moment within the compaction is a time, not an event.
       await delay(prng.below(150));
@@ -108,12 +108,12 @@ test(`survives ${kills} SIGKILLs during compaction`, async (t) => {
       killed = await Member.start(killed.options);
       for (const watcher of watchers) watcher.open(killed.port);
       await writeBoth(5);
-      await Promise.all([calm, killed].map(({ port }) => waitForCompactions(port)));
+      await Promise.all([reference, killed].map(({ port }) => waitForCompactions(port)));
       await settle();
       for (const watcher of watchers) seen += watcher.check(history);
       if (killed.log.some((line) => line.includes("resume scheduled compaction"))) resumed++;
       const [expected, found] = await Promise.all(
-        [calm, killed].map(async ({ port }) => ({
+        [reference, killed].map(async ({ port }) => ({
           hash: (await call(port, "Maintenance", "Hash", {}))["hash"],
           hashKv: (await call(port, "Maintenance", "HashKV", { revision: revision + 1 }))["hash"],
           kvs: (await call(port, "KV", "Range", { key: base64("k"), range_end: base64("l"), revision }))["kvs"],
@@ -125,8 +125,8 @@ test(`survives ${kills} SIGKILLs during compaction`, async (t) => {
     assert.ok(seen > 0);
   } finally {
     for (const watcher of watchers) watcher.close();
-    await calm.kill();
+    await reference.kill();
     await killed.kill();
-    await folder.remove();
+    await dir.remove();
   }
 });

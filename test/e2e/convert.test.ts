@@ -10,21 +10,21 @@ import {
   callAt,
   etcdBinaries,
   etcdVersion,
-  formerEtcdVersion,
+  previousEtcdVersion,
   Member,
-  optionsAlike,
+  optionsWithFixedIds,
   ourCommand,
   packageRoot,
-  temporaryFolder,
+  temporaryDir,
   type EtcdBinaries,
 } from "../support/index.js";
 import { blocksOf } from "./cluster/operator.js";
 import { programEnv, runProgram, type ProgramResult } from "./pair.js";
 
 const etcdutl = join(packageRoot, "dist", "bin", "etcdutl");
-const folder = await temporaryFolder();
-after(() => folder.remove());
-const at = (name: string): string => join(folder.path, name);
+const dir = await temporaryDir();
+after(() => dir.remove());
+const at = (name: string): string => join(dir.path, name);
 
 /** As docs/migrate.md has them: to a folder of ours, and back. */
 const [toOurs = "", toEtcd = ""] = (await blocksOf("migrate.md", "sh", "Convert a copy")).flatMap((block) =>
@@ -33,13 +33,13 @@ const [toOurs = "", toEtcd = ""] = (await blocksOf("migrate.md", "sh", "Convert 
 
 /** Types the page's command, with other folders. */
 const convert = (command: string, from: string, to: string, more = ""): Promise<ProgramResult> => {
-  const folders = command.replace(/--data-dir \S+ --output-dir \S+/, `--data-dir ${at(from)} --output-dir ${at(to)}`);
+  const withDirs = command.replace(/--data-dir \S+ --output-dir \S+/, `--data-dir ${at(from)} --output-dir ${at(to)}`);
   const env = { ...programEnv, PATH: `${dirname(etcdutl)}:${programEnv["PATH"]}` };
-  return runProgram("bash", ["--norc", "-c", `${folders} ${more}`], { env });
+  return runProgram("bash", ["--norc", "-c", `${withDirs} ${more}`], { env });
 };
 
 /** What a server says of all that must be the same in its successor. */
-const questions = [
+const queries = [
   "member list -w json",
   "lease list",
   "user get u",
@@ -50,7 +50,7 @@ const questions = [
   "get k1 --rev 8",
 ];
 
-class Served {
+class RunningServer {
   readonly #member: Member;
   readonly #etcdctl: string;
 
@@ -59,13 +59,13 @@ class Served {
     this.#etcdctl = etcdctl;
   }
 
-  static async start(command: readonly string[], dataDir: string, etcdctl: string): Promise<Served> {
+  static async start(command: readonly string[], dataDir: string, etcdctl: string): Promise<RunningServer> {
     // The database lags behind the log, as it may when a server is killed.
     const flags = ["--backend-batch-interval=1h", "--backend-batch-limit=1000000"];
-    return new Served(await Member.start(await optionsAlike(command, at(dataDir), flags)), etcdctl);
+    return new RunningServer(await Member.start(await optionsWithFixedIds(command, at(dataDir), flags)), etcdctl);
   }
 
-  async ask(line: string): Promise<string> {
+  async runEtcdctl(line: string): Promise<string> {
     const endpoint = `127.0.0.1:${this.#member.port}`;
     const { stdout, stderr, code } = await runProgram(this.#etcdctl, [`--endpoints=${endpoint}`, ...line.split(" ")]);
     assert.equal(code, 0, `${line}: ${stderr}`);
@@ -78,14 +78,14 @@ class Served {
     await callAt(this.#member.port, "Maintenance/Alarm", { action: "ACTIVATE", memberID: "9", alarm: "NOSPACE" });
   }
 
-  async answers(): Promise<string[]> {
-    const answers: string[] = [];
-    for (const line of questions) answers.push(`${line}\n${await this.ask(line)}`);
-    return answers;
+  async queryState(): Promise<string[]> {
+    const outputs: string[] = [];
+    for (const line of queries) outputs.push(`${line}\n${await this.runEtcdctl(line)}`);
+    return outputs;
   }
 
   async position(): Promise<{ raftTerm: number; raftIndex: number }> {
-    const [{ Status }] = JSON.parse(await this.ask("endpoint status -w json")) as [
+    const [{ Status }] = JSON.parse(await this.runEtcdctl("endpoint status -w json")) as [
       { Status: { raftTerm: number; raftIndex: number } },
     ];
     return Status;
@@ -96,54 +96,54 @@ class Served {
   }
 }
 
-const fill = async (served: Served): Promise<void> => {
-  for (let i = 0; i < 10; i++) await served.ask(`put k${i % 4} v${i}`);
-  const lease = (await served.ask("lease grant 100000")).split(" ")[1]!;
-  await served.ask(`put k-leased x --lease=${lease}`);
-  for (const line of ["del k2", "compaction 5", "role add r", "user add u:p"]) await served.ask(line);
-  for (let i = 0; i < 10; i++) await served.ask(`put k${i} late${i}`);
-  await served.raiseAlarm();
+const fill = async (server: RunningServer): Promise<void> => {
+  for (let i = 0; i < 10; i++) await server.runEtcdctl(`put k${i % 4} v${i}`);
+  const lease = (await server.runEtcdctl("lease grant 100000")).split(" ")[1]!;
+  await server.runEtcdctl(`put k-leased x --lease=${lease}`);
+  for (const line of ["del k2", "compaction 5", "role add r", "user add u:p"]) await server.runEtcdctl(line);
+  for (let i = 0; i < 10; i++) await server.runEtcdctl(`put k${i} late${i}`);
+  await server.raiseAlarm();
   // Stores all of it in the database; what follows is in the log alone.
   for (const line of ["defrag", "role grant-permission r readwrite k", "user grant-role u r", "del k9"])
-    await served.ask(line);
+    await server.runEtcdctl(line);
 };
 
 /** The fields of the log line that ends a conversion. */
-const saidAtEnd = ({ stderr, code }: ProgramResult): Record<string, number> => {
+const conversionSummary = ({ stderr, code }: ProgramResult): Record<string, number> => {
   assert.equal(code, 0, stderr);
   return JSON.parse(stderr.trimEnd().split("\n").at(-1)!) as Record<string, number>;
 };
 
-for (const version of [etcdVersion, formerEtcdVersion]) {
+for (const version of [etcdVersion, previousEtcdVersion]) {
   test(`converts data from etcd ${version} to etcd-ts and back`, async (t) => {
     const cache = await etcdBinaries(version);
     if (cache.kind === "skipped") return t.skip(cache.reason);
     const { etcd, etcdctl }: EtcdBinaries = cache.binaries;
     const name = (step: string): string => `${version}-${step}`;
-    const first = await Served.start([etcd], name("etcd"), etcdctl);
+    const first = await RunningServer.start([etcd], name("etcd"), etcdctl);
     await fill(first);
-    const [expected, position] = [await first.answers(), await first.position()];
+    const [expected, position] = [await first.queryState(), await first.position()];
     await first.kill();
 
-    const end = saidAtEnd(await convert(toOurs, name("etcd"), name("ours")));
+    const end = conversionSummary(await convert(toOurs, name("etcd"), name("ours")));
     assert.deepEqual([end["term"], end["last-index"]], [position.raftTerm, position.raftIndex]);
     assert.ok(end["consistent-index"]! < end["last-index"]!, "the WAL has entries that the database lacks");
     // Untouched by a server of ours, whose version would be the cluster's from then on.
-    saidAtEnd(await convert(toEtcd, name("ours"), name("back")));
-    const back = await Served.start([etcd], name("back"), etcdctl);
-    assert.deepEqual(await back.answers(), expected);
+    conversionSummary(await convert(toEtcd, name("ours"), name("back")));
+    const back = await RunningServer.start([etcd], name("back"), etcdctl);
+    assert.deepEqual(await back.queryState(), expected);
     await back.kill();
 
-    const ours = await Served.start(ourCommand(), name("ours"), etcdctl);
-    assert.deepEqual(await ours.answers(), expected);
+    const ours = await RunningServer.start(ourCommand(), name("ours"), etcdctl);
+    assert.deepEqual(await ours.queryState(), expected);
     if (version !== etcdVersion) return void (await ours.kill());
-    await ours.ask("alarm disarm");
-    await ours.ask("put k by-ours");
-    const further = await ours.answers();
+    await ours.runEtcdctl("alarm disarm");
+    await ours.runEtcdctl("put k by-ours");
+    const further = await ours.queryState();
     await ours.kill();
-    saidAtEnd(await convert(toEtcd, name("ours"), name("further")));
-    const again = await Served.start([etcd], name("further"), etcdctl);
-    assert.deepEqual(await again.answers(), further);
+    conversionSummary(await convert(toEtcd, name("ours"), name("further")));
+    const again = await RunningServer.start([etcd], name("further"), etcdctl);
+    assert.deepEqual(await again.queryState(), further);
     await again.kill();
   });
 }
@@ -160,21 +160,21 @@ test("rejects corrupt, truncated or missing files, reports where, and leaves no 
     writeFileSync(path, bytes);
   };
   const erased = (bytes: Buffer): Buffer => bytes.fill(0, 2 * 4096);
-  const damages: readonly [corrupt: (dir: string) => void, expected: RegExp][] = [
-    [(folder) => flip(join(folder, wal), 300), /\.wal: the record at byte \d+ is damaged/],
-    [(folder) => truncateSync(join(folder, database), 5000), /the file has 5000 bytes, but \d+ pages/],
-    [(folder) => writeFileSync(join(folder, database), erased(readFileSync(join(folder, database)))), /page \d+/],
-    [(folder) => rmSync(join(folder, wal)), /it has no WAL in/],
-    [(folder) => rmSync(join(folder, database)), /it has no .*db/],
+  const corruptions: readonly [corrupt: (dir: string) => void, expected: RegExp][] = [
+    [(dir) => flip(join(dir, wal), 300), /\.wal: the record at byte \d+ is damaged/],
+    [(dir) => truncateSync(join(dir, database), 5000), /the file has 5000 bytes, but \d+ pages/],
+    [(dir) => writeFileSync(join(dir, database), erased(readFileSync(join(dir, database)))), /page \d+/],
+    [(dir) => rmSync(join(dir, wal)), /it has no WAL in/],
+    [(dir) => rmSync(join(dir, database)), /it has no .*db/],
   ];
-  for (const [damage, says] of damages) {
-    const damaged = at("damaged");
-    rmSync(damaged, { recursive: true, force: true });
-    cpSync(source, damaged, { recursive: true });
-    damage(damaged);
+  for (const [corrupt, expected] of corruptions) {
+    const corruptDir = at("damaged");
+    rmSync(corruptDir, { recursive: true, force: true });
+    cpSync(source, corruptDir, { recursive: true });
+    corrupt(corruptDir);
     const { code, stderr } = await convert(toOurs, "damaged", "none");
     assert.equal(code, 1, stderr);
-    assert.match(stderr, says);
+    assert.match(stderr, expected);
     assert.equal(existsSync(at("none")), false);
   }
 });
@@ -196,12 +196,12 @@ test("etcdutl check verifies a whole etcd or etcd-ts data directory and reports 
     bytes[byte]! ^= 1;
     writeFileSync(path, bytes);
   };
-  const damagedFolder = (): string => {
+  const copyMemberDir = (): string => {
     rmSync(at("damaged"), { recursive: true, force: true });
     cpSync(ofOurs, at("damaged"), { recursive: true });
     return join(at("damaged"), "member");
   };
-  const wal = join(damagedFolder(), "wal");
+  const wal = join(copyMemberDir(), "wal");
   flip(
     join(
       wal,
@@ -212,7 +212,7 @@ test("etcdutl check verifies a whole etcd or etcd-ts data directory and reports 
   const [, states, text] = await check(at("damaged"));
   assert.equal(states, "log damaged,database ok,index ok,hashkv ok", text);
   assert.match(text, /\.seg/);
-  const data = join(damagedFolder(), "snap", "db");
+  const data = join(copyMemberDir(), "snap", "db");
   // Also where it stands in pages that are free by now, but not within the hash of a password.
   const withoutValue = readFileSync(data, "latin1").replaceAll(/(?<![\w./$])v9/g, "w9");
   writeFileSync(data, withoutValue, "latin1");
@@ -225,12 +225,12 @@ test("does not touch the data directory of a running etcd", async (t) => {
   const cache = await etcdBinaries();
   if (cache.kind === "skipped") return t.skip(cache.reason);
   const { etcd, etcdctl } = cache.binaries;
-  const served = await Served.start([etcd], "running", etcdctl);
+  const server = await RunningServer.start([etcd], "running", etcdctl);
   const { code, stderr } = await convert(toOurs, "running", "none", "--timeout 100ms");
   assert.deepEqual([code, /in use by another process/.test(stderr)], [2, true], stderr);
-  const refused = Member.launch(await optionsAlike(ourCommand(), at("running")));
-  await refused.exited;
-  assert.match(refused.log.join("\n"), /in use by another process/);
-  assert.match(await served.ask("put k v"), /OK/);
-  await served.kill();
+  const rejected = Member.launch(await optionsWithFixedIds(ourCommand(), at("running")));
+  await rejected.exited;
+  assert.match(rejected.log.join("\n"), /in use by another process/);
+  assert.match(await server.runEtcdctl("put k v"), /OK/);
+  await server.kill();
 });

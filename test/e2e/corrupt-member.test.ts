@@ -8,7 +8,7 @@ import {
   Cluster,
   etcdBinaries,
   ourCommand,
-  steady,
+  stableLeaderFlags,
   until,
   type ClusterMember,
   type JsonObject,
@@ -32,21 +32,21 @@ test("raises CORRUPT for a member whose data differs, and a peer with the initia
   if (cache.kind !== "ready") return t.skip(cache.reason);
   const ours = ourCommand();
   const etcd = [cache.binaries.etcd];
-  cluster = await Cluster.start([ours, ours, etcd], ["--corrupt-check-time=1s", ...steady]);
-  const [first, second, foreign] = cluster.members as [ClusterMember, ClusterMember, ClusterMember];
+  cluster = await Cluster.start([ours, ours, etcd], ["--corrupt-check-time=1s", ...stableLeaderFlags]);
+  const [first, second, etcdMember] = cluster.members as [ClusterMember, ClusterMember, ClusterMember];
   const key = base64("a");
   await first.call("KV/Put", { key, value: base64("as it was written") });
-  await foreign.call("KV/Range", { key });
-  const id = await foreign.id();
-  await foreign.member!.stop();
-  await changeValue(foreign, "as it was written", "as it never was!!");
-  await foreign.launch(etcd, "").ready();
+  await etcdMember.call("KV/Range", { key });
+  const id = await etcdMember.id();
+  await etcdMember.member!.stop();
+  await changeValue(etcdMember, "as it was written", "as it never was!!");
+  await etcdMember.launch(etcd, "").ready();
   await cluster.moveLeader(first);
 
   let alarms: readonly JsonObject[] = [];
   await until(async () => {
-    const answer = await second.ask("Maintenance/Alarm");
-    alarms = (answer["alarms"] ?? []) as JsonObject[];
+    const response = await second.callWithRetry("Maintenance/Alarm");
+    alarms = (response["alarms"] ?? []) as JsonObject[];
     return alarms.length > 0;
   }, "an alarm");
   assert.deepEqual(alarms, [{ memberID: id, alarm: 2 }]);

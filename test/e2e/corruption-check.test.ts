@@ -1,6 +1,6 @@
 /** A member alone with etcd's corruption checks on: it starts, checks, says etcd's lines, and raises nothing. */
 import assert from "node:assert/strict";
-import { base64, callOn, freePorts, GrpcClient, Member, temporaryFolder, testWithBoth } from "../support/index.js";
+import { base64, callOn, freePorts, GrpcClient, Member, temporaryDir, testWithBoth } from "../support/index.js";
 
 const options = [
   "--feature-gates=InitialCorruptCheck=true,CompactHashCheck=true",
@@ -18,10 +18,10 @@ const lines = [
 
 testWithBoth("a restarted single member runs its corruption checks and raises no alarm", async (_, { etcd }) => {
   const command = [etcd];
-  const folder = await temporaryFolder();
+  const dir = await temporaryDir();
   const [clientPort = 0, peerPort = 0] = await freePorts(2);
   const start = (): Promise<Member> =>
-    Member.start({ command, dataDir: folder.path, clientPort, peerPort, flags: options });
+    Member.start({ command, dataDir: dir.path, clientPort, peerPort, flags: options });
   let member = await start();
   try {
     assert.ok(!member.log.some((line) => line.includes("initial corruption check")), "there is nothing to check");
@@ -35,6 +35,6 @@ testWithBoth("a restarted single member runs its corruption checks and raises no
     client.close();
   } finally {
     await member.kill();
-    await folder.remove();
+    await dir.remove();
   }
 });

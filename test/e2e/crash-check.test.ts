@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { freePorts, Member, ourCommand, temporaryFolder } from "../support/index.js";
+import { freePorts, Member, ourCommand, temporaryDir } from "../support/index.js";
 import { checkRound } from "./crash-check.js";
 import { Load, type Write } from "./crash-load.js";
 import { checkEvents, expectedEvents } from "./crash-watch.js";
@@ -14,13 +14,13 @@ import { History, type Change, type HistoryEvent } from "./history.js";
 const command = ourCommand();
 let member: Member | null = null;
 let writes: readonly Write[] = [];
-let removeFolder = async (): Promise<void> => {};
+let removeDir = async (): Promise<void> => {};
 
 before(async () => {
-  const folder = await temporaryFolder();
-  removeFolder = folder.remove;
+  const dir = await temporaryDir();
+  removeDir = dir.remove;
   const [clientPort = 0, peerPort = 0] = await freePorts(2);
-  member = await Member.start({ command, dataDir: join(folder.path, "data"), clientPort, peerPort });
+  member = await Member.start({ command, dataDir: join(dir.path, "data"), clientPort, peerPort });
   const load = new Load(
     { port: clientPort, seed: 1, round: 0, connections: 2, writersPerConnection: 4, reachAt: 200 },
     1,
@@ -34,7 +34,7 @@ before(async () => {
 
 after(async () => {
   await member?.kill();
-  await removeFolder();
+  await removeDir();
 });
 
 const check = (believed: readonly Write[]): Promise<unknown> => checkRound(member?.port ?? 0, believed, new History());
@@ -120,15 +120,16 @@ const someHistory = (): History => {
   return history;
 };
 
-const toldWrongly: Readonly<Record<string, (events: HistoryEvent[]) => HistoryEvent[]>> = {
-  "a missing event": (told) => told.toSpliced(1, 1),
-  "a missing last event": (told) => told.slice(0, -1),
-  "a duplicate event": (told) => [told[0]!, ...told],
-  "events out of order": (told) => [told[1]!, told[0]!, ...told.slice(2)],
-  "an event outside the range": (told) => [...told, { ...told[0]!, key: "c" }],
-  "a wrong value": (told) => told.with(0, { ...told[0]!, state: { ...told[0]!.state!, value: "x" } }),
-  "a missing previous value": (told) => told.with(2, { ...told[2]!, previous: undefined }),
-  "a wrong previous value": (told) => told.with(2, { ...told[2]!, previous: { ...told[2]!.previous!, value: "x" } }),
+const watchFalsifications: Readonly<Record<string, (events: HistoryEvent[]) => HistoryEvent[]>> = {
+  "a missing event": (events) => events.toSpliced(1, 1),
+  "a missing last event": (events) => events.slice(0, -1),
+  "a duplicate event": (events) => [events[0]!, ...events],
+  "events out of order": (events) => [events[1]!, events[0]!, ...events.slice(2)],
+  "an event outside the range": (events) => [...events, { ...events[0]!, key: "c" }],
+  "a wrong value": (events) => events.with(0, { ...events[0]!, state: { ...events[0]!.state!, value: "x" } }),
+  "a missing previous value": (events) => events.with(2, { ...events[2]!, previous: undefined }),
+  "a wrong previous value": (events) =>
+    events.with(2, { ...events[2]!, previous: { ...events[2]!.previous!, value: "x" } }),
 };
 
 test("accepts a watch that received every event", () => {
@@ -146,7 +147,7 @@ test("accepts a watch that received every event", () => {
   checkEvents([...expected], expected, "watch");
 });
 
-for (const [name, falsify] of Object.entries(toldWrongly)) {
+for (const [name, falsify] of Object.entries(watchFalsifications)) {
   test(`detects ${name} in a watch`, () => {
     const expected = expectedEvents(someHistory(), watched, 2);
     assert.throws(() => checkEvents(falsify([...expected]), expected, "watch"), assert.AssertionError);

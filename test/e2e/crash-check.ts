@@ -23,16 +23,16 @@ interface Seen {
 /** A transaction takes 128 operations. */
 const readsPerTxn = 60;
 
-interface Place {
+interface KeyAtRevision {
   readonly key: string;
   readonly revision: number;
 }
 
 /** What each key was at its revision; undefined: not there. */
-const readAt = async (client: GrpcClient, places: readonly Place[]): Promise<(JsonObject | undefined)[]> => {
+const readAt = async (client: GrpcClient, reads: readonly KeyAtRevision[]): Promise<(JsonObject | undefined)[]> => {
   const found: (JsonObject | undefined)[] = [];
-  for (let at = 0; at < places.length; at += readsPerTxn) {
-    const success = places.slice(at, at + readsPerTxn).map(({ key, revision }) => ({
+  for (let at = 0; at < reads.length; at += readsPerTxn) {
+    const success = reads.slice(at, at + readsPerTxn).map(({ key, revision }) => ({
       request_range: { key: base64(key), revision: String(revision) },
     }));
     const { responses } = await callOn(client, "KV/Txn", { success });
@@ -88,7 +88,7 @@ const resolveUnknown = async (
   );
 };
 
-interface Expected extends Place {
+interface Expected extends KeyAtRevision {
   readonly value: string;
 }
 

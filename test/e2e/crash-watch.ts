@@ -10,7 +10,7 @@ import type { History, HistoryEvent, KeyState } from "./history.js";
 const text = (value: Json | undefined): string => Buffer.from(String(value ?? ""), "base64").toString();
 
 /** A stream that nothing comes on may have ended. */
-const lookEveryMs = 500;
+const pollMs = 500;
 
 /** What is watched, and from where. */
 export interface WatchOptions {
@@ -50,9 +50,17 @@ export const expectedEvents = (history: History, options: WatchOptions, from: nu
   history.events.filter((event) => event.revision >= from && isWatched(options, event));
 
 /** Throws unless exactly these were told. */
-export const checkEvents = (told: readonly HistoryEvent[], expected: readonly HistoryEvent[], what: string): void => {
-  for (let i = 0; i < Math.max(told.length, expected.length); i++) {
-    assert.deepEqual(told[i], expected[i], `${what}: event ${i} of ${told.length}, ${expected.length} expected`);
+export const checkEvents = (
+  received: readonly HistoryEvent[],
+  expected: readonly HistoryEvent[],
+  what: string,
+): void => {
+  for (let i = 0; i < Math.max(received.length, expected.length); i++) {
+    assert.deepEqual(
+      received[i],
+      expected[i],
+      `${what}: event ${i} of ${received.length}, ${expected.length} expected`,
+    );
   }
 };
 
@@ -63,8 +71,8 @@ export class CrashWatcher {
   /** The first revision that it has not been told whole. */
   #next: number;
   /** The newest revision of which a notice said that all is told. */
-  #noticed = 0;
-  #told: HistoryEvent[] = [];
+  #progressRevision = 0;
+  #received: HistoryEvent[] = [];
   /** Fragments whose last has not come. */
   #fragments: HistoryEvent[] = [];
   #stream: GrpcStream | null = null;
@@ -98,8 +106,8 @@ export class CrashWatcher {
       this.open(nextPort());
       const stream = this.#stream!;
       while (stream.isOpen && this.#isFollowing) {
-        await stream.changed(lookEveryMs);
-        this.#takeAll(stream.take());
+        await stream.changed(pollMs);
+        this.#handleMessages(stream.drainMessages());
       }
     }
   }
@@ -109,13 +117,13 @@ export class CrashWatcher {
   }
 
   /** All events since the last check. */
-  get told(): readonly HistoryEvent[] {
-    return this.#told;
+  get received(): readonly HistoryEvent[] {
+    return this.#received;
   }
 
   /** Takes what has come, and leaves the server. */
   close(): void {
-    this.#takeAll(this.#stream?.take() ?? []);
+    this.#handleMessages(this.#stream?.drainMessages() ?? []);
     this.#stream?.close();
     this.#stream = null;
     this.#fragments = [];
@@ -129,15 +137,15 @@ export class CrashWatcher {
     const stream = this.#stream;
     if (stream === null) throw new Error("the watcher is not open");
     while (this.#next === 0 || this.#next <= revision)
-      this.#takeAll(await stream.next(() => this.#send({ progress_request: {} })));
+      this.#handleMessages(await stream.next(() => this.#send({ progress_request: {} })));
   }
 
   /** Compares what was told since the last check with the history, and forgets it; the number of events. */
   check(history: History): number {
     const expected = expectedEvents(history, this.#options, this.#from);
-    checkEvents(this.#told, expected, this.#name);
+    checkEvents(this.#received, expected, this.#name);
     this.#from = this.#next = history.revision + 1;
-    this.#told = [];
+    this.#received = [];
     return expected.length;
   }
 
@@ -149,11 +157,11 @@ export class CrashWatcher {
     this.#stream?.send(encodeMessage("etcdserverpb.WatchRequest", request));
   }
 
-  #takeAll(messages: readonly Buffer[]): void {
-    for (const bytes of messages) this.#take(decodeMessage("etcdserverpb.WatchResponse", bytes).plain);
+  #handleMessages(messages: readonly Buffer[]): void {
+    for (const bytes of messages) this.#handleResponse(decodeMessage("etcdserverpb.WatchResponse", bytes).plain);
   }
 
-  #take(response: JsonObject): void {
+  #handleResponse(response: JsonObject): void {
     const revision = Number((response["header"] as JsonObject)["revision"]);
     assert.equal(response["canceled"], undefined, `${this.#name}: canceled: ${JSON.stringify(response)}`);
     if (response["created"] === true) {
@@ -163,21 +171,24 @@ export class CrashWatcher {
     const events = ((response["events"] ?? []) as JsonObject[]).map(eventOf);
     if (events.length === 0) {
       assert.equal(this.#fragments.length, 0, `${this.#name}: a progress notification between fragments`);
-      this.#noticed = Math.max(this.#noticed, revision);
+      this.#progressRevision = Math.max(this.#progressRevision, revision);
       this.#next = Math.max(this.#next, revision + 1);
       return;
     }
-    for (const { revision: told } of events) {
-      assert.ok(told >= this.#next, `${this.#name}: received revision ${told} after everything below ${this.#next}`);
+    for (const { revision: eventRevision } of events) {
       assert.ok(
-        told > this.#noticed,
-        `${this.#name}: received revision ${told} after a progress notification for ${this.#noticed}`,
+        eventRevision >= this.#next,
+        `${this.#name}: received revision ${eventRevision} after everything below ${this.#next}`,
+      );
+      assert.ok(
+        eventRevision > this.#progressRevision,
+        `${this.#name}: received revision ${eventRevision} after a progress notification for ${this.#progressRevision}`,
       );
     }
     this.#fragments.push(...events);
     if (response["fragment"] === true) return;
-    this.#told.push(...this.#fragments);
+    this.#received.push(...this.#fragments);
     this.#fragments = [];
-    this.#next = this.#told.at(-1)!.revision + 1;
+    this.#next = this.#received.at(-1)!.revision + 1;
   }
 }

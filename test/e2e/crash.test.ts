@@ -16,7 +16,7 @@ import {
   Member,
   ourCommand,
   Prng,
-  temporaryFolder,
+  temporaryDir,
   test,
   type MemberOptions,
 } from "../support/index.js";
@@ -57,7 +57,7 @@ const loadAndKill = async (member: Member, load: Load, prng: Prng): Promise<void
 };
 
 /** They go on from round to round. */
-const lasting: readonly WatchOptions[] = [
+const persistentWatches: readonly WatchOptions[] = [
   { key: "\0", end: "\0", start: 1 },
   { key: "shared/", end: "shared0", start: 0, fragment: true, progressNotify: true },
   { key: "shared/7", start: 1 },
@@ -94,12 +94,12 @@ async function killUnderLoad(t: TestContext, rounds: number): Promise<void> {
   const seed = chooseSeed();
   process.stdout.write(`crash: SEED=${seed}\n`);
   const prng = new Prng(seed);
-  const folder = await temporaryFolder();
+  const dir = await temporaryDir();
   const [clientPort = 0, peerPort = 0] = await freePorts(2);
-  const options: MemberOptions = { command, dataDir: join(folder.path, "data"), clientPort, peerPort };
+  const options: MemberOptions = { command, dataDir: join(dir.path, "data"), clientPort, peerPort };
   const history = new History();
   const totals = { acknowledged: 0, revisions: 0, keptUnknown: 0, lostUnknown: 0, watched: 0 };
-  const lastingWatchers = lasting.map((options) => new CrashWatcher(options));
+  const persistentWatchers = persistentWatches.map((options) => new CrashWatcher(options));
   let member = await Member.start(options);
   try {
     for (let round = 0; round < rounds; round++) {
@@ -109,7 +109,7 @@ async function killUnderLoad(t: TestContext, rounds: number): Promise<void> {
         { port: clientPort, seed, round, connections: 4, writersPerConnection, reachAt: killAt },
         history.revision,
       );
-      const watchers = watchersOf(lastingWatchers, history, prng);
+      const watchers = watchersOf(persistentWatchers, history, prng);
       for (const watcher of watchers) watcher.open(clientPort);
       await loadAndKill(member, load, prng);
       for (const watcher of watchers) watcher.close();
@@ -133,7 +133,7 @@ async function killUnderLoad(t: TestContext, rounds: number): Promise<void> {
   } finally {
     t.diagnostic(`${rounds} rounds, ${JSON.stringify(totals)}, revision ${history.revision}`);
     await member.kill();
-    await folder.remove();
+    await dir.remove();
   }
 }
 

@@ -8,7 +8,7 @@ import {
   callAt,
   Cluster,
   ourCommand,
-  steady,
+  stableLeaderFlags,
   test,
   testWithBoth,
   until,
@@ -28,7 +28,7 @@ const put = async (at: ClusterMember, key: string, value: string): Promise<strin
 };
 
 /** Flips a bit of each place where `value` stands. */
-async function damage(path: string, value: string): Promise<void> {
+async function corrupt(path: string, value: string): Promise<void> {
   const file = await readFile(path);
   let count = 0;
   for (let at = file.indexOf(value); at !== -1; at = file.indexOf(value, at + 1), count++) file[at]! ^= 1;
@@ -39,7 +39,7 @@ async function damage(path: string, value: string): Promise<void> {
  * With users on, until the function that it returns is called: a member has no password to show, and is trusted by the
  * others all the same.
  */
-async function enableUsers({ clientPort }: ClusterMember): Promise<() => Promise<unknown>> {
+async function enableAuth({ clientPort }: ClusterMember): Promise<() => Promise<unknown>> {
   const name = "root";
   const password = "secret";
   const call = (path: string, request: JsonObject, headers?: Record<string, string>): Promise<JsonObject> =>
@@ -58,33 +58,33 @@ const databaseOf = (member: ClusterMember): string => join(member.member!.option
 describe("a corrupt database", () => {
   testWithBoth("is repaired from a peer's snapshot, and the member keeps its ID", async (_, { etcd }) => {
     const other = [etcd];
-    const cluster = await Cluster.start([ours, ours, other], steady);
+    const cluster = await Cluster.start([ours, ours, other], stableLeaderFlags);
     started.push(cluster);
     const [member, second] = cluster.members as [ClusterMember, ClusterMember];
     await put(member, "a", "what is damaged");
     const id = await member.id();
-    await member.member!.stopWhole();
+    await member.member!.stopCleanly();
     await put(second, "b", "written meanwhile");
-    await damage(databaseOf(member), "what is damaged");
+    await corrupt(databaseOf(member), "what is damaged");
     const all = cluster.members.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join();
-    const mended = member.launch(ours, all);
-    await mended.ready();
-    assert.ok(mended.log.some((line) => line.includes("took the state of another member")));
+    const repaired = member.launch(ours, all);
+    await repaired.ready();
+    assert.ok(repaired.log.some((line) => line.includes("took the state of another member")));
     assert.equal(await member.id(), id);
     const revision = await put(member, "c", "written afterwards");
     const hashes = await cluster.hashes(revision);
     assert.equal(new Set(hashes).size, 1);
     // Nothing is left to be done at the next start.
-    await mended.kill();
+    await repaired.kill();
     const again = member.launch(ours, all);
     await again.ready();
     assert.ok(!again.log.some((line) => line.includes("the database is damaged")));
 
-    await again.stopWhole();
-    await damage(databaseOf(member), "written afterwards");
-    const disableUsers = await enableUsers(second);
+    await again.stopCleanly();
+    await corrupt(databaseOf(member), "written afterwards");
+    const disableAuth = await enableAuth(second);
     await member.launch(ours, all).ready();
-    await disableUsers();
+    await disableAuth();
     assert.equal(new Set(await cluster.hashes(revision)).size, 1);
   });
 
@@ -93,41 +93,41 @@ describe("a corrupt database", () => {
     started.push(cluster);
     const [member] = cluster.members as [ClusterMember];
     await put(member, "a", "what is damaged");
-    await member.member!.stopWhole();
+    await member.member!.stopCleanly();
     const path = databaseOf(member);
-    await damage(path, "what is damaged");
+    await corrupt(path, "what is damaged");
     const before = await readFile(path);
-    const refused = member.launch(ours, `${member.name}=${member.peerUrl}`);
-    assert.equal((await refused.exited).code, 1);
-    assert.match(refused.log.at(-1)!, /fails its checksum/);
+    const rejected = member.launch(ours, `${member.name}=${member.peerUrl}`);
+    assert.equal((await rejected.exited).code, 1);
+    assert.match(rejected.log.at(-1)!, /fails its checksum/);
     assert.deepEqual(await readFile(path), before);
   });
 });
 
 describe("a member that has lost its WAL", () => {
   test("never votes under its old ID: it fails to start, or rejoins as a new member with --rejoin-after-loss", async () => {
-    const cluster = await Cluster.start([ours, ours, ours], steady);
+    const cluster = await Cluster.start([ours, ours, ours], stableLeaderFlags);
     started.push(cluster);
     const [member, second] = cluster.members as [ClusterMember, ClusterMember];
     await put(member, "a", "what the log lost");
     const id = await member.id();
-    const folder = join(member.member!.options.dataDir, "member", "wal");
+    const walDir = join(member.member!.options.dataDir, "member", "wal");
     await member.member!.kill();
     member.member = null;
     await cluster.leader();
-    for (const name of await readdir(folder)) {
-      const path = join(folder, name);
-      if ((await readFile(path)).includes("what the log lost")) await damage(path, "what the log lost");
+    for (const name of await readdir(walDir)) {
+      const path = join(walDir, name);
+      if ((await readFile(path)).includes("what the log lost")) await corrupt(path, "what the log lost");
     }
     await put(second, "b", "written meanwhile");
     const all = cluster.members.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join();
-    const refused = member.launch(ours, all);
-    assert.equal((await refused.exited).code, 1);
+    const rejected = member.launch(ours, all);
+    assert.equal((await rejected.exited).code, 1);
 
-    const disableUsers = await enableUsers(second);
-    const renewed = member.launch(ours, all, "new", ["--rejoin-after-loss"]);
-    await renewed.ready();
-    await disableUsers();
+    const disableAuth = await enableAuth(second);
+    const rejoined = member.launch(ours, all, "new", ["--rejoin-after-loss"]);
+    await rejoined.ready();
+    await disableAuth();
     assert.notEqual(await member.id(), id);
     const isVoter = (): Promise<boolean> => put(member, "c", "written afterwards").then(Boolean, () => false);
     await until(isVoter, "the new member is a voter");

@@ -15,11 +15,11 @@ import {
   freePorts,
   GrpcClient,
   hangMs,
-  longRequests,
+  longTimeoutFlags,
   Member,
   ourCommand,
   SmallDisk,
-  temporaryFolder,
+  temporaryDir,
   test,
   until,
   type GrpcReply,
@@ -36,10 +36,10 @@ after(async () => {
   for (const clean of cleanups.toReversed()) await clean();
 });
 
-const newFolder = async (): Promise<string> => {
-  const folder = await temporaryFolder();
-  cleanups.push(folder.remove);
-  return folder.path;
+const newDir = async (): Promise<string> => {
+  const dir = await temporaryDir();
+  cleanups.push(dir.remove);
+  return dir.path;
 };
 
 const newOptions = async (command: readonly string[], dataDir: string): Promise<MemberOptions> => {
@@ -47,51 +47,51 @@ const newOptions = async (command: readonly string[], dataDir: string): Promise<
   return { command, dataDir, clientPort, peerPort };
 };
 
-const endOf = (member: Member): string => member.log.slice(-4).join("\n");
+const logTail = (member: Member): string => member.log.slice(-4).join("\n");
 
 /** Exit code and last lines of a process that must end by itself. */
-const refusal = async (options: MemberOptions): Promise<{ code: number | null; log: string }> => {
+const failedStart = async (options: MemberOptions): Promise<{ code: number | null; log: string }> => {
   const member = Member.launch(options);
   const timer = setTimeout(() => member.signal("SIGKILL"), hangMs);
   const { code } = await member.exited;
   clearTimeout(timer);
-  return { code, log: endOf(member) };
+  return { code, log: logTail(member) };
 };
 
-interface Unusable {
+interface UnusableDir {
   readonly name: string;
   /** Makes it in an empty folder and returns the --data-dir. */
-  readonly make: (folder: string) => Promise<string>;
-  readonly says: RegExp;
+  readonly make: (dir: string) => Promise<string>;
+  readonly expectedLog: RegExp;
   /** Run by a user that is not root, in a folder of its own. */
   readonly asNobody?: boolean;
 }
 
-const unusable: readonly Unusable[] = [
+const unusable: readonly UnusableDir[] = [
   {
     name: "a file",
-    make: async (folder) => {
-      await writeFile(join(folder, "data"), "");
-      return join(folder, "data");
+    make: async (dir) => {
+      await writeFile(join(dir, "data"), "");
+      return join(dir, "data");
     },
-    says: /data is not a folder\. Choose another --data-dir/,
+    expectedLog: /data is not a folder\. Choose another --data-dir/,
   },
   {
     name: "a directory below a file",
-    make: async (folder) => {
-      await writeFile(join(folder, "file"), "");
-      return join(folder, "file", "data");
+    make: async (dir) => {
+      await writeFile(join(dir, "file"), "");
+      return join(dir, "file", "data");
     },
-    says: /file is not a folder\. Choose another --data-dir/,
+    expectedLog: /file is not a folder\. Choose another --data-dir/,
   },
   {
     name: "a directory without write permission",
-    make: async (folder) => {
-      await mkdir(join(folder, "data"), { mode: 0o500 });
-      if (isRoot) await chown(join(folder, "data"), nobody, nobody);
-      return join(folder, "data");
+    make: async (dir) => {
+      await mkdir(join(dir, "data"), { mode: 0o500 });
+      if (isRoot) await chown(join(dir, "data"), nobody, nobody);
+      return join(dir, "data");
     },
-    says: /data cannot be used: this process runs as user \d+ .*mode 500.*chown/,
+    expectedLog: /data cannot be used: this process runs as user \d+ .*mode 500.*chown/,
     asNobody: true,
   },
 ];
@@ -100,24 +100,24 @@ const unusable: readonly Unusable[] = [
 const canRunAsNobody =
   !isRoot || spawnSync(ours[0]!, [...ours.slice(1), "--version"], { uid: nobody, gid: nobody }).status === 0;
 
-for (const { name, make, says, asNobody = false } of unusable) {
+for (const { name, make, expectedLog, asNobody = false } of unusable) {
   const skip = asNobody && !canRunAsNobody && "the user nobody cannot access the program's directory";
   test(`${name} as the data directory fails the start with advice on how to fix it`, { skip }, async () => {
-    const folder = await newFolder();
-    await chmod(folder, 0o755);
-    const dataDir = await make(folder);
-    const before = await readdir(folder, { recursive: true });
+    const dir = await newDir();
+    await chmod(dir, 0o755);
+    const dataDir = await make(dir);
+    const before = await readdir(dir, { recursive: true });
     const user = asNobody && isRoot ? { userId: nobody } : {};
-    const refused = await refusal({ ...(await newOptions(ours, dataDir)), ...user });
-    assert.equal(refused.code, 1, refused.log);
-    assert.match(refused.log, says);
-    assert.deepEqual(await readdir(folder, { recursive: true }), before, "nothing was created");
+    const result = await failedStart({ ...(await newOptions(ours, dataDir)), ...user });
+    assert.equal(result.code, 1, result.log);
+    assert.match(result.log, expectedLog);
+    assert.deepEqual(await readdir(dir, { recursive: true }), before, "nothing was created");
   });
   // Only root can reach the cache that holds etcd.
   if (asNobody) continue;
   etcdTest(`${name} as the data directory makes a real etcd exit with the same code`, async (_, { etcd }) => {
-    const dataDir = await make(await newFolder());
-    assert.equal((await refusal(await newOptions([etcd], dataDir))).code, 1);
+    const dataDir = await make(await newDir());
+    assert.equal((await failedStart(await newOptions([etcd], dataDir))).code, 1);
   });
 }
 
@@ -142,18 +142,18 @@ const has = async (port: number, key: string): Promise<boolean> => {
 /** Puts until one is answered so. */
 const putUntil = async (port: number, prefix: string, matches: (reply: GrpcReply) => boolean): Promise<void> => {
   let tries = 0;
-  let answer = "";
-  const isAnswered = async (): Promise<boolean> => {
+  let lastResponse = "";
+  const putMatches = async (): Promise<boolean> => {
     const reply = await put(port, `${prefix}${tries++}`);
-    answer = `${reply.status} ${reply.message}`;
+    lastResponse = `${reply.status} ${reply.message}`;
     return matches(reply);
   };
-  await until(isAnswered, () => `a response other than ${answer}`);
+  await until(putMatches, () => `a response other than ${lastResponse}`);
 };
 
 /** A file system of its own whose size can change; a string says why there is none. */
 const newDisk = async (megabytes: number): Promise<SmallDisk | string> => {
-  const disk = SmallDisk.mount(await newFolder(), megabytes);
+  const disk = SmallDisk.mount(await newDir(), megabytes);
   if (typeof disk !== "string") cleanups.push(async () => disk.unmount());
   return disk;
 };
@@ -180,13 +180,13 @@ test("on a full disk reads continue, freeing space clears the alarm, and acknowl
   // Also when it fails: a member that lives on would keep this process.
   t.after(() => member.kill());
   assert.equal((await put(clientPort, "kept")).status, 0);
-  disk.leave(2);
+  disk.setFreeSpace(2);
   await putUntil(clientPort, "refused", ({ message }) => message === noSpaceText);
   assert.ok(await has(clientPort, "kept"));
   disk.resize(1_000);
   await putUntil(clientPort, "again", ({ status }) => status === 0);
   // Full at once, before the alarm can be raised: the member must end, by name.
-  disk.leave(1);
+  disk.setFreeSpace(1);
   const acknowledged: string[] = [];
   const isAlive = await fill(clientPort, acknowledged);
   if (isAlive) await member.stop();
@@ -194,12 +194,12 @@ test("on a full disk reads continue, freeing space clears the alarm, and acknowl
   t.diagnostic(`exited with ${JSON.stringify(exit)} after ${acknowledged.length} more puts`);
   if (!isAlive) {
     assert.equal(exit.code, 1);
-    assert.match(endOf(member), /"level":"fatal".*(No space left|ENOSPC|EIO).*make room/i);
+    assert.match(logTail(member), /"level":"fatal".*(No space left|ENOSPC|EIO).*make room/i);
   }
   // Whether it starts now or not, nothing may be lost by it.
-  const meanwhile = Member.launch(options);
-  await Promise.race([meanwhile.exited, meanwhile.ready().catch(() => {})]);
-  await meanwhile.kill();
+  const onFullDisk = Member.launch(options);
+  await Promise.race([onFullDisk.exited, onFullDisk.ready().catch(() => {})]);
+  await onFullDisk.kill();
   disk.resize(1_000);
   const again = await Member.start(options);
   t.after(() => again.kill());
@@ -212,7 +212,10 @@ for (const valueBytes of [100 << 10, 1 << 20]) {
   test(`${title} (values of ${valueBytes >> 10} KiB)`, async (t) => {
     const disk = await newDisk(megabytes);
     if (typeof disk === "string") return t.skip(disk);
-    const member = await Member.start({ ...(await newOptions(ours, join(disk.path, "data"))), flags: longRequests });
+    const member = await Member.start({
+      ...(await newOptions(ours, join(disk.path, "data"))),
+      flags: longTimeoutFlags,
+    });
     t.after(() => member.kill());
     const value = Buffer.alloc(valueBytes, "v").toString("base64");
     let stored = 0;

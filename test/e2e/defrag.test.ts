@@ -17,11 +17,11 @@ import {
   GrpcStream,
   HttpClient,
   Member,
-  optionsAlike,
+  optionsWithFixedIds,
   ourCommand,
   Prng,
   rpcTypes,
-  temporaryFolder,
+  temporaryDir,
   test,
   testWithBoth,
   until,
@@ -33,13 +33,13 @@ const kills = Number(process.env["KILLS"] ?? 4);
 const valueBytes = 4000;
 const value = (n: number): string => Buffer.alloc(valueBytes, n).toString("base64");
 
-let folder: Awaited<ReturnType<typeof temporaryFolder>>;
+let dir: Awaited<ReturnType<typeof temporaryDir>>;
 let member: Member;
 let client: GrpcClient;
 
 const call = (path: string, request: JsonObject): Promise<JsonObject> => callOn(client, path, request);
 const put = (key: string, n: number): Promise<JsonObject> => call("KV/Put", { key: base64(key), value: value(n) });
-const revisionOf = (answer: JsonObject): number => Number((answer["header"] as JsonObject)["revision"]);
+const revisionOf = (response: JsonObject): number => Number((response["header"] as JsonObject)["revision"]);
 const hashKv = async (revision: number): Promise<unknown> =>
   (await call("Maintenance/HashKV", { revision: String(revision) }))["hash"];
 const sizes = async (): Promise<{ total: number; inUse: number }> => {
@@ -49,13 +49,13 @@ const sizes = async (): Promise<{ total: number; inUse: number }> => {
 
 const startIn = async (name: string, flags: readonly string[]): Promise<void> => {
   client?.close();
-  member = await Member.start(await optionsAlike(ourCommand(), join(folder.path, name), flags));
+  member = await Member.start(await optionsWithFixedIds(ourCommand(), join(dir.path, name), flags));
   client = new GrpcClient(member.port);
 };
 const start = (...flags: string[]): Promise<void> => startIn("data", flags);
 
 /** Writes and compacts away a good part of the file. */
-const scatter = async (): Promise<void> => {
+const fragmentDatabase = async (): Promise<void> => {
   for (let n = 0; n < 8; n++) {
     await Promise.all(Array.from({ length: 500 }, (_, i) => put(`key ${i % 400}`, n)));
   }
@@ -69,18 +69,18 @@ const scatter = async (): Promise<void> => {
 };
 
 before(async () => {
-  folder = await temporaryFolder();
+  dir = await temporaryDir();
   await start();
 });
 
 after(async () => {
   client.close();
   await member.kill();
-  await folder.remove();
+  await dir.remove();
 });
 
 test("shrinks the file while other requests continue", async () => {
-  await scatter();
+  await fragmentDatabase();
   const from = revisionOf(await put("before", 1));
   const hash = await hashKv(from);
   const watch = new GrpcStream(member.port, "/etcdserverpb.Watch/Watch");
@@ -149,22 +149,22 @@ test("with StopGRPCServiceOnDefrag, health checks report NOT_SERVING during defr
   const stream = new GrpcStream(member.port, "/grpc.health.v1.Health/Watch");
   stream.send(Buffer.alloc(0));
   stream.halfClose();
-  const told: string[] = [];
-  const hears = async (...statuses: string[]): Promise<void> => {
-    while (told.length < statuses.length) {
-      told.push(...(await stream.next()).map((message) => message.toString("hex")));
+  const received: string[] = [];
+  const expectStatuses = async (...statuses: string[]): Promise<void> => {
+    while (received.length < statuses.length) {
+      received.push(...(await stream.next()).map((message) => message.toString("hex")));
     }
-    assert.deepEqual(told, statuses);
+    assert.deepEqual(received, statuses);
   };
   const [serving, notServing] = ["0801", "0802"];
-  await hears(serving);
+  await expectStatuses(serving);
   assert.deepEqual(await call("Maintenance/Defragment", {}), {});
   const { messages } = await client.unary("/grpc.health.v1.Health/Check", Buffer.alloc(0));
   assert.deepEqual(
     messages.map((message) => message.toString("hex")),
     [serving],
   );
-  await hears(serving, notServing, serving);
+  await expectStatuses(serving, notServing, serving);
   stream.close();
   const changes = member.log
     .map((line) => JSON.parse(line) as { msg: string; status?: string; reason?: string })
@@ -194,7 +194,7 @@ test(`survives ${kills} SIGKILLs during defragmentation`, async (t) => {
   t.diagnostic(`SEED=${seed}`);
   const prng = new Prng(seed);
   for (let round = 0; round < kills; round++) {
-    await scatter();
+    await fragmentDatabase();
     const revision = revisionOf(await put("before", round));
     const hash = await hashKv(revision);
     let acknowledged = 0;
@@ -213,7 +213,7 @@ test(`survives ${kills} SIGKILLs during defragmentation`, async (t) => {
     alive = false;
     await writing;
     await start();
-    assert.equal(existsSync(join(folder.path, "data", "member", "snap", "db.rebuild")), false);
+    assert.equal(existsSync(join(dir.path, "data", "member", "snap", "db.rebuild")), false);
     assert.equal(await hashKv(revision), hash, `SEED=${seed}, round ${round}`);
     const prefix = { key: base64(`round ${round} `), range_end: base64(`round ${round}~`), count_only: true };
     const { count } = await call("KV/Range", prefix);
@@ -225,7 +225,7 @@ test(`survives ${kills} SIGKILLs during defragmentation`, async (t) => {
 });
 
 test("defragments at startup if that frees enough space", async () => {
-  await scatter();
+  await fragmentDatabase();
   await member.stop();
   await start("--bootstrap-defrag-threshold-megabytes=100000");
   await member.waitForLog("Skipping defragmentation");

@@ -10,21 +10,21 @@ import {
   Member,
   ourCommand,
   runWithOwnDns,
-  temporaryFolder,
+  temporaryDir,
   testWithBoth,
   type JsonObject,
 } from "../support/index.js";
 
-const folder = await temporaryFolder();
+const dir = await temporaryDir();
 const started: Member[] = [];
 after(async () => {
   await Promise.all(started.map((member) => member.kill()));
-  await folder.remove();
+  await dir.remove();
 });
 
 async function launch(command: readonly string[], name: string, flags: readonly string[]): Promise<Member> {
   const [clientPort, peerPort] = (await freePorts(2)) as [number, number];
-  const dataDir = join(folder.path, `${name}-${clientPort}`);
+  const dataDir = join(dir.path, `${name}-${clientPort}`);
   const client = `http://127.0.0.1:${clientPort}`;
   const peer = `http://127.0.0.1:${peerPort}`;
   const args = [
@@ -52,16 +52,16 @@ testWithBoth(
     const flags = [`--discovery-endpoints=http://127.0.0.1:${service.port}`, "--discovery-token=token"];
     const setSize = (size: string): Promise<unknown> =>
       callAt(service.port, "KV/Put", { key: base64(`${registry}/_config/size`), value: base64(size) });
-    const refuses = async (name: string, error: string): Promise<void> => {
+    const expectStartFails = async (name: string, error: string): Promise<void> => {
       for (const [i, command] of [ours, other].entries()) {
-        const refused = await launch(command, `${name}${i}`, flags);
-        assert.equal((await refused.exited).code, 1);
-        assert.ok(refused.log.join().includes(error), refused.log.at(-1));
+        const rejected = await launch(command, `${name}${i}`, flags);
+        assert.equal((await rejected.exited).code, 1);
+        assert.ok(rejected.log.join().includes(error), rejected.log.at(-1));
       }
     };
-    await refuses("early", "discovery: size key not found");
+    await expectStartFails("early", "discovery: size key not found");
     await setSize("two");
-    await refuses("misled", "discovery: size key is bad");
+    await expectStartFails("misled", "discovery: size key is bad");
 
     await setSize("2");
     const members = [await launch(ours, "a", flags), await launch(other, "b", flags)];
@@ -70,7 +70,7 @@ testWithBoth(
       const list = (await callAt(member.port, "Cluster/MemberList", {}))["members"] as JsonObject[];
       assert.deepEqual(list.map(({ name }) => name).toSorted(), ["a", "b"]);
     }
-    await refuses("late", "discovery: cluster is full");
+    await expectStartFails("late", "discovery: cluster is full");
 
     const call = (path: string, request: JsonObject): Promise<JsonObject> => callAt(service.port, path, request);
     await call("KV/Put", { key: base64("/_etcd/registry/users/_config/size"), value: base64("1") });

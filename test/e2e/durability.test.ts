@@ -16,16 +16,16 @@ import {
   GrpcClient,
   hasStrace,
   type JsonObject,
-  longRequests,
+  longTimeoutFlags,
   Member,
   type MemberOptions,
-  optionsAlike,
+  optionsWithFixedIds,
   ourCommand,
   rawFrame,
   RawHttp2,
   requestBlock,
   type SystemCall,
-  temporaryFolder,
+  temporaryDir,
   TracedMember,
   uint32,
 } from "../support/index.js";
@@ -34,8 +34,8 @@ const skip = hasStrace ? false : "strace is not installed";
 const putPath = "/etcdserverpb.KV/Put";
 
 /** Runs in a folder of its own, which is gone afterwards. */
-const inFolder = (run: (folder: string) => Promise<void>) => async (): Promise<void> => {
-  const { path, remove } = await temporaryFolder();
+const inTempDir = (run: (dir: string) => Promise<void>) => async (): Promise<void> => {
+  const { path, remove } = await temporaryDir();
   try {
     await run(realpathSync(path));
   } finally {
@@ -44,7 +44,7 @@ const inFolder = (run: (folder: string) => Promise<void>) => async (): Promise<v
 };
 
 /** The path of the descriptor that a call is given. */
-const ofDescriptor = (call: SystemCall): string => /^\d+<([^>]*)>/.exec(call.args)?.[1] ?? "";
+const descriptorPath = (call: SystemCall): string => /^\d+<([^>]*)>/.exec(call.args)?.[1] ?? "";
 
 const createsFile = ({ name, args }: SystemCall): boolean => name.startsWith("open") && args.includes("O_CREAT");
 
@@ -52,7 +52,7 @@ const createsFile = ({ name, args }: SystemCall): boolean => name.startsWith("op
 const mayBeLost = (path: string): boolean => /\/(lock(\.mdb)?|0{15}2-[^/]*)$/.test(path);
 
 /** Follows which directory entries, and which files' bytes, a crash would leave. */
-class Entries {
+class DurabilityModel {
   readonly #root: string;
   readonly #cwd: string;
   /** Made or removed, and not yet confirmed by an fsync of the directory. */
@@ -77,14 +77,18 @@ class Entries {
 
   begin(call: SystemCall): void {
     if (call.name === "fsync") {
-      const directory = ofDescriptor(call);
+      const directory = descriptorPath(call);
       const confirmed = this.pending.filter((path) => dirname(path) === directory);
       this.#confirming.set(call, confirmed);
       for (const path of confirmed.filter((each) => /\/(bootstrap|pair)$/.test(each) && this.#made.has(each)))
         assert.ok(this.#syncedFiles.has(path), `${path} has unsynced contents`);
     } else if (createsFile(call)) {
-      for (let folder = dirname(this.#paths(call)[0]!); folder.length > this.#root.length; folder = dirname(folder))
-        assert.ok(!this.#pending.has(folder), `a file is created in ${folder}, which a crash may lose`);
+      for (
+        let ancestor = dirname(this.#paths(call)[0]!);
+        ancestor.length > this.#root.length;
+        ancestor = dirname(ancestor)
+      )
+        assert.ok(!this.#pending.has(ancestor), `a file is created in ${ancestor}, which a crash may lose`);
     } else if (call.name.startsWith("rename")) {
       const [from = "", to = ""] = this.#paths(call);
       if (to.endsWith(".seg")) assert.ok(this.#syncedFiles.has(from), `${to} has unsynced contents`);
@@ -94,7 +98,7 @@ class Entries {
   end(call: SystemCall): void {
     if (call.result === null || call.result < 0) return;
     if (call.name.endsWith("sync")) {
-      this.#syncedFiles.add(ofDescriptor(call));
+      this.#syncedFiles.add(descriptorPath(call));
       for (const path of this.#confirming.get(call) ?? []) this.#pending.delete(path);
       return;
     }
@@ -115,8 +119,8 @@ class Entries {
 }
 
 /** Replays the trace up to the ready line, and checks every step of it. */
-function checkDirectories(calls: readonly SystemCall[], root: string): Entries {
-  const entries = new Entries(root, root);
+function checkDirectories(calls: readonly SystemCall[], root: string): DurabilityModel {
+  const entries = new DurabilityModel(root, root);
   const steps = calls
     .flatMap((call) => [
       { at: call.begin, call, ends: false },
@@ -127,12 +131,14 @@ function checkDirectories(calls: readonly SystemCall[], root: string): Entries {
     if (call.name === "write" && call.args.includes("ready to serve client requests")) return entries;
     if (ends) entries.end(call);
     else {
-      const isMark = /"[^"]*\/bootstrap"/.test(call.args);
-      const isLog = createsFile(call) && /\/0{15}1-[^"]*\.seg/.test(call.args);
+      const isBootstrapMarker = /"[^"]*\/bootstrap"/.test(call.args);
+      const createsWal = createsFile(call) && /\/0{15}1-[^"]*\.seg/.test(call.args);
       // From the mark's end on both halves must be there; from the log's beginning on the mark must. Another thread makes
       // the database meanwhile.
-      const pending = isLog ? entries.pending.filter((path) => !/\/db(\.making)?(\/|$)/.test(path)) : entries.pending;
-      if ((isMark && call.name.startsWith("unlink")) || isLog)
+      const pending = createsWal
+        ? entries.pending.filter((path) => !/\/db(\.making)?(\/|$)/.test(path))
+        : entries.pending;
+      if ((isBootstrapMarker && call.name.startsWith("unlink")) || createsWal)
         assert.deepEqual(pending, [], `directory entries are not durable before ${call.name}(${call.args}`);
       entries.begin(call);
     }
@@ -149,15 +155,15 @@ const firstStarts: readonly { name: string; dataDir: string; walDir: string }[] 
 ];
 
 for (const { name, dataDir, walDir } of firstStarts) {
-  const checksDirectories = inFolder(async (root) => {
+  const checksDirectories = inTempDir(async (root) => {
     // The trace is beside the folder that is watched.
     const cwd = join(root, "cwd");
     mkdirSync(cwd);
-    const log = walDir === "" ? join(cwd, dataDir, "member", "wal") : join(cwd, walDir);
+    const walPath = walDir === "" ? join(cwd, dataDir, "member", "wal") : join(cwd, walDir);
     const given = walDir === "" ? dataDir : join(cwd, dataDir);
-    const flags = walDir === "" ? [] : [`--wal-dir=${log}`];
+    const flags = walDir === "" ? [] : [`--wal-dir=${walPath}`];
     const traced = new TracedMember(
-      { ...(await optionsAlike(ourCommand(), given, flags)), cwd },
+      { ...(await optionsWithFixedIds(ourCommand(), given, flags)), cwd },
       join(root, "trace"),
       directoryCalls,
     );
@@ -167,7 +173,7 @@ for (const { name, dataDir, walDir } of firstStarts) {
       const entries = checkDirectories(traced.calls(), cwd);
       assert.deepEqual(entries.pending, [], "directory entries are not durable when clients are served");
       const member = join(cwd, dataDir, "member");
-      for (const path of [dirname(dirname(member)), dirname(member), member, log, join(member, "snap", "db.pair")])
+      for (const path of [dirname(dirname(member)), dirname(member), member, walPath, join(member, "snap", "db.pair")])
         assert.ok(entries.wasMade(path), `the trace shows ${path}`);
     } finally {
       await traced.kill();
@@ -185,8 +191,8 @@ const deadlineExceeded = 4;
 const putsMax = 60;
 
 /** Whether the log was given `key`. */
-const isInLog = (calls: readonly SystemCall[], key: string): boolean =>
-  calls.some((call) => call.name === "pwrite64" && ofDescriptor(call).endsWith(".seg") && call.args.includes(key));
+const isInWal = (calls: readonly SystemCall[], key: string): boolean =>
+  calls.some((call) => call.name === "pwrite64" && descriptorPath(call).endsWith(".seg") && call.args.includes(key));
 
 const putMessage = (key: string): Uint8Array =>
   encodeMessage("etcdserverpb.PutRequest", { key: base64(key), value: base64("value") });
@@ -200,7 +206,7 @@ async function putsPastDeadline(traced: TracedMember): Promise<string[]> {
       const key = `deadline-${n}.`;
       const reply = await client.unary(putPath, putMessage(key), { "grpc-timeout": shortTimeout });
       assert.ok(reply.status === 0 || reply.status === deadlineExceeded, reply.message);
-      const wasProposed = isInLog(traced.calls(), key);
+      const wasProposed = isInWal(traced.calls(), key);
       // What comes too late even for the log may end either way.
       if (wasProposed || reply.status === 0) keys.push(key);
       if (wasProposed && reply.status === deadlineExceeded) return keys;
@@ -223,7 +229,7 @@ async function putsCancelled(traced: TracedMember): Promise<string[]> {
       const head = rawFrame(FrameKind.Headers, FrameFlag.EndHeaders, stream, requestBlock(putPath));
       connection.send(head, rawFrame(FrameKind.Data, FrameFlag.EndStream, stream, frame(putMessage(key))));
       keys.push(key);
-      await traced.until(() => isInLog(traced.calls(), key));
+      await traced.until(() => isInWal(traced.calls(), key));
       const pings = connection.frames.filter(({ kind }) => kind === FrameKind.Ping).length;
       connection.send(rawFrame(FrameKind.RstStream, 0, stream, uint32(8)));
       connection.send(rawFrame(FrameKind.Ping, 0, 0, Buffer.alloc(8, n)));
@@ -237,10 +243,10 @@ async function putsCancelled(traced: TracedMember): Promise<string[]> {
   return assert.fail(`none of ${putsMax} puts could be reset in time`);
 }
 
-const slowDisk = inFolder(async (folder) => {
-  const options = await optionsAlike(ourCommand(), join(folder, "data"), longRequests);
+const slowDisk = inTempDir(async (dir) => {
+  const options = await optionsWithFixedIds(ourCommand(), join(dir, "data"), longTimeoutFlags);
   const inject = ["-e", `inject=${slowSync}`];
-  const traced = new TracedMember(options, join(folder, "trace"), ["pwrite64", "fdatasync"], inject);
+  const traced = new TracedMember(options, join(dir, "trace"), ["pwrite64", "fdatasync"], inject);
   try {
     await traced.member.ready();
     const keys = [...(await putsPastDeadline(traced)), ...(await putsCancelled(traced)), "last."];
@@ -281,11 +287,11 @@ async function putUntilItFails(port: number, lane: number): Promise<string[]> {
 
 /** All that was written to the log in the writes that an fdatasync confirmed; there is one write at a time. */
 function confirmedWrites(calls: readonly SystemCall[]): string {
-  const ofLog = calls.filter((call) => ofDescriptor(call).endsWith(".seg"));
-  const confirmed = ofLog.filter(
+  const walCalls = calls.filter((call) => descriptorPath(call).endsWith(".seg"));
+  const confirmed = walCalls.filter(
     ({ name, end }, i) =>
       name === "pwrite64" &&
-      ofLog.slice(i + 1).find((next) => next.begin > end && next.name === "fdatasync")?.result === 0,
+      walCalls.slice(i + 1).find((next) => next.begin > end && next.name === "fdatasync")?.result === 0,
   );
   return confirmed.map(({ args }) => args).join("\n");
 }
@@ -300,10 +306,10 @@ async function keysOf(options: MemberOptions): Promise<Set<string>> {
   }
 }
 
-const failingDisk = inFolder(async (folder) => {
-  const options = await optionsAlike(ourCommand(), join(folder, "data"));
+const failingDisk = inTempDir(async (dir) => {
+  const options = await optionsWithFixedIds(ourCommand(), join(dir, "data"));
   const inject = ["-e", `inject=${failingSync}`];
-  const traced = new TracedMember(options, join(folder, "trace"), ["pwrite64", "fdatasync"], inject);
+  const traced = new TracedMember(options, join(dir, "trace"), ["pwrite64", "fdatasync"], inject);
   try {
     await traced.member.ready();
     const puts = Array.from({ length: lanes }, (_, lane) => putUntilItFails(options.clientPort, lane));

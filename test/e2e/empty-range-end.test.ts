@@ -2,11 +2,11 @@
 import assert from "node:assert/strict";
 import { EtcdClient } from "../../src/client/index.js";
 import { decodeDeleteRangeResponse, decodeRangeResponse, encodePutRequest } from "../../src/proto/index.js";
-import { Member, optionsAlike, temporaryFolder, testWithBoth } from "../support/index.js";
+import { Member, optionsWithFixedIds, temporaryDir, testWithBoth } from "../support/index.js";
 
 testWithBoth("an explicitly empty range_end selects a single key", async (t, { etcd }) => {
-  const directory = await temporaryFolder();
-  const member = await Member.start(await optionsAlike([etcd], directory.path));
+  const directory = await temporaryDir();
+  const member = await Member.start(await optionsWithFixedIds([etcd], directory.path));
   const client = new EtcdClient({ endpoints: [`127.0.0.1:${member.port}`] });
   t.after(async () => {
     client.close();

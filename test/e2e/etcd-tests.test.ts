@@ -10,9 +10,9 @@ import {
   etcdBinaries,
   etcdTestFixtures,
   etcdTests,
-  formerEtcdVersion,
+  previousEtcdVersion,
   ourCommand,
-  temporaryFolder,
+  temporaryDir,
 } from "../support/index.js";
 import { goTestsPass } from "./go-tests.js";
 
@@ -20,11 +20,11 @@ const hasNamespaces = spawnSync("unshare", ["-n", "ip", "link", "set", "lo", "up
 const isLong = process.env["LONG"] === "1";
 
 /** Many tests come in kinds that differ by who speaks TLS: one of each is enough for every day. */
-const sameButForTls = "(No|Peer|Auto)TLS|ClientTLSDisable|(Interactive|KeepAlive)ClientTLS";
+const tlsVariants = "(No|Peer|Auto)TLS|ClientTLSDisable|(Interactive|KeepAlive)ClientTLS";
 
 /** Some run with one member and again with three, or with each kind of port by itself and again with several. */
-const sameButForMembers = "^Test(KVGetStream|Role|User|Watch$)/PeerTLS";
-const sameButForPorts =
+const clusterSizeVariants = "^Test(KVGetStream|Role|User|Watch$)/PeerTLS";
+const portVariants =
   "^TestConnectionMultiplexing/^Server(Non)?TLS$|^TestConnectionMultiplexing/SeparateHTTP/ServerNonTLS";
 
 /**
@@ -32,13 +32,13 @@ const sameButForPorts =
  * maintenance the conformance suite compares every answer: tests of those are left to long runs. So is V3Metrics, which
  * counts watches whose program it has told to end and does not wait for.
  */
-interface Chosen {
+interface TestSelection {
   readonly short: string;
   readonly skipped: readonly string[];
   readonly passedMin: number;
 }
 
-const chosen: Readonly<Record<"e2e" | "common", Chosen>> = {
+const selections: Readonly<Record<"e2e" | "common", TestSelection>> = {
   e2e: {
     short:
       "^TestCtlV3(SerializableRead|Elect|GetRevokedCRL|LeaseKeepAlive|Lock|MakeMirror(WithWatchRev)?$|Member(Add(AsLearner)?|Update)$|Snapshot|Watch)|^TestEtcd(MultiPeer|Peer(Name|CN|MultiCN)Auth|UnixPeers|AdvertiseClientUnix|Deprecated)|^TestCurlV3(Watch|CipherSuitesValid)$|^Test(Gateway|GrpcProxy(AutoSync|TLSVersions)|ConnectionMultiplexing|EtcdTLSVersion|CtlV3AuthCertCN)$",
@@ -62,18 +62,18 @@ const chosen: Readonly<Record<"e2e" | "common", Chosen>> = {
 };
 
 /** The tests look for programs in a folder, and for other files beside the one in which they run. */
-const placesFor = async (
+const prepareDirs = async (
   t: TestContext,
   name: string,
   programs: Readonly<Record<string, string>>,
 ): Promise<{ readonly bin: string; readonly cwd: string }> => {
-  const folder = await temporaryFolder();
-  t.after(() => folder.remove());
-  const [bin, cwd] = [join(folder.path, "bin"), join(folder.path, "tests", name)];
+  const dir = await temporaryDir();
+  t.after(() => dir.remove());
+  const [bin, cwd] = [join(dir.path, "bin"), join(dir.path, "tests", name)];
   await Promise.all([mkdir(bin), mkdir(cwd, { recursive: true })]);
   for (const [as, path] of Object.entries(programs)) await symlink(path, join(bin, as));
   // Keys, of JWT among others.
-  await symlink(await etcdTestFixtures(), join(folder.path, "tests", "fixtures"));
+  await symlink(await etcdTestFixtures(), join(dir.path, "tests", "fixtures"));
   return { bin, cwd };
 };
 
@@ -86,10 +86,10 @@ const run = async (t: TestContext, name: "e2e" | "common"): Promise<void> => {
   const [cache, program] = [await etcdBinaries(), await etcdTests(name)];
   if (cache.kind !== "ready" || program === null) return t.skip("skipped: Go is missing");
   const { etcdctl, etcdutl } = cache.binaries;
-  const { bin, cwd } = await placesFor(t, name, { etcd: ourCommand()[0]!, etcdctl, etcdutl });
-  const { short, skipped, passedMin } = chosen[name];
-  const left = [...skipped, ...(isLong ? [] : [sameButForTls, sameButForMembers, sameButForPorts])].join("|");
-  const args = [`-bin-dir=${bin}`, "-test.timeout=0", `-test.skip=${left}`];
+  const { bin, cwd } = await prepareDirs(t, name, { etcd: ourCommand()[0]!, etcdctl, etcdutl });
+  const { short, skipped, passedMin } = selections[name];
+  const skipPattern = [...skipped, ...(isLong ? [] : [tlsVariants, clusterSizeVariants, portVariants])].join("|");
+  const args = [`-bin-dir=${bin}`, "-test.timeout=0", `-test.skip=${skipPattern}`];
   await goTestsPass(t, {
     command: inOwnNetwork(program, ...args),
     ...(!isLong && { only: short }),
@@ -101,12 +101,12 @@ const run = async (t: TestContext, name: "e2e" | "common"): Promise<void> => {
 
 /** Members of etcd 3.6 and ours send each other snapshots. */
 const runMixed = async (t: TestContext): Promise<void> => {
-  const [cache, former] = [await etcdBinaries(), await etcdBinaries(formerEtcdVersion)];
+  const [cache, previous] = [await etcdBinaries(), await etcdBinaries(previousEtcdVersion)];
   const program = await etcdTests("e2e");
-  if (cache.kind !== "ready" || former.kind !== "ready" || program === null) return t.skip("skipped: Go is missing");
+  if (cache.kind !== "ready" || previous.kind !== "ready" || program === null) return t.skip("skipped: Go is missing");
   const { etcdctl, etcdutl } = cache.binaries;
-  const programs = { etcd: ourCommand()[0]!, "etcd-last-release": former.binaries.etcd, etcdctl, etcdutl };
-  const { bin, cwd } = await placesFor(t, "e2e", programs);
+  const programs = { etcd: ourCommand()[0]!, "etcd-last-release": previous.binaries.etcd, etcdctl, etcdutl };
+  const { bin, cwd } = await prepareDirs(t, "e2e", programs);
   await goTestsPass(t, {
     command: inOwnNetwork(program, `-bin-dir=${bin}`, "-test.timeout=0"),
     only: isLong ? "^TestMixVersions" : "^TestMixVersions.*/(LastVersion-|MinorityLastVersion)",
@@ -121,7 +121,7 @@ const runRobustness = async (t: TestContext): Promise<void> => {
   if (cache.kind !== "ready" || program === null) return t.skip("skipped: Go is missing");
   const { etcd, etcdctl, etcdutl } = cache.binaries;
   const programs = { etcd, "etcd-last-release": ourCommand()[0]!, etcdctl, etcdutl };
-  const { bin, cwd } = await placesFor(t, "robustness", programs);
+  const { bin, cwd } = await prepareDirs(t, "robustness", programs);
   await goTestsPass(t, {
     command: inOwnNetwork(program, `-bin-dir=${bin}`, "-test.timeout=0"),
     only: "^TestRobustnessExploratory$/.*/ClusterOfSize3",

@@ -7,9 +7,9 @@ import assert from "node:assert/strict";
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { etcdBinaries, freePorts, Member, ourCommand, temporaryFolder, until } from "../support/index.js";
+import { etcdBinaries, freePorts, Member, ourCommand, temporaryDir, until } from "../support/index.js";
 import { ownEtcdctl, runOwnEtcdctl } from "./own-etcdctl.js";
-import { masked, Running } from "./running.js";
+import { masked, RunningCommand } from "./running.js";
 import { runProgram, startMember, startPair, type PairMember, type ProgramResult } from "./pair.js";
 
 const cache = await etcdBinaries();
@@ -38,18 +38,18 @@ before(async () => {
   const flags = ["--strict-reconfig-check=false"];
   const pair = await startPair(etcd, ours, flags);
   stops.push(pair.stop);
-  const folder = await temporaryFolder();
-  const other = await startMember("etcd", [etcd], folder.path, flags);
-  stops.push(() => other.member.kill(), folder.remove);
-  const foreign = (side: PairMember): Side => ({
+  const dir = await temporaryDir();
+  const other = await startMember("etcd", [etcd], dir.path, flags);
+  stops.push(() => other.member.kill(), dir.remove);
+  const withUpstreamEtcdctl = (side: PairMember): Side => ({
     ...side,
     program: etcdctl,
     command: (args, stdin) =>
       runProgram(etcdctl, [`--endpoints=${side.endpoint}`, ...args], stdin === undefined ? {} : { stdin }),
   });
   sides = [
-    foreign(pair.etcd),
-    foreign(pair.ours),
+    withUpstreamEtcdctl(pair.etcd),
+    withUpstreamEtcdctl(pair.ours),
     {
       ...other,
       program: ownEtcdctl,
@@ -63,8 +63,8 @@ after(async () => {
 });
 
 /** A command of a side that is under way. */
-const begin = (side: Side, args: readonly string[], env: NodeJS.ProcessEnv = {}, bar?: "bar"): Running =>
-  new Running([side.program, `--endpoints=${side.endpoint}`, ...args], env, bar);
+const launch = (side: Side, args: readonly string[], env: NodeJS.ProcessEnv = {}, bar?: "bar"): RunningCommand =>
+  new RunningCommand([side.program, `--endpoints=${side.endpoint}`, ...args], env, bar);
 
 const run = async (side: Side, ...args: string[]): Promise<string> => {
   const { stdout, stderr, code } = await side.command(args);
@@ -72,13 +72,13 @@ const run = async (side: Side, ...args: string[]): Promise<string> => {
 };
 
 /** The same course on each side; what it hands back must be the same. */
-const onEach = async (course: (side: Side) => Promise<readonly string[]>): Promise<readonly string[]> => {
-  const [expected, ...others] = await Promise.all(sides.map(course));
+const onEach = async (scenario: (side: Side) => Promise<readonly string[]>): Promise<readonly string[]> => {
+  const [expected, ...others] = await Promise.all(sides.map(scenario));
   for (const actual of others) assert.deepEqual(actual, expected);
   return expected!;
 };
 
-const current = async (side: Side): Promise<number> => {
+const currentRevision = async (side: Side): Promise<number> => {
   const { stdout } = await side.command(["get", "x", "-w", "json"]);
   return (JSON.parse(stdout) as { header: { revision: number } }).header.revision;
 };
@@ -99,22 +99,22 @@ test("etcdctl member, move-leader and defrag: a member joins, leads and leaves",
     const url = (of: number): string => `http://127.0.0.1:${of}`;
     const outputs: string[] = [];
     let id = "unknown";
-    const ask = async (line: string): Promise<{ readonly stdout: string; readonly text: string }> => {
+    const runMasked = async (line: string): Promise<{ readonly stdout: string; readonly text: string }> => {
       const { stdout, stderr, code } = await side.command(line.split(" "));
       let text = masked(`${stdout}${stderr}`.replaceAll(id, "LEASE").replace(/^Member +\w+/gm, "Member LEASE"));
       for (const [name, number] of names) text = text.replaceAll(String(number), name);
       return { stdout, text: inAnyOrder(`${text.replace(/took \S+/g, "took TIME")}status ${code}`) };
     };
     const note = async (line: string): Promise<string> => {
-      const { stdout, text } = await ask(line);
+      const { stdout, text } = await runMasked(line);
       outputs.push(text);
       return stdout;
     };
     /** For what a busy cluster may refuse at first. */
-    const noteOnce = async (done: string, line: string): Promise<void> => {
+    const noteWithRetry = async (done: string, line: string): Promise<void> => {
       let last = { stdout: "", text: "" };
       await until(
-        async () => (last = await ask(line)).stdout.includes(done),
+        async () => (last = await runMasked(line)).stdout.includes(done),
         () => `${line}: ${last.text}`,
       );
       outputs.push(last.text);
@@ -131,27 +131,27 @@ test("etcdctl member, move-leader and defrag: a member joins, leads and leaves",
     const settings = Object.fromEntries(
       Array.from(added.matchAll(/^(ETCD_\w+)="(.*)"$/gm), ([, name = "", value]) => [name, value]),
     );
-    const folder = await temporaryFolder();
+    const dir = await temporaryDir();
     const env = { PATH: process.env["PATH"], ...settings };
-    const second = Member.launchBare({ command, dataDir: folder.path, clientPort: port, peerPort, env }, [
-      `--data-dir=${folder.path}`,
+    const second = Member.launchBare({ command, dataDir: dir.path, clientPort: port, peerPort, env }, [
+      `--data-dir=${dir.path}`,
       `--listen-client-urls=${url(port)}`,
       `--advertise-client-urls=${url(port)}`,
       `--listen-peer-urls=${url(peerPort)}`,
     ]);
     try {
       await second.ready();
-      await noteOnce("promoted", `member promote ${id}`);
+      await noteWithRetry("promoted", `member promote ${id}`);
       await note(`member promote ${id}`);
       for (const leader of [id, first])
-        await noteOnce("transferred", `move-leader ${leader} --endpoints=127.0.0.1:${port}`);
+        await noteWithRetry("transferred", `move-leader ${leader} --endpoints=127.0.0.1:${port}`);
       // A new leader changes no members until its first entry is applied, and this read waits for that.
       await note("member list");
-      await noteOnce("removed", `member remove ${id}`);
+      await noteWithRetry("removed", `member remove ${id}`);
       await note("member list -w json");
     } finally {
       await second.kill();
-      await folder.remove();
+      await dir.remove();
     }
     return outputs;
   });
@@ -161,7 +161,7 @@ test("etcdctl member, move-leader and defrag: a member joins, leads and leaves",
 
 test("etcdctl watch: history and new changes, in every output format", { skip }, async () => {
   const printed = await onEach(async (side) => {
-    const from = (await current(side)) + 1;
+    const from = (await currentRevision(side)) + 1;
     for (const [key, value] of ["wa 1", "wb 2", "wa 3"].map((each) => each.split(" ")))
       await run(side, "put", key!, value!);
     await run(side, "del", "wa");
@@ -187,10 +187,10 @@ test("etcdctl watch: history and new changes, in every output format", { skip },
       [1, ["watch", "wa", "--rev=-1"]],
     ];
     for (const [lines, args] of forms) {
-      const watching = begin(side, args);
-      await watching.printed(Math.min(lines, 1));
+      const watching = launch(side, args);
+      await watching.waitForLines(Math.min(lines, 1));
       const endsItself = args.includes("--rev=-1");
-      if (!endsItself) await watching.printed(lines === 1 ? 1 : lines - 2);
+      if (!endsItself) await watching.waitForLines(lines === 1 ? 1 : lines - 2);
       outputs.push(await watching.end(endsItself ? undefined : "SIGINT"));
     }
     return outputs;
@@ -200,7 +200,7 @@ test("etcdctl watch: history and new changes, in every output format", { skip },
 
 test("etcdctl watch -i: multiple watches, progress requests and invalid input", { skip }, async () => {
   await onEach(async (side) => {
-    const watching = begin(side, ["watch", "-i"]);
+    const watching = launch(side, ["watch", "-i"]);
     watching.write("watch ia");
     watching.write("watch ib --prefix --prev-kv");
     watching.write("nonsense");
@@ -213,11 +213,11 @@ test("etcdctl watch -i: multiple watches, progress requests and invalid input", 
     await run(side, "put", "ia", "1");
     await run(side, "put", "ib2", "2");
     await run(side, "del", "ib2");
-    for (let lines = 0; !watching.output.includes("DELETE\nib2");) await watching.printed(++lines);
+    for (let lines = 0; !watching.output.includes("DELETE\nib2");) await watching.waitForLines(++lines);
     const text = await watching.end("SIGINT");
     outputs.push(text.replace(/^progress notify.*\n/gm, "").replace(/^.*nonsense.*\n/gm, "NONSENSE\n"));
     for (const last of ["watch a --unknown", "watch a --"]) {
-      const failing = begin(side, ["watch", "-i"]);
+      const failing = launch(side, ["watch", "-i"]);
       for (const line of ["", "watch", "watch a b --prefix", last]) failing.write(line);
       outputs.push(await failing.end());
     }
@@ -238,11 +238,11 @@ test("etcdctl watch: keys from environment variables, and exec commands that fai
       ["no-such-program"],
       ["/no/such/program"],
     ]) {
-      const watching = begin(side, ["watch", from, "--", ...args], variables);
+      const watching = launch(side, ["watch", from, "--", ...args], variables);
       outputs.push(await watching.end());
     }
-    outputs.push(await begin(side, ["watch", "a"], variables).end());
-    outputs.push(await begin(side, ["watch", "a"], { ETCDCTL_WATCH_RANGE_END: "vb" }).end());
+    outputs.push(await launch(side, ["watch", "a"], variables).end());
+    outputs.push(await launch(side, ["watch", "a"], { ETCDCTL_WATCH_RANGE_END: "vb" }).end());
     return outputs;
   });
   assert.match(printed[0]!, /signal: killed/);
@@ -250,10 +250,10 @@ test("etcdctl watch: keys from environment variables, and exec commands that fai
 
 test("etcdctl lock: mutual exclusion, handover, and running a command and returning its status", { skip }, async () => {
   const printed = await onEach(async (side) => {
-    const first = begin(side, ["lock", "mutex"]);
+    const first = launch(side, ["lock", "mutex"]);
     // The key, and its empty value.
-    const outputs = [await first.printed(2)];
-    const second = begin(side, ["lock", "mutex", "--", "sh", "-c", "echo held $ETCD_LOCK_KEY $ETCD_LOCK_REV; exit 3"]);
+    const outputs = [await first.waitForLines(2)];
+    const second = launch(side, ["lock", "mutex", "--", "sh", "-c", "echo held $ETCD_LOCK_KEY $ETCD_LOCK_REV; exit 3"]);
     while ((await run(side, "get", "mutex", "--prefix", "--keys-only")).split("mutex/").length < 3);
     outputs.push(second.output, await first.end("SIGINT"), await second.end());
     outputs.push(await run(side, "get", "mutex", "--prefix"));
@@ -266,13 +266,18 @@ test("etcdctl lock: mutual exclusion, handover, and running a command and return
 
 test("etcdctl elect: a leader, an observer and a successor", { skip }, async () => {
   await onEach(async (side) => {
-    const first = begin(side, ["elect", "vote", "one"]);
-    const outputs = [await first.printed(2)];
-    const listener = begin(side, ["elect", "-l", "vote"]);
-    outputs.push(await listener.printed(2));
-    const second = begin(side, ["elect", "vote", "two"]);
+    const first = launch(side, ["elect", "vote", "one"]);
+    const outputs = [await first.waitForLines(2)];
+    const listener = launch(side, ["elect", "-l", "vote"]);
+    outputs.push(await listener.waitForLines(2));
+    const second = launch(side, ["elect", "vote", "two"]);
     while ((await run(side, "get", "vote", "--prefix", "--keys-only")).split("vote/").length < 3);
-    outputs.push(second.output, await first.end("SIGINT"), await second.printed(2), await listener.printed(4));
+    outputs.push(
+      second.output,
+      await first.end("SIGINT"),
+      await second.waitForLines(2),
+      await listener.waitForLines(4),
+    );
     outputs.push(await listener.end("SIGINT"), await second.end("SIGINT"));
     outputs.push(await run(side, "elect", "vote"), await run(side, "elect"));
     return outputs;
@@ -302,8 +307,8 @@ test(
       outputs.push(await run(side, "lease", "revoke", id), await run(side, "lease", "timetolive", id));
       outputs.push(await run(side, "lease", "keep-alive", "--once", id), await run(side, "lease", "grant", "x"));
       const short = await side.command(["lease", "grant", "5"]);
-      const alive = begin(side, ["lease", "keep-alive", short.stdout.split(" ")[1]!]);
-      outputs.push(await alive.printed(2), (await alive.end("SIGINT")).slice(0, 20));
+      const alive = launch(side, ["lease", "keep-alive", short.stdout.split(" ")[1]!]);
+      outputs.push(await alive.waitForLines(2), (await alive.end("SIGINT")).slice(0, 20));
       return outputs;
     });
   },
@@ -312,9 +317,9 @@ test(
 test("etcdctl watch from a compacted revision", { skip }, async () => {
   await onEach(async (side) => {
     for (let i = 0; i < 5; i++) await run(side, "put", "old", String(i));
-    const revision = await current(side);
+    const revision = await currentRevision(side);
     const outputs = [await run(side, "compaction", String(revision), "--physical")];
-    const late = begin(side, ["watch", "old", "--rev=2"]);
+    const late = launch(side, ["watch", "old", "--rev=2"]);
     outputs.push(await late.end());
     return outputs;
   });
@@ -322,8 +327,8 @@ test("etcdctl watch from a compacted revision", { skip }, async () => {
 
 test("etcdctl snapshot save: the file, the output and errors", { skip }, async () => {
   await onEach(async (side) => {
-    const folder = await temporaryFolder();
-    const file = join(folder.path, "snapshot.db");
+    const dir = await temporaryDir();
+    const file = join(dir.path, "snapshot.db");
     await run(side, "put", "saved", "1");
     const saved = await side.command(["snapshot", "save", file]);
     const messages = saved.stderr
@@ -336,8 +341,8 @@ test("etcdctl snapshot save: the file, the output and errors", { skip }, async (
     const status = await runProgram(etcdutl(), ["snapshot", "status", file, "-w", "json"]);
     assert.equal(status.code, 0, status.stderr);
     const missing = await side.command(["snapshot", "save", "/no/such/folder/file"]);
-    const outputs = [saved.stdout.replace(folder.path, "FOLDER"), ...messages, (await readdir(folder.path)).join()];
-    await folder.remove();
+    const outputs = [saved.stdout.replace(dir.path, "FOLDER"), ...messages, (await readdir(dir.path)).join()];
+    await dir.remove();
     return [...outputs, missing.stderr, String(missing.code)];
   });
 });
@@ -346,14 +351,14 @@ test("etcdctl make-mirror: copies the keys under a prefix, and then each change"
   const printed = await onEach(async (side) => {
     const copied = async (): Promise<string> => run(side, "get", "copy/", "--prefix");
     for (let i = 0; i < 3; i++) await run(side, "put", `mm/${i}`, String(i));
-    const mirror = begin(side, ["make-mirror", "--prefix=mm/", "--dest-prefix=copy/", side.endpoint]);
+    const mirror = launch(side, ["make-mirror", "--prefix=mm/", "--dest-prefix=copy/", side.endpoint]);
     await until(async () => (await copied()).includes("copy/2"), "the first copy");
     await side.command(["txn"], "\nput mm/3 new\ndel mm/0\n\n\n");
     await run(side, "del", "mm/1");
     await until(async () => !(await copied()).includes("copy/1"), "the changes");
     const outputs = [await copied(), await mirror.end("SIGINT")];
-    const options = ["make-mirror", "--prefix=mm/", "--no-dest-prefix", `--rev=${(await current(side)) + 1}`];
-    const late = begin(side, [...options, side.endpoint]);
+    const options = ["make-mirror", "--prefix=mm/", "--no-dest-prefix", `--rev=${(await currentRevision(side)) + 1}`];
+    const late = launch(side, [...options, side.endpoint]);
     await run(side, "put", "mm/late", "x");
     await until(async () => (await run(side, "get", "late")) !== "", "a change after the given revision");
     return [...outputs, await late.end("SIGINT")];
@@ -362,7 +367,7 @@ test("etcdctl make-mirror: copies the keys under a prefix, and then each change"
 });
 
 /** Whether it passes is a matter of the machine. */
-const verdict = (text: string): string =>
+const maskVerdict = (text: string): string =>
   text
     .replace(/^(PASS: Throughput is|FAIL: Throughput too low:) \d+/gm, "THROUGHPUT")
     .replace(/^(PASS: Slowest request took|Slowest request took too long:) [\d.]+/gm, "SLOWEST")
@@ -374,19 +379,19 @@ const verdict = (text: string): string =>
 test("etcdctl check: prints verdicts, also when interrupted, and leaves no keys behind", { skip }, async () => {
   await onEach(async (side) => {
     const prefix = "/etcdctl-check-perf/";
-    const check = begin(side, ["check", "perf", "--auto-compact", "--auto-defrag"], {}, "bar");
+    const check = launch(side, ["check", "perf", "--auto-compact", "--auto-defrag"], {}, "bar");
     const keys = async (): Promise<string> => run(side, "get", prefix, "--prefix", "--keys-only", "--limit=1");
     await until(async () => (await keys()) !== "", "a key");
-    const refused = await side.command(["check", "perf"]);
-    const ended = verdict(await check.end("SIGINT"))
+    const rejected = await side.command(["check", "perf"]);
+    const ended = maskVerdict(await check.end("SIGINT"))
       .replaceAll(side.endpoint, "ENDPOINT")
       .replace(/status 1$/, "");
-    return [ended, await keys(), refused.stderr, String(refused.code)];
+    return [ended, await keys(), rejected.stderr, String(rejected.code)];
   });
   const [expected, actual] = await Promise.all(
     sides
       .filter(({ name }) => name === "etcd")
-      .map(async (side) => verdict(await begin(side, ["check", "datascale"], {}, "bar").end())),
+      .map(async (side) => maskVerdict(await launch(side, ["check", "datascale"], {}, "bar").end())),
   );
   assert.equal(actual, expected);
 });

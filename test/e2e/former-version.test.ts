@@ -5,7 +5,7 @@ import {
   base64,
   Cluster,
   etcdBinaries,
-  formerEtcdVersion,
+  previousEtcdVersion,
   ourCommand,
   until,
   type ClusterMember,
@@ -16,7 +16,7 @@ let cluster: Cluster | null = null;
 after(() => cluster?.stop());
 
 const put = async (at: ClusterMember, key: string): Promise<string> => {
-  const { header } = await at.ask("KV/Put", { key: base64(key), value: base64(`by ${at.name}`) });
+  const { header } = await at.callWithRetry("KV/Put", { key: base64(key), value: base64(`by ${at.name}`) });
   return String((header as JsonObject)["revision"]);
 };
 const versionsOf = async ({ clientPort }: ClusterMember): Promise<{ etcdcluster: string; storage: string }> =>
@@ -25,11 +25,11 @@ const reaches = (at: ClusterMember, version: string): Promise<void> =>
   until(async () => (await versionsOf(at)).etcdcluster === version, `the cluster's version is ${version}`);
 
 test("etcd 3.6 and etcd-ts members form one cluster, whose version follows upgrades and downgrades", async (t) => {
-  const cache = await etcdBinaries(formerEtcdVersion);
+  const cache = await etcdBinaries(previousEtcdVersion);
   if (cache.kind !== "ready") return t.skip(cache.reason);
-  const former = [cache.binaries.etcd];
+  const previous = [cache.binaries.etcd];
   const ours = ourCommand();
-  cluster = await Cluster.start([former]);
+  cluster = await Cluster.start([previous]);
   const [old] = cluster.members as [ClusterMember];
   await put(old, "a");
   const upgraded = await cluster.add(ours);
@@ -45,10 +45,10 @@ test("etcd 3.6 and etcd-ts members form one cluster, whose version follows upgra
   await upgraded.call("Maintenance/Downgrade", { action: 1, version: "3.6" });
   await reaches(upgraded, "3.6.0");
   // Its log still names 3.7, at which a member of 3.6 would end by a panic.
-  const returned = await cluster.add(former);
+  const returned = await cluster.add(previous);
   await put(returned, "c");
   await cluster.remove(upgraded);
   await cluster.leader();
-  const { kvs } = await returned.ask("KV/Range", { key: base64("a"), range_end: base64("z") });
+  const { kvs } = await returned.callWithRetry("KV/Range", { key: base64("a"), range_end: base64("z") });
   assert.equal((kvs as JsonObject[]).length, 3);
 });

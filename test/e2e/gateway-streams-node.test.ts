@@ -1,14 +1,14 @@
 /** All of gateway-streams.test.ts and http-framing.test.ts once more, by Node's own HTTP server, which takes the place of uWebSockets.js. */
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { installWithoutOptional, Member, optionsAlike, temporaryFolder } from "../support/index.js";
+import { installWithoutOptional, Member, optionsWithFixedIds, temporaryDir } from "../support/index.js";
 
-const folder = await temporaryFolder();
-after(() => folder.remove());
-const command = installWithoutOptional(folder.path);
+const dir = await temporaryDir();
+after(() => dir.remove());
+const command = installWithoutOptional(dir.path);
 
 test("without uWebSockets.js the server logs that it uses the fallback", async () => {
-  const options = await optionsAlike([command], `${folder.path}/data`);
+  const options = await optionsWithFixedIds([command], `${dir.path}/data`);
   const member = await Member.start(options);
   assert.equal((await fetch(`http://127.0.0.1:${options.clientPort}/health`)).status, 200);
   assert.match(await member.waitForLog("serving HTTP/1.1 by Node's own server"), /"level":"info"/);

@@ -38,7 +38,7 @@ const post = async (port: number, path: string, body: object): Promise<string> =
 };
 
 /** What may differ between two members: who they are, how often they have voted, and spaces that come with a build. */
-const level = (line: string): string =>
+const normalize = (line: string): string =>
   line
     .replace(/"(cluster_id|member_id|raft_term)":"\d+"/g, '"$1":"n"')
     // etcd's gateway tells of a deadline by whichever of its two sides is first.
@@ -56,7 +56,7 @@ interface Case {
 }
 
 const watch = (request: object): string => JSON.stringify({ create_request: request });
-const soon = { "Grpc-Timeout": "300m" };
+const shortDeadline = { "Grpc-Timeout": "300m" };
 const cases: readonly Case[] = [
   { name: "history", path: "/v3/watch", body: watch({ key: base64("a"), start_revision: 1 }), lines: 2 },
   {
@@ -72,16 +72,16 @@ const cases: readonly Case[] = [
     lines: 2,
   },
   { name: "the old path", path: "/v3beta/watch", body: watch({ key: base64("a") }), lines: 1 },
-  { name: "a deadline", path: "/v3/watch", body: watch({ key: base64("a") }), headers: soon },
+  { name: "a deadline", path: "/v3/watch", body: watch({ key: base64("a") }), headers: shortDeadline },
   { name: "a deadline that has passed", path: "/v3/watch", body: "", headers: { "Grpc-Timeout": "-1S" } },
   { name: "a malformed deadline", path: "/v3/watch", body: "", headers: { "Grpc-Timeout": "x" } },
-  { name: "a body that is not valid JSON", path: "/v3/watch", body: '{"create_request":', headers: soon },
-  { name: "an empty request", path: "/v3/watch", body: "{}", headers: soon },
+  { name: "a body that is not valid JSON", path: "/v3/watch", body: '{"create_request":', headers: shortDeadline },
+  { name: "an empty request", path: "/v3/watch", body: "{}", headers: shortDeadline },
   {
     name: "a token while authentication is disabled",
     path: "/v3/watch",
     body: "{}",
-    headers: { ...soon, Authorization: "x" },
+    headers: { ...shortDeadline, Authorization: "x" },
   },
   { name: "an empty range", path: "/v3/watch", body: watch({ key: base64("b"), range_end: base64("a") }), lines: 1 },
   { name: "keepalive", path: "/v3/lease/keepalive", body: '{"ID":7}{"ID":"7"} {"ID":8}' },
@@ -102,24 +102,29 @@ const outcome = async ({ member }: PairMember, one: Case): Promise<object> => {
     const rest = await stream.rest();
     lines.push(...rest.lines);
     ({ whole } = rest);
-  } else for (let i = 0; i < one.lines; i++) lines.push(level((await stream.line()) ?? "the end"));
+  } else for (let i = 0; i < one.lines; i++) lines.push(normalize((await stream.line()) ?? "the end"));
   stream.close();
   const {
     "content-type": type,
     "grpc-metadata-content-type": inner,
     "access-control-allow-origin": cors,
   } = head.headers;
-  return { status: head.status, type, inner, cors, whole, lines: lines.map((line) => level(line ?? "")) };
+  return { status: head.status, type, inner, cors, whole, lines: lines.map((line) => normalize(line ?? "")) };
 };
 
 test("HTTP streams return the same lines as in etcd", { skip }, async () => {
-  const ask = (one: Case): Promise<[object, object]> => Promise.all([outcome(pair.etcd, one), outcome(pair.ours, one)]);
+  const runOnBoth = (one: Case): Promise<[object, object]> =>
+    Promise.all([outcome(pair.etcd, one), outcome(pair.ours, one)]);
   for (const one of cases) {
-    let [theirs, ours] = await ask(one);
+    let [theirs, ours] = await runOnBoth(one);
     // The deadline may come before a slow machine has said what it would: with more time both say it.
-    for (let seconds = 1; one.headers?.["Grpc-Timeout"] === soon["Grpc-Timeout"] && seconds < 100; seconds *= 4) {
+    for (
+      let seconds = 1;
+      one.headers?.["Grpc-Timeout"] === shortDeadline["Grpc-Timeout"] && seconds < 100;
+      seconds *= 4
+    ) {
       if (isDeepStrictEqual(ours, theirs)) break;
-      [theirs, ours] = await ask({ ...one, headers: { ...one.headers, "Grpc-Timeout": `${seconds}S` } });
+      [theirs, ours] = await runOnBoth({ ...one, headers: { ...one.headers, "Grpc-Timeout": `${seconds}S` } });
     }
     assert.deepEqual(ours, theirs, one.name);
   }
@@ -150,7 +155,7 @@ const socketOutcome = async (
     for (const message of one.messages) socket.send(message);
   });
   socket.on("message", (data: Buffer, isBinary) => {
-    seen.push(`${isBinary ? "binary" : "text"} ${level(data.toString())}`);
+    seen.push(`${isBinary ? "binary" : "text"} ${normalize(data.toString())}`);
     if (seen.length === one.count) socket.close(1000);
   });
   // One that hangs is cut off, with the code of that.

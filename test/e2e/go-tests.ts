@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import type { TestContext } from "node:test";
 
-const againMax = 5;
+const retriesMax = 5;
 /** Minimum time between progress reports. The runner stops a test file that is silent for too long. */
 const progressMsMin = 120_000;
 
@@ -64,12 +64,12 @@ const run = async ({ command, only, cwd, env = {} }: GoTests): Promise<Outcome> 
 export const goTestsPass = async (t: TestContext, tests: GoTests): Promise<void> => {
   let outcome = await run(tests);
   const passed = new Set(outcome.passed);
-  let left = Infinity;
-  for (let again = 0; again < againMax && outcome.code !== 0; again++) {
+  let lastFailedCount = Infinity;
+  for (let retries = 0; retries < retriesMax && outcome.code !== 0; retries++) {
     const failed = outcome.failed.filter((name) => !name.includes("/"));
     // Only tries after which no fewer are left count.
-    if (failed.length < left) again = 0;
-    left = failed.length;
+    if (failed.length < lastFailedCount) retries = 0;
+    lastFailedCount = failed.length;
     t.diagnostic(`retrying: ${outcome.report}`);
     assert.ok(failed.length > 0, outcome.report);
     outcome = await run({ ...tests, only: `^(${failed.join("|")})$` });

@@ -4,14 +4,14 @@ import { attack, type AttackName, type AttackReport } from "./hostile-attacks.js
 
 const { name, port } = workerData as { name: AttackName; port: number };
 let isStopped = false;
-let isGoing = false;
+let hasStarted = false;
 parentPort?.once("message", () => (isStopped = true));
 const report: AttackReport = await attack(name, {
   port,
   stopped: () => isStopped,
-  going: () => {
-    if (!isGoing) parentPort?.postMessage("going");
-    isGoing = true;
+  onSent: () => {
+    if (!hasStarted) parentPort?.postMessage("going");
+    hasStarted = true;
   },
 });
 parentPort?.postMessage(report);

@@ -118,36 +118,36 @@ export interface AttackReport {
 /** Attacks until `stopped`, making a new connection whenever the server has closed one. `going` is called once. */
 export async function attack(
   name: AttackName,
-  { port, stopped, going }: { readonly port: number; readonly stopped: () => boolean; readonly going: () => void },
+  { port, stopped, onSent }: { readonly port: number; readonly stopped: () => boolean; readonly onSent: () => void },
 ): Promise<AttackReport> {
   let connections = 0;
   let bytes = 0;
   while (!stopped()) {
     connections += 1;
-    const sent = name === httpBody ? await bodyFlood(port, stopped, going) : await flood(name, port, stopped, going);
+    const sent = name === httpBody ? await bodyFlood(port, stopped, onSent) : await flood(name, port, stopped, onSent);
     bytes += sent;
   }
   return { connections, bytes };
 }
 
-async function flood(name: FloodName, port: number, stopped: () => boolean, going: () => void): Promise<number> {
+async function flood(name: FloodName, port: number, stopped: () => boolean, onSent: () => void): Promise<number> {
   const { opening, next }: Flood = http2Floods[name];
   const client = new RawHttp2(port);
   let [bytes, stream] = [0, 1];
   if (opening) client.send(opening());
   while (!client.closed && !stopped()) {
     const chunk = next(() => (stream += 2));
-    await client.sendSlowly(chunk);
+    await client.sendWithBackpressure(chunk);
     bytes += chunk.length;
     client.frames.length = 0;
-    going();
+    onSent();
     await setImmediate();
   }
   client.destroy();
   return bytes;
 }
 
-async function bodyFlood(port: number, stopped: () => boolean, going: () => void): Promise<number> {
+async function bodyFlood(port: number, stopped: () => boolean, onSent: () => void): Promise<number> {
   const socket = net.connect(port, "127.0.0.1");
   let isOpen = true;
   socket.on("error", () => {});
@@ -161,7 +161,7 @@ async function bodyFlood(port: number, stopped: () => boolean, going: () => void
       socket.write(chunk);
       bytes += chunk.length;
     }
-    going();
+    onSent();
     await setImmediate();
   }
   socket.destroy();

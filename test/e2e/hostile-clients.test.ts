@@ -19,13 +19,13 @@ import {
   GrpcClient,
   Member,
   ourCommand,
-  ownMemory,
+  anonymousMemoryBytes,
   rawFrame,
   RawHttp2,
   requestBlock,
   sleepCount,
   socketCount,
-  temporaryFolder,
+  temporaryDir,
   until,
   waitForStorageVersion,
 } from "../support/index.js";
@@ -43,13 +43,13 @@ async function put(client: GrpcClient): Promise<void> {
 }
 
 async function startMember(command = ourCommand()): Promise<{ member: Member; stop: () => Promise<void> }> {
-  const folder = await temporaryFolder();
+  const dir = await temporaryDir();
   const [clientPort = 0, peerPort = 0] = await freePorts(2);
-  const member = await Member.start({ command, dataDir: `${folder.path}/data`, clientPort, peerPort });
+  const member = await Member.start({ command, dataDir: `${dir.path}/data`, clientPort, peerPort });
   await waitForStorageVersion(clientPort);
   const stop = async (): Promise<void> => {
     await member.kill();
-    await folder.remove();
+    await dir.remove();
   };
   return { member, stop };
 }
@@ -104,8 +104,8 @@ describe("hostile clients", { skip: process.platform !== "linux" }, () => {
 
   for (const name of attackNames) {
     test(name, async (t) => {
-      const memory = ownMemory(member.pid);
-      const grown = (): number => ownMemory(member.pid) - memory;
+      const memory = anonymousMemoryBytes(member.pid);
+      const grown = (): number => anonymousMemoryBytes(member.pid) - memory;
       const report = await underAttack(name, member.port, async () => {
         for (let i = 0; i < putsMin; i++) await put(other);
         // It may go up and down, while the attack goes on.
@@ -135,13 +135,13 @@ describe("hostile clients", { skip: process.platform !== "linux" }, () => {
       rawFrame(FrameKind.Data, EndStream, 1, frame(Buffer.from("\n\u0003key"))),
     ]);
     for (const client of clients) client.send(call);
-    const answered = Promise.all(
+    const responded = Promise.all(
       clients.map((client) =>
         client.until(() => client.frames.some(({ kind, flags }) => kind === FrameKind.Headers && flags === 5)),
       ),
     );
     for (let i = 0; i < 20; i++) await put(other);
-    await answered;
+    await responded;
     assert.equal(clients.filter(({ closed }) => closed).length, 0);
     for (const client of clients) client.destroy();
     await isQuiet();

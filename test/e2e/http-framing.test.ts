@@ -6,23 +6,23 @@ import assert from "node:assert/strict";
 import { connect, type Socket } from "node:net";
 import { after, before, describe, test } from "node:test";
 import { join } from "node:path";
-import { base64, freePorts, HttpClient, Member, ourCommand, temporaryFolder } from "../support/index.js";
+import { base64, freePorts, HttpClient, Member, ourCommand, temporaryDir } from "../support/index.js";
 
 /** Ends what hangs. */
 const within = { timeout: 600_000 };
 
-let folder: Awaited<ReturnType<typeof temporaryFolder>>;
+let dir: Awaited<ReturnType<typeof temporaryDir>>;
 let member: Member;
 
 before(async () => {
-  folder = await temporaryFolder();
+  dir = await temporaryDir();
   const [clientPort = 0, peerPort = 0] = await freePorts(2);
-  member = await Member.start({ command: ourCommand(), dataDir: join(folder.path, "d"), clientPort, peerPort });
+  member = await Member.start({ command: ourCommand(), dataDir: join(dir.path, "d"), clientPort, peerPort });
 });
 
 after(async () => {
   await member.stop();
-  await folder.remove();
+  await dir.remove();
 });
 
 const post = async (path: string, body: object): Promise<string> => {
@@ -40,7 +40,7 @@ const requestOf = (path: string, body: object | undefined, version = "1.1"): str
 };
 
 /** What a server sends for some bytes, as it comes. */
-class RawAnswer {
+class RawResponse {
   readonly socket: Socket;
   #bytes = Buffer.alloc(0);
   #isOver = false;
@@ -49,8 +49,8 @@ class RawAnswer {
   constructor(request: string) {
     this.socket = connect({ port: member.port, host: "127.0.0.1", allowHalfOpen: true });
     this.socket.write(request);
-    this.socket.on("data", (piece) => {
-      this.#bytes = Buffer.concat([this.#bytes, piece]);
+    this.socket.on("data", (data) => {
+      this.#bytes = Buffer.concat([this.#bytes, data]);
       this.#wake();
     });
     for (const event of ["end", "error", "close"]) {
@@ -65,12 +65,12 @@ class RawAnswer {
   async upTo(mark: string): Promise<string> {
     for (;;) {
       const at = this.#bytes.indexOf(mark);
-      if (at >= 0) return this.take(at + mark.length);
+      if (at >= 0) return this.readBytes(at + mark.length);
       await this.#more();
     }
   }
 
-  async take(length: number): Promise<string> {
+  async readBytes(length: number): Promise<string> {
     while (this.#bytes.length < length) await this.#more();
     const taken = this.#bytes.subarray(0, length).toString("latin1");
     this.#bytes = this.#bytes.subarray(length);
@@ -80,7 +80,7 @@ class RawAnswer {
   /** The next chunk's data, once its last CRLF has come. */
   async chunk(): Promise<string> {
     const size = Number.parseInt(await this.upTo("\r\n"), 16);
-    const data = await this.take(size + 2);
+    const data = await this.readBytes(size + 2);
     assert.equal(data.slice(-2), "\r\n");
     return data.slice(0, -2);
   }
@@ -88,7 +88,7 @@ class RawAnswer {
   /** All that comes until the server ends. */
   async rest(): Promise<string> {
     while (!this.#isOver) await new Promise<void>((resolve) => (this.#wake = resolve));
-    return this.take(this.#bytes.length);
+    return this.readBytes(this.#bytes.length);
   }
 
   async #more(): Promise<void> {
@@ -103,16 +103,16 @@ const watch = (key: string): object => ({ create_request: { key: base64(key) } }
 const isMessage = (text: string): boolean => text.endsWith("}\n") && "result" in (JSON.parse(text) as object);
 
 test("a watch response of any size is sent immediately as one complete chunk", within, async () => {
-  const answer = new RawAnswer(requestOf("/v3/watch", watch("chunk")));
-  assert.match(await answer.upTo("\r\n\r\n"), /\r\ntransfer-encoding: chunked\r\n/i);
-  assert.match(await answer.chunk(), /"created":true/);
+  const response = new RawResponse(requestOf("/v3/watch", watch("chunk")));
+  assert.match(await response.upTo("\r\n\r\n"), /\r\ntransfer-encoding: chunked\r\n/i);
+  assert.match(await response.chunk(), /"created":true/);
   for (const bytes of [1, 10_000, 20_000, 1_000_000]) {
     await post("/v3/kv/put", { key: base64("chunk"), value: base64("v".repeat(bytes)) });
     // Nothing follows that could push its end along.
-    const message = await answer.chunk();
+    const message = await response.chunk();
     assert.ok(isMessage(message) && message.length > bytes, `a chunk of ${message.length} bytes for ${bytes}`);
   }
-  answer.socket.destroy();
+  response.socket.destroy();
 });
 
 test("responses of all other streams are also sent as one complete chunk", within, async () => {
@@ -124,22 +124,22 @@ test("responses of all other streams are also sent as one complete chunk", withi
     ["/v3/maintenance/snapshot", {}],
   ];
   for (const [path, body] of streams) {
-    const answer = new RawAnswer(requestOf(path, body));
-    await answer.upTo("\r\n\r\n");
-    const message = await answer.chunk();
+    const response = new RawResponse(requestOf(path, body));
+    await response.upTo("\r\n\r\n");
+    const message = await response.chunk();
     assert.ok(isMessage(message), `${path}: ${message.slice(0, 200)}`);
-    answer.socket.destroy();
+    response.socket.destroy();
   }
 });
 
 test("an HTTP/1.0 client gets an unchunked stream that ends when the connection closes", within, async () => {
-  const endless = new RawAnswer(requestOf("/v3/watch", watch("old"), "1.0"));
+  const endless = new RawResponse(requestOf("/v3/watch", watch("old"), "1.0"));
   const head = await endless.upTo("\r\n\r\n");
   assert.match(head, /^HTTP\/1\.0 200 OK\r\n/);
   assert.doesNotMatch(head, /transfer-encoding/i);
   assert.ok(isMessage(await endless.upTo("\n")));
   endless.socket.destroy();
-  const finite = new RawAnswer(requestOf("/v3/lease/keepalive", { ID: "5" }, "1.0"));
+  const finite = new RawResponse(requestOf("/v3/lease/keepalive", { ID: "5" }, "1.0"));
   await finite.upTo("\r\n\r\n");
   assert.ok(isMessage(await finite.rest()));
 });
@@ -156,10 +156,10 @@ test("accepts long request headers, such as tokens and cookies", within, async (
 });
 
 describe("a client that half-closes after its request", within, () => {
-  const closing = (path: string, body?: object): RawAnswer => {
-    const answer = new RawAnswer(requestOf(path, body));
-    answer.socket.end();
-    return answer;
+  const closing = (path: string, body?: object): RawResponse => {
+    const response = new RawResponse(requestOf(path, body));
+    response.socket.end();
+    return response;
   };
 
   test("gets the response, and then the connection closes", async () => {

@@ -13,9 +13,9 @@ import {
   LineStream,
   Member,
   ourCommand,
-  ownMemory,
+  anonymousMemoryBytes,
   readMetric,
-  temporaryFolder,
+  temporaryDir,
   until,
 } from "../support/index.js";
 import { startPair } from "./pair.js";
@@ -38,17 +38,17 @@ after(async () => {
 const exchange = (port: number, text: string): Promise<string> =>
   new Promise((resolve) => {
     const socket = connect(port, "127.0.0.1");
-    const pieces: Buffer[] = [];
-    socket.on("data", (piece) => pieces.push(piece));
+    const chunks: Buffer[] = [];
+    socket.on("data", (chunk) => chunks.push(chunk));
     // One that closes on what is still on its way breaks the connection.
     socket.on("error", () => {});
     socket.on("end", () => socket.end());
-    socket.on("close", () => resolve(Buffer.concat(pieces).toString("latin1")));
+    socket.on("close", () => resolve(Buffer.concat(chunks).toString("latin1")));
     socket.write(Buffer.from(text, "latin1"));
   });
 
 /** Status and body of each answer, of interim ones the status. */
-const answers = (text: string): string[] => {
+const parseResponses = (text: string): string[] => {
   const all: string[] = [];
   for (let rest = text; rest !== "";) {
     const headEnd = rest.indexOf("\r\n\r\n");
@@ -59,8 +59,8 @@ const answers = (text: string): string[] => {
     all.push(`${status} ${rest.slice(headEnd + 4).slice(0, length)}`);
     rest = rest.slice(headEnd + 4).slice(length);
   }
-  return all.map((answer) =>
-    answer.replace(/"(cluster_id|member_id|raft_term)":"\d+"/g, '"$1":"n"').replaceAll(', "', ',"'),
+  return all.map((response) =>
+    response.replace(/"(cluster_id|member_id|raft_term)":"\d+"/g, '"$1":"n"').replaceAll(', "', ',"'),
   );
 };
 
@@ -74,7 +74,7 @@ const field = (text: string): string => `GET /version HTTP/1.1\r\nHost: x\r\n${t
 const flood = (count: number): string => field(`A: ${"b".repeat(1000)}\r\n`.repeat(count).slice(0, -2));
 
 /** After these the connection goes on. */
-const goOn: readonly string[] = [
+const keepAliveRequests: readonly string[] = [
   // Sent before the answers have come.
   `${get}${post("Content-Length: 14")}${get}`,
   flood(1000),
@@ -101,7 +101,7 @@ const goOn: readonly string[] = [
 ];
 
 /** These end it. */
-const endIt: readonly string[] = [
+const closingRequests: readonly string[] = [
   flood(1100),
   "GET /version HTTP/1.1\r\n\r\n",
   "GET /version HTTP/2.0\r\nHost: x\r\n\r\n",
@@ -129,15 +129,15 @@ const endIt: readonly string[] = [
 ];
 
 test("responds to malformed requests as etcd does", { skip }, async () => {
-  for (const text of [...goOn.map((text) => text + last), ...endIt]) {
+  for (const text of [...keepAliveRequests.map((text) => text + last), ...closingRequests]) {
     const { etcd, ours } = pair;
     const [theirs, own] = await Promise.all([etcd, ours].map(({ member }) => exchange(member.port, text)));
-    assert.deepEqual(answers(own!), answers(theirs!), JSON.stringify(text.slice(0, 300)));
+    assert.deepEqual(parseResponses(own!), parseResponses(theirs!), JSON.stringify(text.slice(0, 300)));
   }
 });
 
 /** A connection that sends this and stays, whatever the server does. */
-const stays = (port: number, text: string): Socket => {
+const holdOpen = (port: number, text: string): Socket => {
   const socket = connect(port, "127.0.0.1");
   socket.on("error", () => {});
   socket.on("data", () => {});
@@ -155,20 +155,22 @@ test("many concurrent hostile clients block no other client and use bounded memo
   });
   await stream.line();
   const { pid } = pair.ours.member;
-  const before = ownMemory(pid);
+  const before = anonymousMemoryBytes(pid);
   const changes = await readMetric(port, "etcd_server_leader_changes_seen_total");
   const sockets = [
     // Nothing at all, and one answer each.
-    ...Array.from({ length: 1000 }, () => stays(port, "")),
-    ...Array.from({ length: 1000 }, () => stays(port, get)),
+    ...Array.from({ length: 1000 }, () => holdOpen(port, "")),
+    ...Array.from({ length: 1000 }, () => holdOpen(port, get)),
     // Heads that do not end: long ones, and ones that come a byte at a time.
-    ...Array.from({ length: 40 }, () => stays(port, flood(1000).slice(0, -4))),
-    ...Array.from({ length: 100 }, () => stays(port, "GET /version HTTP/1.1\r\nHost: x\r\n")),
+    ...Array.from({ length: 40 }, () => holdOpen(port, flood(1000).slice(0, -4))),
+    ...Array.from({ length: 100 }, () => holdOpen(port, "GET /version HTTP/1.1\r\nHost: x\r\n")),
     // Bodies that do not come, that are too long, that nest, that are no chunks.
-    ...Array.from({ length: 100 }, () => stays(port, post("Content-Length: 1000000"))),
-    ...Array.from({ length: 8 }, () => stays(port, post("Content-Length: 20000000", "[".repeat(20_000_000)))),
-    ...Array.from({ length: 20 }, () => stays(port, post("Content-Length: 1000006", `{"a":${"[".repeat(1_000_000)}}`))),
-    ...Array.from({ length: 100 }, () => stays(port, chunked("nonsense"))),
+    ...Array.from({ length: 100 }, () => holdOpen(port, post("Content-Length: 1000000"))),
+    ...Array.from({ length: 8 }, () => holdOpen(port, post("Content-Length: 20000000", "[".repeat(20_000_000)))),
+    ...Array.from({ length: 20 }, () =>
+      holdOpen(port, post("Content-Length: 1000006", `{"a":${"[".repeat(1_000_000)}}`)),
+    ),
+    ...Array.from({ length: 100 }, () => holdOpen(port, chunked("nonsense"))),
   ];
   const dribbling = setInterval(() => {
     for (const socket of sockets.slice(2040, 2140)) socket.write("x");
@@ -183,7 +185,7 @@ test("many concurrent hostile clients block no other client and use bounded memo
     const { result } = JSON.parse((await stream.line())!) as { result: { events: unknown[] } };
     events += result.events.length;
   }
-  const grown = (): number => ownMemory(pid) - before;
+  const grown = (): number => anonymousMemoryBytes(pid) - before;
   await until(
     () => grown() < growthMax,
     () => `less than ${grown() >> 20} MiB of memory`,
@@ -199,10 +201,10 @@ test("with --listen-client-http-urls each port serves only its own protocol, as 
   if (cache.kind !== "ready") return;
   const seen = [];
   for (const command of [[cache.binaries.etcd], ourCommand()]) {
-    const folder = await temporaryFolder();
+    const dir = await temporaryDir();
     const [clientPort = 0, peerPort = 0, httpPort = 0] = await freePorts(3);
     const flags = [`--listen-client-http-urls=http://127.0.0.1:${httpPort}`];
-    const member = await Member.start({ command, dataDir: `${folder.path}/data`, clientPort, peerPort, flags });
+    const member = await Member.start({ command, dataDir: `${dir.path}/data`, clientPort, peerPort, flags });
     const statuses = [];
     for (const port of [clientPort, httpPort]) {
       const text = await exchange(port, last.replace("/version", "/health"));
@@ -211,13 +213,13 @@ test("with --listen-client-http-urls each port serves only its own protocol, as 
       client.close();
       // A port for gRPC alone closes; Go's server says hello first.
       statuses.push({
-        http: text.startsWith("HTTP/") ? answers(text) : [],
+        http: text.startsWith("HTTP/") ? parseResponses(text) : [],
         grpc: reply === null ? "none" : reply.status,
       });
     }
     seen.push(statuses);
     await member.kill();
-    await folder.remove();
+    await dir.remove();
   }
   assert.deepEqual(seen[1], seen[0]);
 });

@@ -37,7 +37,7 @@ const blockOf = (stream: number, bytes: Buffer): Buffer => rawFrame(Headers, Fra
 const withField = (name: string, value: string): Buffer =>
   blockOf(1, Buffer.concat([requestBlock(rangePath), hpackField(name, value)]));
 
-const answered = (stream: number): string => `HEADERS ${stream}, DATA ${stream}, end ${stream}`;
+const responded = (stream: number): string => `HEADERS ${stream}, DATA ${stream}, end ${stream}`;
 const goaway = (code: string): string => `GOAWAY ${code}, closed`;
 const reset = (stream: number, code: string): string => `RST_STREAM ${stream} ${code}`;
 const protocol = "PROTOCOL_ERROR";
@@ -69,7 +69,7 @@ const closed = (name: string, code: string, ...frames: Buffer[]): Case => ({
   ours: goaway(code),
 });
 /** Go takes no notice. */
-const overlooked = (name: string, ours: string, ...frames: Buffer[]): Case => ({ name, frames, etcd: "open", ours });
+const ignoredByGo = (name: string, ours: string, ...frames: Buffer[]): Case => ({ name, frames, etcd: "open", ours });
 
 const streams: readonly Case[] = [
   same(
@@ -81,7 +81,7 @@ const streams: readonly Case[] = [
   same("HEADERS on an even stream", goaway(protocol), open(2)),
   same("decreasing stream IDs", goaway(protocol), open(5, watchPath), open(3)),
   closed("DATA on stream 0", protocol, rawFrame(Data, 0, 0, body)),
-  overlooked("DATA on an idle stream", goaway(protocol), rawFrame(Data, 0, 1, body)),
+  ignoredByGo("DATA on an idle stream", goaway(protocol), rawFrame(Data, 0, 1, body)),
   same(
     "DATA after the end of the stream",
     `${reset(1, "STREAM_CLOSED")}, open`,
@@ -89,12 +89,12 @@ const streams: readonly Case[] = [
     rawFrame(Data, endOfStream, 1),
     rawFrame(Data, 0, 1, body),
   ),
-  overlooked("RST_STREAM on an idle stream", goaway(protocol), rawFrame(RstStream, 0, 1, uint32(8))),
+  ignoredByGo("RST_STREAM on an idle stream", goaway(protocol), rawFrame(RstStream, 0, 1, uint32(8))),
   closed("RST_STREAM on stream 0", protocol, rawFrame(RstStream, 0, 0, uint32(8))),
   closed("RST_STREAM of 3 bytes", "FRAME_SIZE_ERROR", open(1, watchPath), rawFrame(RstStream, 0, 1, Buffer.alloc(3))),
   same(
     "a reset, and a call after it",
-    `${answered(3)}, open`,
+    `${responded(3)}, open`,
     open(1, watchPath),
     rawFrame(RstStream, 0, 1, uint32(8)),
     call(3),
@@ -114,12 +114,12 @@ const streams: readonly Case[] = [
       rawFrame(Headers, FrameFlag.EndHeaders | endOfStream, 1, hpackField("x", "y")),
     ],
     etcd: goaway(protocol),
-    etcdLate: `${answered(1)}, ${reset(1, "NO_ERROR")}, ${goaway(protocol)}`,
-    ours: `${answered(1)}, open`,
+    etcdLate: `${responded(1)}, ${reset(1, "NO_ERROR")}, ${goaway(protocol)}`,
+    ours: `${responded(1)}, open`,
   },
   same(
     "a thousand empty DATA frames before the message",
-    `${answered(1)}, open`,
+    `${responded(1)}, open`,
     open(1),
     ...Array.from({ length: 1000 }, () => rawFrame(Data, 0, 1)),
     rawFrame(Data, endOfStream, 1, body),
@@ -128,7 +128,7 @@ const streams: readonly Case[] = [
   closed("padding without a length", "FRAME_SIZE_ERROR", open(1, watchPath), rawFrame(Data, 8, 1)),
   same(
     "padding",
-    `${answered(1)}, open`,
+    `${responded(1)}, open`,
     open(1),
     rawFrame(Data, FrameFlag.Padded | endOfStream, 1, Buffer.concat([Buffer.of(3), body, Buffer.alloc(3)])),
   ),
@@ -136,8 +136,8 @@ const streams: readonly Case[] = [
 
 const connection: readonly Case[] = [
   closed("a frame longer than allowed", "FRAME_SIZE_ERROR", rawFrame(Data, 0, 1, Buffer.alloc(0), 16_385)),
-  same("a frame of an unknown kind", `${answered(1)}, open`, rawFrame(0x77, 0, 1, Buffer.alloc(20)), call(1)),
-  overlooked("WINDOW_UPDATE on an idle stream", goaway(protocol), rawFrame(WindowUpdate, 0, 1, uint32(5))),
+  same("a frame of an unknown kind", `${responded(1)}, open`, rawFrame(0x77, 0, 1, Buffer.alloc(20)), call(1)),
+  ignoredByGo("WINDOW_UPDATE on an idle stream", goaway(protocol), rawFrame(WindowUpdate, 0, 1, uint32(5))),
   closed("WINDOW_UPDATE of 0", protocol, rawFrame(WindowUpdate, 0, 0, uint32(0))),
   same(
     "WINDOW_UPDATE of 0 on a stream",
@@ -146,8 +146,8 @@ const connection: readonly Case[] = [
     rawFrame(WindowUpdate, 0, 1, uint32(0)),
   ),
   closed("WINDOW_UPDATE of 5 bytes", "FRAME_SIZE_ERROR", rawFrame(WindowUpdate, 0, 0, Buffer.alloc(5))),
-  overlooked("a window too large", goaway("FLOW_CONTROL_ERROR"), rawFrame(WindowUpdate, 0, 0, uint32(0x7fff_ffff))),
-  overlooked(
+  ignoredByGo("a window too large", goaway("FLOW_CONTROL_ERROR"), rawFrame(WindowUpdate, 0, 0, uint32(0x7fff_ffff))),
+  ignoredByGo(
     "a stream's window too large",
     `${reset(1, "FLOW_CONTROL_ERROR")}, open`,
     open(1, watchPath),
@@ -157,9 +157,9 @@ const connection: readonly Case[] = [
   closed("SETTINGS of 5 bytes", "FRAME_SIZE_ERROR", rawFrame(Settings, 0, 0, Buffer.alloc(5))),
   closed("a SETTINGS acknowledgment with a payload", "FRAME_SIZE_ERROR", rawFrame(Settings, 1, 0, Buffer.alloc(6))),
   closed("INITIAL_WINDOW_SIZE of 2^31", "FLOW_CONTROL_ERROR", rawFrame(Settings, 0, 0, setting(4, 0x8000_0000))),
-  overlooked("MAX_FRAME_SIZE of 100", goaway(protocol), rawFrame(Settings, 0, 0, setting(5, 100))),
-  overlooked("ENABLE_PUSH of 2", goaway(protocol), rawFrame(Settings, 0, 0, setting(2, 2))),
-  same("an unknown setting", `${answered(1)}, open`, rawFrame(Settings, 0, 0, setting(99, 2)), call(1)),
+  ignoredByGo("MAX_FRAME_SIZE of 100", goaway(protocol), rawFrame(Settings, 0, 0, setting(5, 100))),
+  ignoredByGo("ENABLE_PUSH of 2", goaway(protocol), rawFrame(Settings, 0, 0, setting(2, 2))),
+  same("an unknown setting", `${responded(1)}, open`, rawFrame(Settings, 0, 0, setting(99, 2)), call(1)),
   closed("PING of 7 bytes", "FRAME_SIZE_ERROR", rawFrame(Ping, 0, 0, Buffer.alloc(7))),
   closed("PING on a stream", protocol, rawFrame(Ping, 0, 1, Buffer.alloc(8))),
   same(
@@ -175,14 +175,14 @@ const connection: readonly Case[] = [
     etcd: "closed",
     ours: `${reset(1, "FRAME_SIZE_ERROR")}, open`,
   },
-  overlooked(
+  ignoredByGo(
     "a stream that depends on itself",
     `${reset(1, protocol)}, open`,
     rawFrame(Priority, 0, 1, Buffer.of(0, 0, 0, 1, 1)),
   ),
-  overlooked("PUSH_PROMISE", goaway(protocol), rawFrame(PushPromise, 0, 1, Buffer.alloc(8))),
+  ignoredByGo("PUSH_PROMISE", goaway(protocol), rawFrame(PushPromise, 0, 1, Buffer.alloc(8))),
   closed("GOAWAY on a stream", protocol, rawFrame(Goaway, 0, 1, Buffer.alloc(8))),
-  same("GOAWAY, and a call after it", `${answered(1)}, open`, rawFrame(Goaway, 0, 0, Buffer.alloc(8)), call(1)),
+  same("GOAWAY, and a call after it", `${responded(1)}, open`, rawFrame(Goaway, 0, 0, Buffer.alloc(8)), call(1)),
 ];
 
 const headerBlocks: readonly Case[] = [
@@ -191,7 +191,7 @@ const headerBlocks: readonly Case[] = [
   closed("a header block continued on another stream", protocol, rawFrame(Headers, 0, 1, block), rawFrame(9, 4, 3)),
   same(
     "a header block split across CONTINUATION",
-    `${answered(1)}, open`,
+    `${responded(1)}, open`,
     rawFrame(Headers, 0, 1, block.subarray(0, 10)),
     rawFrame(Continuation, FrameFlag.EndHeaders, 1, block.subarray(10)),
     rawFrame(Data, endOfStream, 1, body),
@@ -206,7 +206,7 @@ const headerBlocks: readonly Case[] = [
     same("a Connection header", "", withField("connection", "close")),
     same("an unknown pseudo-header", "", withField(":x", "b")),
     same("a pseudo-header after regular headers", "", blockOf(1, Buffer.concat([hpackField("a", "b"), block]))),
-  ].map(({ name, frames }) => same(name, `${reset(1, protocol)}, ${answered(3)}, open`, ...frames, call(3))),
+  ].map(({ name, frames }) => same(name, `${reset(1, protocol)}, ${responded(3)}, open`, ...frames, call(3))),
 ];
 
 const mark = Buffer.from("the end ");

@@ -2,21 +2,21 @@
 import { closeSync, openSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { redirect } from "../../src/tools/cli/index.js";
-import { temporaryFolder } from "../support/index.js";
+import { temporaryDir } from "../support/index.js";
 import type { ProgramResult } from "./pair.js";
 
 let last: Promise<unknown> = Promise.resolve();
 
 /** `body` gives the exit code; what it reads and prints are files meanwhile. */
-export const inFiles = (stdin: string | Uint8Array, body: () => Promise<number>): Promise<ProgramResult> => {
+export const runInProcess = (stdin: string | Uint8Array, body: () => Promise<number>): Promise<ProgramResult> => {
   const result = last.then(() => run(stdin, body));
   last = result.catch(() => {});
   return result;
 };
 
 const run = async (stdin: string | Uint8Array, body: () => Promise<number>): Promise<ProgramResult> => {
-  const folder = await temporaryFolder();
-  const path = (name: string): string => join(folder.path, name);
+  const dir = await temporaryDir();
+  const path = (name: string): string => join(dir.path, name);
   writeFileSync(path("input"), stdin);
   const files = {
     input: openSync(path("input"), "r"),
@@ -29,6 +29,6 @@ const run = async (stdin: string | Uint8Array, body: () => Promise<number>): Pro
     return { stdout: readFileSync(path("output"), "utf8"), stderr: readFileSync(path("error"), "utf8"), code };
   } finally {
     Object.values(files).forEach(closeSync);
-    await folder.remove();
+    await dir.remove();
   }
 };

@@ -15,10 +15,10 @@ import {
   type JsonObject,
   Member,
   npmEnvironment,
-  optionsAlike,
+  optionsWithFixedIds,
   packageRoot,
   patience,
-  temporaryFolder,
+  temporaryDir,
 } from "../support/index.js";
 
 const run = promisify(execFile);
@@ -32,44 +32,44 @@ const env: NodeJS.ProcessEnv = {
   npm_config_dangerously_allow_all_scripts: "true",
 };
 
-let folder: Awaited<ReturnType<typeof temporaryFolder>>;
+let dir: Awaited<ReturnType<typeof temporaryDir>>;
 let tarball: string;
 
 /** Builds of the addon below this folder are quick: others' crates come from this tree's build, and ours are not optimized. */
-const hastenCargo = async (): Promise<void> => {
+const speedUpCargo = async (): Promise<void> => {
   const built = join(process.env["CARGO_TARGET_DIR"] ?? join(packageRoot, "native", "target"), "release");
-  const target = join(folder.path, "target");
+  const target = join(dir.path, "target");
   env["CARGO_TARGET_DIR"] = target;
   const filter = (path: string): boolean => !/etcd[-_]|examples/.test(relative(built, path));
   if (existsSync(built))
     await cp(built, join(target, "release"), { recursive: true, preserveTimestamps: true, filter });
   const profiles = ["etcd-core", "etcd-addon"].map((name) => `${name} = { opt-level = 0, debug = 0 }\n`);
-  await mkdir(join(folder.path, ".cargo"));
-  await writeFile(join(folder.path, ".cargo", "config.toml"), `[profile.release.package]\n${profiles.join("")}`);
+  await mkdir(join(dir.path, ".cargo"));
+  await writeFile(join(dir.path, ".cargo", "config.toml"), `[profile.release.package]\n${profiles.join("")}`);
 };
 
 before(async () => {
-  folder = await temporaryFolder();
-  await hastenCargo();
-  await run("npm", ["pack", "--silent", "--pack-destination", folder.path], { cwd: packageRoot });
+  dir = await temporaryDir();
+  await speedUpCargo();
+  await run("npm", ["pack", "--silent", "--pack-destination", dir.path], { cwd: packageRoot });
   tarball = join(
-    folder.path,
-    (await readdir(folder.path)).find((name) => name.endsWith(".tgz"))!,
+    dir.path,
+    (await readdir(dir.path)).find((name) => name.endsWith(".tgz"))!,
   );
 });
 
-after(() => folder.remove());
+after(() => dir.remove());
 
 /** Installs `what` in a new folder; returns its `etcd` command. */
 const install = async (name: string, what: string, variables: NodeJS.ProcessEnv = env): Promise<string> => {
-  const cwd = join(folder.path, name);
+  const cwd = join(dir.path, name);
   await mkdir(cwd);
   await run("npm", ["install", "--prefer-offline", "--no-audit", "--no-fund", what], { cwd, env: variables });
   return join(cwd, "node_modules", ".bin", "etcd");
 };
 
-const serves = async (command: string): Promise<void> => {
-  const member = await Member.start(await optionsAlike([command], join(dirname(command), "data")));
+const assertServes = async (command: string): Promise<void> => {
+  const member = await Member.start(await optionsWithFixedIds([command], join(dirname(command), "data")));
   await callAt(member.port, "KV/Put", { key: base64("a"), value: base64("b") });
   const { kvs } = await callAt(member.port, "KV/Range", { key: base64("a") });
   assert.equal((kvs as JsonObject[])[0]?.["value"], base64("b"));
@@ -78,7 +78,7 @@ const serves = async (command: string): Promise<void> => {
 
 /** The tarball as it would be from another platform. */
 const foreignTarball = async (): Promise<string> => {
-  const unpacked = join(folder.path, "foreign");
+  const unpacked = join(dir.path, "foreign");
   await mkdir(unpacked);
   await run("tar", ["-xzf", tarball, "-C", unpacked]);
   const addons = join(unpacked, "package", "native", "addon");
@@ -91,13 +91,13 @@ const foreignTarball = async (): Promise<string> => {
 
 test("the `npm pack` tarball installs without Rust, and its etcd command works", within, async () => {
   const withoutRust = { ...env, npm_config_ignore_scripts: "true" };
-  await serves(await install("tarball", tarball, withoutRust));
+  await assertServes(await install("tarball", tarball, withoutRust));
 });
 
 test("on another platform the addon is built from source, and missing build tools are named", within, async () => {
   const foreign = await foreignTarball();
   // As on a machine with Node alone: cargo is neither in the PATH nor where rustup puts it.
-  const bin = join(folder.path, "bin");
+  const bin = join(dir.path, "bin");
   await mkdir(bin);
   for (const name of ["sh", "env", "node", "npm"]) {
     const { stdout } = await run("sh", ["-c", `command -v ${name}`]);
@@ -109,7 +109,7 @@ test("on another platform the addon is built from source, and missing build tool
     assert.match(stderr, /A C compiler \(cc\) that can link programs is needed/);
     return true;
   });
-  await serves(await install("built", foreign));
+  await assertServes(await install("built", foreign));
 });
 
 /** A repository with the files of this tree as they are now; null: this is no clone. */
@@ -118,7 +118,7 @@ const repository = async (): Promise<string | null> => {
     cwd: packageRoot,
   }).catch(() => null);
   if (listed === null) return null;
-  const cwd = join(folder.path, "repository");
+  const cwd = join(dir.path, "repository");
   for (const path of listed.stdout.split("\0").filter((each) => each !== "")) {
     await cp(join(packageRoot, path), join(cwd, path)).catch((error: NodeJS.ErrnoException) => {
       // Deleted, and not yet committed.
@@ -140,11 +140,11 @@ test("a git URL is built during install, and its etcd command works", within, as
   const source = await repository();
   if (source === null) return t.skip("skipped: this tree is not a git clone");
   // The test before has built the native part, of the same sources: in another folder cargo would do it all again.
-  const bin = join(folder.path, "cargo-bin");
+  const bin = join(dir.path, "cargo-bin");
   await mkdir(bin);
   await writeFile(join(bin, "cargo"), "#!/bin/sh\nexit 0\n", { mode: 0o755 });
   const command = await install("git", `git+file://${source}`, { ...env, PATH: `${bin}:${process.env["PATH"]}` });
-  await serves(command);
+  await assertServes(command);
   const manifest = join(dirname(command), "..", "etcd-ts", "dist", "revision");
   const { stdout } = await run("git", ["rev-parse", "--short=9", "HEAD"], { cwd: source });
   assert.equal(await readFile(manifest, "utf8"), stdout, "the installed package records its commit");

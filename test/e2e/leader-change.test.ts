@@ -11,7 +11,7 @@ import {
   ourCommand,
   putWithLease,
   rpcTypes,
-  steady,
+  stableLeaderFlags,
   until,
   type ClusterMember,
   type JsonObject,
@@ -22,7 +22,7 @@ const started: Cluster[] = [];
 after(async () => {
   await Promise.all(started.map((cluster) => cluster.stop()));
 });
-const three = async (flags = steady): Promise<Cluster> => {
+const startThreeMembers = async (flags = stableLeaderFlags): Promise<Cluster> => {
   const cluster = await Cluster.start([ours, ours, ours], flags);
   started.push(cluster);
   return cluster;
@@ -43,7 +43,12 @@ async function loseLeader(cluster: Cluster, leader: ClusterMember): Promise<void
 }
 
 /** A call of etcd's services for locks and elections. */
-async function ask(at: ClusterMember, service: string, method: string, request: JsonObject): Promise<JsonObject> {
+async function callService(
+  at: ClusterMember,
+  service: string,
+  method: string,
+  request: JsonObject,
+): Promise<JsonObject> {
   const client = new GrpcClient(at.clientPort);
   const types = rpcTypes(service, method);
   const reply = await client.unary(`/${service}/${method}`, encodeMessage(types.request, request));
@@ -54,19 +59,19 @@ async function ask(at: ClusterMember, service: string, method: string, request: 
 
 /** Answered once the lock is had. */
 async function lock(at: ClusterMember, lease: string): Promise<string> {
-  return String((await ask(at, "v3lockpb.Lock", "Lock", { name: base64("lock"), lease }))["key"]);
+  return String((await callService(at, "v3lockpb.Lock", "Lock", { name: base64("lock"), lease }))["key"]);
 }
 
 /** Answered, with what it takes to resign, once `value` is elected. */
 async function campaign(at: ClusterMember, lease: string, value: string): Promise<JsonObject> {
   const request = { name: base64("election"), lease, value: base64(value) };
-  return (await ask(at, "v3electionpb.Election", "Campaign", request))["leader"] as JsonObject;
+  return (await callService(at, "v3electionpb.Election", "Campaign", request))["leader"] as JsonObject;
 }
 
 describe("when the leader is lost", () => {
   test("a lease that is kept alive through a follower survives, and one that is not expires", async () => {
     // No lease is shorter than one and a half election timeouts.
-    const cluster = await three([]);
+    const cluster = await startThreeMembers([]);
     const [leader, follower, other] = await roles(cluster);
     const ttl = 5;
     let renewedAt = performance.now();
@@ -87,7 +92,7 @@ describe("when the leader is lost", () => {
     await renewed();
     await loseLeader(cluster, leader);
     const exists = async (key: string): Promise<boolean> =>
-      ((await other.ask("KV/Range", { key: base64(key) }))["kvs"] as JsonObject[] | undefined)?.length === 1;
+      ((await other.callWithRetry("KV/Range", { key: base64(key) }))["kvs"] as JsonObject[] | undefined)?.length === 1;
     await until(async () => {
       await renewed();
       return !(await exists("left"));
@@ -98,27 +103,27 @@ describe("when the leader is lost", () => {
   });
 
   test("a lock stays with its holder, and passes to the waiter once it is released", async () => {
-    const cluster = await three();
+    const cluster = await startThreeMembers();
     const [leader, follower, other] = await roles(cluster);
     const leases = await Promise.all(
       [0, 1].map(async () => String((await follower.call("Lease/LeaseGrant", { TTL: "600" }))["ID"])),
     );
     const held = await lock(follower, leases[0]!);
-    let isGiven = false;
-    const waiting = lock(other, leases[1]!).then(() => (isGiven = true));
+    let isAcquired = false;
+    const waiting = lock(other, leases[1]!).then(() => (isAcquired = true));
     await until(async () => {
       const { count } = await other.call("KV/Range", { key: base64("lock/"), range_end: base64("lock0") });
       return count === "2";
     }, "a second client waits for the lock");
     await loseLeader(cluster, leader);
     await follower.call("KV/Put", { key: base64("a"), value: base64("b") });
-    assert.equal(isGiven, false);
+    assert.equal(isAcquired, false);
     await follower.call("KV/DeleteRange", { key: held });
     await waiting;
   });
 
   test("an election's winner stays elected, and an observer is notified of the successor", async () => {
-    const cluster = await three();
+    const cluster = await startThreeMembers();
     const [leader, follower, other] = await roles(cluster);
     const leases = await Promise.all(
       [0, 1].map(async () => String((await follower.call("Lease/LeaseGrant", { TTL: "600" }))["ID"])),
@@ -128,14 +133,14 @@ describe("when the leader is lost", () => {
     const observer = new GrpcStream(other.clientPort, "/v3electionpb.Election/Observe");
     observer.send(encodeMessage(types.request, { name: base64("election") }));
     observer.halfClose();
-    const told: string[] = [];
-    const hear = async (): Promise<void> => {
+    const observed: string[] = [];
+    const receiveNext = async (): Promise<void> => {
       for (const message of await observer.next()) {
         const { kv } = decodeMessage(types.response, message).plain as { kv: JsonObject };
-        told.push(Buffer.from(String(kv["value"]), "base64").toString());
+        observed.push(Buffer.from(String(kv["value"]), "base64").toString());
       }
     };
-    await hear();
+    await receiveNext();
     const waiting = campaign(other, leases[1]!, "second");
     await until(async () => {
       const range = { key: base64("election/"), range_end: base64("election0") };
@@ -143,17 +148,17 @@ describe("when the leader is lost", () => {
     }, "a second candidate is campaigning");
     await loseLeader(cluster, leader);
     await follower.call("KV/Put", { key: base64("a"), value: base64("b") });
-    assert.deepEqual(told, ["first"]);
-    await ask(follower, "v3electionpb.Election", "Resign", { leader: elected });
+    assert.deepEqual(observed, ["first"]);
+    await callService(follower, "v3electionpb.Election", "Resign", { leader: elected });
     await waiting;
-    await hear();
-    assert.deepEqual(told, ["first", "second"]);
+    await receiveNext();
+    assert.deepEqual(observed, ["first", "second"]);
     observer.close();
   });
 
   test("streams and calls that require a leader fail when there is none, and others continue", async () => {
     // That takes some election timeouts.
-    const cluster = await three([]);
+    const cluster = await startThreeMembers([]);
     const [leader, follower, other] = await roles(cluster);
     const types = rpcTypes("etcdserverpb.Watch", "Watch");
     const request = encodeMessage(types.request, { create_request: { key: base64("a") } });
@@ -162,25 +167,25 @@ describe("when the leader is lost", () => {
       stream.send(request);
       return stream;
     };
-    const demanding = watch({ hasleader: "true" });
-    const patient = watch({});
-    assert.equal((await demanding.next()).length, 1);
-    assert.equal((await patient.next()).length, 1);
+    const requiresLeader = watch({ hasleader: "true" });
+    const plainWatch = watch({});
+    assert.equal((await requiresLeader.next()).length, 1);
+    assert.equal((await plainWatch.next()).length, 1);
     await Promise.all([leader, other].map(({ member }) => member!.kill()));
-    await until(() => demanding.end !== null, "the watch that requires a leader has ended");
-    assert.deepEqual(demanding.end, { status: 14, message: "etcdserver: no leader" });
+    await until(() => requiresLeader.end !== null, "the watch that requires a leader has ended");
+    assert.deepEqual(requiresLeader.end, { status: 14, message: "etcdserver: no leader" });
     const client = new GrpcClient(follower.clientPort);
     const range = encodeMessage("etcdserverpb.RangeRequest", { key: base64("a"), serializable: true });
-    const refused = await client.unary("/etcdserverpb.KV/Range", range, { hasleader: "true" });
-    assert.deepEqual([refused.status, refused.message], [14, "etcdserver: no leader"]);
+    const rejected = await client.unary("/etcdserverpb.KV/Range", range, { hasleader: "true" });
+    assert.deepEqual([rejected.status, rejected.message], [14, "etcdserver: no leader"]);
     assert.equal((await client.unary("/etcdserverpb.KV/Range", range)).status, 0);
     client.close();
-    patient.close();
+    plainWatch.close();
   });
 });
 
 test("a leader transfers leadership before it shuts down", async () => {
-  const cluster = await three();
+  const cluster = await startThreeMembers();
   const [leader, follower] = await roles(cluster);
   const { member } = leader;
   assert.deepEqual(await member!.stop(), { code: null, signal: "SIGTERM" });

@@ -15,10 +15,10 @@ import {
   freePorts,
   GrpcStream,
   Member,
-  optionsAlike,
+  optionsWithFixedIds,
   ourCommand,
   readMetric,
-  temporaryFolder,
+  temporaryDir,
   until,
   type MemberOptions,
 } from "../support/index.js";
@@ -36,7 +36,7 @@ const checkpointsMin = 6;
 const checkpointsOf = (port: number): Promise<number> =>
   readMetric(port, `etcd_server_apply_duration_seconds_count\\{[^}]*op="LeaseCheckpoint"[^}]*\\}`);
 
-const left = async (port: number, id: string): Promise<number> =>
+const remainingTtl = async (port: number, id: string): Promise<number> =>
   Number((await callAt(port, "Lease/LeaseTimeToLive", { ID: id }))["TTL"]);
 
 /** Renews the lease; the answer's TTL. */
@@ -49,11 +49,11 @@ const renew = async (port: number, id: string): Promise<number> => {
 };
 
 /** Options of a real etcd that holds what our member does. */
-const restored = async (port: number, folder: string): Promise<MemberOptions> => {
+const restored = async (port: number, dir: string): Promise<MemberOptions> => {
   assert.ok(cache.kind === "ready");
   const { etcd, etcdctl, etcdutl } = cache.binaries;
-  const file = join(folder, "ours.db");
-  const dataDir = join(folder, "etcd");
+  const file = join(dir, "ours.db");
+  const dataDir = join(dir, "etcd");
   const [clientPort = 0, peerPort = 0] = await freePorts(2);
   const peer = `http://127.0.0.1:${peerPort}`;
   const saved = await runProgram(etcdctl, [`--endpoints=127.0.0.1:${port}`, "snapshot", "save", file]);
@@ -70,15 +70,15 @@ test(
   "a lease resumes from its last checkpoint after a restart, on etcd-ts and etcd, and a renewal resets the checkpoint",
   { skip },
   async () => {
-    const folder = await temporaryFolder();
+    const dir = await temporaryDir();
     const program = fileURLToPath(new URL("short-checkpoints.js", import.meta.url));
-    const options = await optionsAlike([process.execPath, program], join(folder.path, "ours"), [gate]);
+    const options = await optionsWithFixedIds([process.execPath, program], join(dir.path, "ours"), [gate]);
     let members = [await Member.start(options)];
     try {
       const [{ port }] = members as [Member];
       await callAt(port, "Lease/LeaseGrant", { ID: "7", TTL: String(ttl) });
       await until(async () => (await checkpointsOf(port)) >= checkpointsMin, "checkpoints");
-      const etcd = await restored(port, folder.path);
+      const etcd = await restored(port, dir.path);
       await members[0]!.kill();
       // As it is delivered: nothing more is written within the test.
       const ours = { ...options, command: ourCommand() };
@@ -86,20 +86,20 @@ test(
         void (members = await Promise.all([ours, etcd].map((each) => Member.start(each))));
       await start();
       for (const { port: at } of members) {
-        const seconds = await left(at, "7");
+        const seconds = await remainingTtl(at, "7");
         // An election timeout is given on top.
         assert.ok(seconds > 0 && seconds <= ttl - 2, `${seconds} s left`);
       }
       for (const { port: at } of members) assert.equal(await renew(at, "7"), ttl);
       await Promise.all(members.map((member) => member.kill()));
-      const began = performance.now();
+      const startMs = performance.now();
       await start();
-      const again = await Promise.all(members.map(({ port: at }) => left(at, "7")));
-      const seconds = (performance.now() - began) / 1000;
+      const again = await Promise.all(members.map(({ port: at }) => remainingTtl(at, "7")));
+      const seconds = (performance.now() - startMs) / 1000;
       assert.ok(Math.min(...again) >= ttl - 1 - seconds, `a renewal was lost: etcd-ts and etcd have ${again} s left`);
     } finally {
       await Promise.all(members.map((member) => member.kill()));
-      await folder.remove();
+      await dir.remove();
     }
   },
 );

@@ -10,10 +10,10 @@ import {
   encodeMessage,
   GrpcStream,
   Member,
-  optionsAlike,
+  optionsWithFixedIds,
   ourCommand,
   putWithLease,
-  temporaryFolder,
+  temporaryDir,
   type JsonObject,
 } from "../support/index.js";
 
@@ -37,8 +37,8 @@ const deletions = async (stream: GrpcStream, from: number): Promise<Map<string, 
 const pauseMs = 3000;
 
 test("leases of a paused process still expire, and not early", async () => {
-  const folder = await temporaryFolder();
-  const member = await Member.start(await optionsAlike(ourCommand(), join(folder.path, "data")));
+  const dir = await temporaryDir();
+  const member = await Member.start(await optionsWithFixedIds(ourCommand(), join(dir.path, "data")));
   try {
     const { port } = member;
     const stream = new GrpcStream(port, "/etcdserverpb.Watch/Watch");
@@ -62,6 +62,6 @@ test("leases of a paused process still expire, and not early", async () => {
   } finally {
     process.kill(member.pid, "SIGCONT");
     await member.kill();
-    await folder.remove();
+    await dir.remove();
   }
 });

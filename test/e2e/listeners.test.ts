@@ -5,10 +5,18 @@ import { get, type RequestOptions } from "node:http";
 import { createServer, type Server } from "node:net";
 import { join } from "node:path";
 import { after, before } from "node:test";
-import { freePorts, Member, optionsAlike, ourCommand, temporaryFolder, test, testWithBoth } from "../support/index.js";
+import {
+  freePorts,
+  Member,
+  optionsWithFixedIds,
+  ourCommand,
+  temporaryDir,
+  test,
+  testWithBoth,
+} from "../support/index.js";
 import { runProgram } from "./pair.js";
 
-let folder: Awaited<ReturnType<typeof temporaryFolder>>;
+let dir: Awaited<ReturnType<typeof temporaryDir>>;
 let member: Member;
 let paths: { clients: string; metrics: string };
 
@@ -16,9 +24,9 @@ const listening = (server: Server, where: object): Promise<boolean> =>
   new Promise((resolve) => server.once("error", () => resolve(false)).listen(where, () => resolve(true)));
 
 before(async () => {
-  folder = await temporaryFolder();
-  paths = { clients: join(folder.path, "clients"), metrics: join(folder.path, "metrics") };
-  const options = await optionsAlike(ourCommand(), join(folder.path, "d"));
+  dir = await temporaryDir();
+  paths = { clients: join(dir.path, "clients"), metrics: join(dir.path, "metrics") };
+  const options = await optionsWithFixedIds(ourCommand(), join(dir.path, "d"));
   const flags = [
     `--listen-client-urls=http://0.0.0.0:${options.clientPort},unix://${paths.clients}`,
     `--listen-metrics-urls=unix://${paths.metrics}`,
@@ -32,10 +40,10 @@ before(async () => {
 
 after(async () => {
   await member.stop();
-  await folder.remove();
+  await dir.remove();
 });
 
-const ask = (path: string, where: RequestOptions): Promise<string> =>
+const httpGet = (path: string, where: RequestOptions): Promise<string> =>
   new Promise((resolve, reject) => {
     get({ path, agent: false, ...where }, (response) => {
       response.setEncoding("utf8");
@@ -46,17 +54,17 @@ const ask = (path: string, where: RequestOptions): Promise<string> =>
 
 test("0.0.0.0 listens on all IPv4 and IPv6 addresses", async (t) => {
   const { port } = member;
-  assert.match(await ask("/version", { host: "127.0.0.1", port }), /etcdserver/);
+  assert.match(await httpGet("/version", { host: "127.0.0.1", port }), /etcdserver/);
   const probe = createServer();
   if (!(await listening(probe, { host: "::1", port: 0 }))) return t.skip("IPv6 is not available");
   probe.close();
-  assert.match(await ask("/version", { host: "::1", port }), /etcdserver/);
+  assert.match(await httpGet("/version", { host: "::1", port }), /etcdserver/);
 });
 
 test("each Unix socket serves only the endpoints of its flag", async () => {
-  assert.match(await ask("/version", { socketPath: paths.clients }), /etcdserver/);
-  assert.match(await ask("/metrics", { socketPath: paths.metrics }), /\nprocess_open_fds \d/);
-  assert.match(await ask("/version", { socketPath: paths.metrics }), /404/);
+  assert.match(await httpGet("/version", { socketPath: paths.clients }), /etcdserver/);
+  assert.match(await httpGet("/metrics", { socketPath: paths.metrics }), /\nprocess_open_fds \d/);
+  assert.match(await httpGet("/version", { socketPath: paths.metrics }), /404/);
 });
 
 testWithBoth("etcdctl works over a unix socket", async (_, { etcdctl }) => {
@@ -66,8 +74,8 @@ testWithBoth("etcdctl works over a unix socket", async (_, { etcdctl }) => {
 });
 
 test("a member that is waiting for a quorum reports live but not ready on --listen-metrics-urls", async (t) => {
-  const socketPath = join(folder.path, "waiting");
-  const options = await optionsAlike(ourCommand(), join(folder.path, "w"));
+  const socketPath = join(dir.path, "waiting");
+  const options = await optionsWithFixedIds(ourCommand(), join(dir.path, "w"));
   const [absent] = await freePorts(1);
   const flags = [
     `--initial-cluster=default=${options.advertisePeerUrl},absent=http://127.0.0.1:${absent}`,
@@ -76,11 +84,14 @@ test("a member that is waiting for a quorum reports live but not ready on --list
   const waiting = Member.launch({ ...options, flags });
   t.after(() => waiting.stop());
   await waiting.waitForLog("starting local member");
-  assert.equal(await ask("/livez", { socketPath }), "ok\n");
-  assert.match(await ask("/readyz", { socketPath }), /^\[-\]linearizable_read failed: etcdserver: request timed out$/m);
+  assert.equal(await httpGet("/livez", { socketPath }), "ok\n");
+  assert.match(
+    await httpGet("/readyz", { socketPath }),
+    /^\[-\]linearizable_read failed: etcdserver: request timed out$/m,
+  );
 });
 
 test("removes its Unix sockets on shutdown", async () => {
-  await member.stopWhole();
+  await member.stopCleanly();
   assert.deepEqual([existsSync(paths.clients), existsSync(paths.metrics)], [false, false]);
 });

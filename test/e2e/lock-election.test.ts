@@ -40,41 +40,42 @@ after(async () => {
 });
 
 /** What may differ between two members: who they are, how often they have voted, and spaces that come with a build. */
-const level = (text: string): string =>
+const normalize = (text: string): string =>
   text
     .replace(/"(cluster_?id|member_?id|raft_?term)": ?"\d+"/gi, '"$1":"n"')
     .replaceAll("\u00a0", " ")
     .replaceAll(', "', ',"');
 
 /** A call that has been made. */
-interface Made {
+interface PendingCall {
   /** The message, or the error, as text. */
-  readonly answer: Promise<string>;
+  readonly response: Promise<string>;
   cancel(): void;
 }
 
 /** A stream of answers. */
-interface Answers {
+interface ResponseStream {
   next(): Promise<string>;
   close(): void;
 }
 
 /** One way to talk to a member. */
-interface Wire {
+interface Transport {
   readonly name: string;
-  call(port: number, service: string, method: string, body: JsonObject, deadline?: string): Made;
-  observe(port: number, body: JsonObject): Answers;
+  call(port: number, service: string, method: string, body: JsonObject, deadline?: string): PendingCall;
+  observe(port: number, body: JsonObject): ResponseStream;
 }
 
-const textOf = (type: string, message: Uint8Array): string => level(JSON.stringify(decodeMessage(type, message).plain));
+const textOf = (type: string, message: Uint8Array): string =>
+  normalize(JSON.stringify(decodeMessage(type, message).plain));
 
 const next = async (stream: GrpcStream, type: string): Promise<string> => {
-  const [message] = stream.take();
+  const [message] = stream.drainMessages();
   if (message !== undefined) return textOf(type, message);
   if (stream.end !== null) return `${stream.end.status} ${stream.end.message}`;
   await stream.changed(hangMs);
   if (stream.end === null) {
-    const [arrived] = stream.take();
+    const [arrived] = stream.drainMessages();
     return arrived === undefined ? "nothing" : textOf(type, arrived);
   }
   return next(stream, type);
@@ -87,12 +88,12 @@ const open = (port: number, path: [string, string], body: JsonObject, headers: R
   return stream;
 };
 
-const grpc: Wire = {
+const grpc: Transport = {
   name: "grpc",
   call: (port, service, method, body, deadline) => {
     const stream = open(port, [service, method], body, deadline === undefined ? {} : { "grpc-timeout": deadline });
-    const answer = next(stream, rpcTypes(service, method).response).finally(() => stream.close());
-    return { answer, cancel: () => stream.close() };
+    const response = next(stream, rpcTypes(service, method).response).finally(() => stream.close());
+    return { response, cancel: () => stream.close() };
   },
   observe: (port, body) => {
     const path: [string, string] = ["v3electionpb.Election", "Observe"];
@@ -101,81 +102,81 @@ const grpc: Wire = {
   },
 };
 
-const folders: Readonly<Record<string, string>> = {
+const gatewayPrefixes: Readonly<Record<string, string>> = {
   "v3lockpb.Lock": "lock",
   "v3electionpb.Election": "election",
   "etcdserverpb.KV": "kv",
 };
 const names: Readonly<Record<string, string>> = { LeaseGrant: "lease/grant", LeaseRevoke: "lease/revoke" };
 
-const gateway: Wire = {
+const gateway: Transport = {
   name: "gateway",
   call: (port, service, method, body, deadline) => {
     const client = new HttpClient(port);
-    const path = `/v3/${names[method] ?? `${folders[service]}/${method.toLowerCase()}`}`;
+    const path = `/v3/${names[method] ?? `${gatewayPrefixes[service]}/${method.toLowerCase()}`}`;
     const headers = deadline === undefined ? {} : { "Grpc-Timeout": deadline };
-    const answer = client
+    const response = client
       .send({ method: "POST", path, headers, body: Buffer.from(JSON.stringify(body)) })
-      .then((reply) => `${reply.status} ${level(reply.body.toString())}`)
+      .then((reply) => `${reply.status} ${normalize(reply.body.toString())}`)
       .catch(() => "gone")
       .finally(() => client.close());
-    return { answer, cancel: () => client.close() };
+    return { response, cancel: () => client.close() };
   },
   observe: (port, body) => {
     const stream = new LineStream({ port, path: "/v3/election/observe", body: JSON.stringify(body) });
-    return { next: async () => level((await stream.line()) ?? "the end"), close: () => stream.close() };
+    return { next: async () => normalize((await stream.line()) ?? "the end"), close: () => stream.close() };
   },
 };
 
 /** One course on one member: what it does is told as it goes. */
-class Course {
-  readonly told: string[] = [];
-  readonly #wire: Wire;
+class ScenarioRun {
+  readonly transcript: string[] = [];
+  readonly #transport: Transport;
   readonly #port: number;
 
-  constructor(wire: Wire, { member }: PairMember) {
-    this.#wire = wire;
+  constructor(transport: Transport, { member }: PairMember) {
+    this.#transport = transport;
     this.#port = member.port;
   }
 
-  start(service: string, method: string, body: JsonObject, deadline?: string): Made {
-    return this.#wire.call(this.#port, service, method, body, deadline);
+  start(service: string, method: string, body: JsonObject, deadline?: string): PendingCall {
+    return this.#transport.call(this.#port, service, method, body, deadline);
   }
 
-  lock(name: string, lease: number, deadline?: string): Made {
+  lock(name: string, lease: number, deadline?: string): PendingCall {
     return this.start("v3lockpb.Lock", "Lock", { name: base64(name), lease }, deadline);
   }
 
-  campaign(name: string, lease: number, value: string): Made {
+  campaign(name: string, lease: number, value: string): PendingCall {
     return this.start("v3electionpb.Election", "Campaign", { name: base64(name), lease, value: base64(value) });
   }
 
-  observe(name: string): Answers {
-    return this.#wire.observe(this.#port, { name: base64(name) });
+  observe(name: string): ResponseStream {
+    return this.#transport.observe(this.#port, { name: base64(name) });
   }
 
-  async tell(what: string, made: Made): Promise<void> {
-    this.told.push(`${what}: ${await made.answer}`);
+  async record(what: string, call: PendingCall): Promise<void> {
+    this.transcript.push(`${what}: ${await call.response}`);
   }
 
   async election(what: string, method: string, body: JsonObject): Promise<void> {
-    await this.tell(what, this.start("v3electionpb.Election", method, body));
+    await this.record(what, this.start("v3electionpb.Election", method, body));
   }
 
   async unlock(key: string): Promise<void> {
-    await this.tell(`unlock ${key}`, this.start("v3lockpb.Lock", "Unlock", { key: base64(key) }));
+    await this.record(`unlock ${key}`, this.start("v3lockpb.Lock", "Unlock", { key: base64(key) }));
   }
 
   async grant(id: number, ttl = 600): Promise<void> {
-    await this.start("etcdserverpb.Lease", "LeaseGrant", { ID: id, TTL: ttl }).answer;
+    await this.start("etcdserverpb.Lease", "LeaseGrant", { ID: id, TTL: ttl }).response;
   }
 
   async revoke(id: number): Promise<void> {
-    await this.start("etcdserverpb.Lease", "LeaseRevoke", { ID: id }).answer;
+    await this.start("etcdserverpb.Lease", "LeaseRevoke", { ID: id }).response;
   }
 
   /** Until the lock or election has so many contenders. */
-  async contenders(name: string, count: number): Promise<void> {
+  async waitForContenders(name: string, count: number): Promise<void> {
     const type = "etcdserverpb.RangeResponse";
     const areThere = async (): Promise<boolean> => {
       const range = {
@@ -193,150 +194,150 @@ class Course {
   }
 }
 
-type Steps = (course: Course, name: string, lease: number) => Promise<void>;
+type Steps = (run: ScenarioRun, name: string, lease: number) => Promise<void>;
 
 /** The steps, with a name and leases of their own: `lease` and those that follow. */
-const courses: Readonly<Record<string, Steps>> = {
-  "a lock passes from its holder to the next waiter": async (course, name, lease) => {
-    await course.grant(lease);
-    await course.grant(lease + 1);
-    await course.tell("first", course.lock(name, lease));
-    await course.tell("the same again", course.lock(name, lease));
-    const second = course.lock(name, lease + 1);
-    await course.contenders(name, 2);
-    await course.unlock(`${name}/${lease.toString(16)}`);
-    await course.tell("second", second);
-    await course.unlock(`${name}/${(lease + 1).toString(16)}`);
-    await course.unlock(`${name}/none`);
+const scenarios: Readonly<Record<string, Steps>> = {
+  "a lock passes from its holder to the next waiter": async (run, name, lease) => {
+    await run.grant(lease);
+    await run.grant(lease + 1);
+    await run.record("first", run.lock(name, lease));
+    await run.record("the same again", run.lock(name, lease));
+    const second = run.lock(name, lease + 1);
+    await run.waitForContenders(name, 2);
+    await run.unlock(`${name}/${lease.toString(16)}`);
+    await run.record("second", second);
+    await run.unlock(`${name}/${(lease + 1).toString(16)}`);
+    await run.unlock(`${name}/none`);
   },
-  "three contenders queue in order": async (course, name, lease) => {
-    const waiting: Made[] = [];
+  "three contenders queue in order": async (run, name, lease) => {
+    const waiting: PendingCall[] = [];
     for (let i = 0; i < 3; i++) {
-      await course.grant(lease + i);
-      waiting.push(course.lock(name, lease + i));
-      await course.contenders(name, i + 1);
+      await run.grant(lease + i);
+      waiting.push(run.lock(name, lease + i));
+      await run.waitForContenders(name, i + 1);
     }
     // The second goes, so the third waits for the first.
-    await course.revoke(lease + 1);
-    await course.contenders(name, 2);
-    await course.tell("first", waiting[0]!);
-    await course.unlock(`${name}/${lease.toString(16)}`);
-    await course.tell("third", waiting[2]!);
+    await run.revoke(lease + 1);
+    await run.waitForContenders(name, 2);
+    await run.record("first", waiting[0]!);
+    await run.unlock(`${name}/${lease.toString(16)}`);
+    await run.record("third", waiting[2]!);
     // The second finds that its lease is over only when nobody older is left.
-    await course.tell("second", waiting[1]!);
+    await run.record("second", waiting[1]!);
   },
-  "an expired lease releases the lock": async (course, name, lease) => {
-    await course.grant(lease, 2);
-    await course.grant(lease + 1);
-    await course.tell("first", course.lock(name, lease));
-    await course.tell("second", course.lock(name, lease + 1));
+  "an expired lease releases the lock": async (run, name, lease) => {
+    await run.grant(lease, 2);
+    await run.grant(lease + 1);
+    await run.record("first", run.lock(name, lease));
+    await run.record("second", run.lock(name, lease + 1));
   },
-  "a canceled waiter leaves no key": async (course, name, lease) => {
-    for (let i = 0; i < 3; i++) await course.grant(lease + i);
-    await course.tell("first", course.lock(name, lease));
-    const second = course.lock(name, lease + 1);
-    await course.contenders(name, 2);
+  "a canceled waiter leaves no key": async (run, name, lease) => {
+    for (let i = 0; i < 3; i++) await run.grant(lease + i);
+    await run.record("first", run.lock(name, lease));
+    const second = run.lock(name, lease + 1);
+    await run.waitForContenders(name, 2);
     second.cancel();
-    await course.contenders(name, 1);
-    const third = course.lock(name, lease + 2);
-    await course.contenders(name, 2);
-    await course.unlock(`${name}/${lease.toString(16)}`);
-    await course.tell("third", third);
+    await run.waitForContenders(name, 1);
+    const third = run.lock(name, lease + 2);
+    await run.waitForContenders(name, 2);
+    await run.unlock(`${name}/${lease.toString(16)}`);
+    await run.record("third", third);
   },
-  "invalid requests are rejected": async (course, name, lease) => {
-    await course.tell("unknown lease", course.lock(name, lease + 9));
-    await course.tell("negative lease", course.lock(name, -5));
-    await course.unlock("");
-    await course.tell("unknown lease", course.campaign(name, lease + 9, "v"));
-    await course.election("no leader", "Leader", { name: base64(name) });
-    await course.election("no leader field", "Proclaim", {});
-    await course.election("no leader field", "Resign", {});
-    await course.election("an empty one", "Proclaim", { leader: { lease: 1 } });
-    await course.election("an empty one", "Resign", { leader: { lease: 1 } });
-    await course.tell("too large a name", course.lock("x".repeat(1 << 20), lease));
-    await course.election("no leader for a long name", "Leader", { name: base64("x".repeat(2_000_000)) });
+  "invalid requests are rejected": async (run, name, lease) => {
+    await run.record("unknown lease", run.lock(name, lease + 9));
+    await run.record("negative lease", run.lock(name, -5));
+    await run.unlock("");
+    await run.record("unknown lease", run.campaign(name, lease + 9, "v"));
+    await run.election("no leader", "Leader", { name: base64(name) });
+    await run.election("no leader field", "Proclaim", {});
+    await run.election("no leader field", "Resign", {});
+    await run.election("an empty one", "Proclaim", { leader: { lease: 1 } });
+    await run.election("an empty one", "Resign", { leader: { lease: 1 } });
+    await run.record("too large a name", run.lock("x".repeat(1 << 20), lease));
+    await run.election("no leader for a long name", "Leader", { name: base64("x".repeat(2_000_000)) });
   },
-  "the empty name is valid": async (course, _name, lease) => {
-    await course.grant(lease);
-    await course.tell("lock", course.lock("", lease));
-    await course.election("leader", "Leader", {});
-    await course.unlock(`/${lease.toString(16)}`);
+  "the empty name is valid": async (run, _name, lease) => {
+    await run.grant(lease);
+    await run.record("lock", run.lock("", lease));
+    await run.election("leader", "Leader", {});
+    await run.unlock(`/${lease.toString(16)}`);
   },
-  "a lease is granted if the request has none": async (course, name) => {
-    const answer = await course.lock(name, 0).answer;
-    course.told.push(answer.replace(/"key": ?"[^"]+"/, '"key":"granted"'));
-    await course.contenders(name, 1);
+  "a lease is granted if the request has none": async (run, name) => {
+    const response = await run.lock(name, 0).response;
+    run.transcript.push(response.replace(/"key": ?"[^"]+"/, '"key":"granted"'));
+    await run.waitForContenders(name, 1);
   },
-  "a leader is elected, proclaims and resigns": async (course, name, lease) => {
-    await course.grant(lease);
-    await course.grant(lease + 1);
-    const seen = course.observe(name);
-    const first = await course.campaign(name, lease, "one").answer;
-    course.told.push(first);
-    course.told.push(`seen ${await seen.next()}`);
-    await course.tell("the same value again", course.campaign(name, lease, "one"));
-    await course.tell("another value", course.campaign(name, lease, "two"));
-    course.told.push(`seen ${await seen.next()}`);
-    const second = course.campaign(name, lease + 1, "three");
-    await course.contenders(name, 2);
-    await course.election("leader", "Leader", { name: base64(name) });
+  "a leader is elected, proclaims and resigns": async (run, name, lease) => {
+    await run.grant(lease);
+    await run.grant(lease + 1);
+    const seen = run.observe(name);
+    const first = await run.campaign(name, lease, "one").response;
+    run.transcript.push(first);
+    run.transcript.push(`seen ${await seen.next()}`);
+    await run.record("the same value again", run.campaign(name, lease, "one"));
+    await run.record("another value", run.campaign(name, lease, "two"));
+    run.transcript.push(`seen ${await seen.next()}`);
+    const second = run.campaign(name, lease + 1, "three");
+    await run.waitForContenders(name, 2);
+    await run.election("leader", "Leader", { name: base64(name) });
     const rev = Number(/"rev": ?"(\d+)"/.exec(first)![1]);
     const leader = { name: base64(name), key: base64(`${name}/${lease.toString(16)}`), rev, lease };
-    await course.election("proclaims", "Proclaim", { leader, value: base64("four") });
-    course.told.push(`seen ${await seen.next()}`);
-    await course.election("is no leader", "Proclaim", { leader: { ...leader, rev: rev + 1 }, value: base64("five") });
-    await course.election("resigns for another", "Resign", { leader: { ...leader, rev: rev + 1 } });
-    await course.election("resigns", "Resign", { leader });
-    await course.tell("second", second);
-    course.told.push(`seen ${await seen.next()}`);
-    await course.election("resigns again", "Resign", { leader });
-    await course.election("leader", "Leader", { name: base64(name) });
-    await course.revoke(lease + 1);
-    await course.election("leader", "Leader", { name: base64(name) });
+    await run.election("proclaims", "Proclaim", { leader, value: base64("four") });
+    run.transcript.push(`seen ${await seen.next()}`);
+    await run.election("is no leader", "Proclaim", { leader: { ...leader, rev: rev + 1 }, value: base64("five") });
+    await run.election("resigns for another", "Resign", { leader: { ...leader, rev: rev + 1 } });
+    await run.election("resigns", "Resign", { leader });
+    await run.record("second", second);
+    run.transcript.push(`seen ${await seen.next()}`);
+    await run.election("resigns again", "Resign", { leader });
+    await run.election("leader", "Leader", { name: base64(name) });
+    await run.revoke(lease + 1);
+    await run.election("leader", "Leader", { name: base64(name) });
     seen.close();
   },
-  "a candidate that cancels is not elected": async (course, name, lease) => {
-    await course.grant(lease);
-    await course.grant(lease + 1);
-    await course.tell("first", course.campaign(name, lease, "one"));
-    const second = course.campaign(name, lease + 1, "two");
-    await course.contenders(name, 2);
+  "a candidate that cancels is not elected": async (run, name, lease) => {
+    await run.grant(lease);
+    await run.grant(lease + 1);
+    await run.record("first", run.campaign(name, lease, "one"));
+    const second = run.campaign(name, lease + 1, "two");
+    await run.waitForContenders(name, 2);
     second.cancel();
-    await course.contenders(name, 1);
-    await course.revoke(lease);
-    await course.election("leader", "Leader", { name: base64(name) });
+    await run.waitForContenders(name, 1);
+    await run.revoke(lease);
+    await run.election("leader", "Leader", { name: base64(name) });
   },
 };
 
-for (const wire of [grpc, gateway]) {
-  for (const [index, [title, steps]] of Object.entries(courses).entries()) {
-    test(`${wire.name}: ${title}, as in etcd`, { skip }, async () => {
-      const name = `${wire.name}-${index}`;
-      const lease = 1000 * (index + 1) + (wire === grpc ? 0 : 100);
-      const told = await Promise.all(
+for (const transport of [grpc, gateway]) {
+  for (const [index, [title, steps]] of Object.entries(scenarios).entries()) {
+    test(`${transport.name}: ${title}, as in etcd`, { skip }, async () => {
+      const name = `${transport.name}-${index}`;
+      const lease = 1000 * (index + 1) + (transport === grpc ? 0 : 100);
+      const transcripts = await Promise.all(
         [pair.etcd, pair.ours].map(async (member) => {
-          const course = new Course(wire, member);
-          await steps(course, name, lease);
-          return course.told;
+          const run = new ScenarioRun(transport, member);
+          await steps(run, name, lease);
+          return run.transcript;
         }),
       );
-      assert.ok(told[0]!.length > 0);
-      assert.deepEqual(told[1], told[0]);
+      assert.ok(transcripts[0]!.length > 0);
+      assert.deepEqual(transcripts[1], transcripts[0]);
     });
   }
 }
 
-for (const [i, wire] of [grpc, gateway].entries())
-  test(`${wire.name}: a lock call that times out leaves no key`, { skip }, async () => {
-    const course = new Course(wire, pair.ours);
-    const [name, lease] = [`deadline-${wire.name}`, 93_000 + 10 * i];
-    for (const id of [lease, lease + 1]) await course.grant(id);
-    await course.lock(name, lease).answer;
+for (const [i, transport] of [grpc, gateway].entries())
+  test(`${transport.name}: a lock call that times out leaves no key`, { skip }, async () => {
+    const run = new ScenarioRun(transport, pair.ours);
+    const [name, lease] = [`deadline-${transport.name}`, 93_000 + 10 * i];
+    for (const id of [lease, lease + 1]) await run.grant(id);
+    await run.lock(name, lease).response;
     const revision = (): Promise<number> => readMetric(pair.ours.member.port, "etcd_debugging_mvcc_current_revision");
     const before = await revision();
     // A deadline that came before there was a key shows nothing: the next one is later.
-    for (let ms = 300; (await revision()) === before; ms *= 3) await course.lock(name, lease + 1, `${ms}m`).answer;
-    await course.contenders(name, 1);
+    for (let ms = 300; (await revision()) === before; ms *= 3) await run.lock(name, lease + 1, `${ms}m`).response;
+    await run.waitForContenders(name, 1);
   });
 
 test("rejects malformed messages with etcd's error text", { skip }, async () => {
@@ -348,7 +349,7 @@ test("rejects malformed messages with etcd's error text", { skip }, async () => 
         const client = new GrpcClient(member.port);
         const { status, message } = await client.unary(path, body);
         client.close();
-        texts.push(`${status} ${level(message)}`);
+        texts.push(`${status} ${normalize(message)}`);
       }
       assert.equal(texts[1], texts[0], path);
     }
@@ -360,12 +361,12 @@ test(
   { skip },
   async () => {
     const { member } = pair.ours;
-    const course = new Course(grpc, pair.ours);
+    const run = new ScenarioRun(grpc, pair.ours);
     const name = "many";
     const waiters = 3000;
-    await course.grant(90_000);
-    await course.grant(90_001);
-    await course.lock(name, 90_000).answer;
+    await run.grant(90_000);
+    await run.grant(90_001);
+    await run.lock(name, 90_000).response;
     const session = http2.connect(`http://127.0.0.1:${member.port}`);
     session.on("error", () => {});
     const call = (path: string, message: Uint8Array): http2.ClientHttp2Stream => {
@@ -382,7 +383,7 @@ test(
     await once(range, "data");
     session.destroy();
     await metricBecomes(member.port, "etcd_debugging_mvcc_watcher_total", 0);
-    await course.contenders(name, 1);
+    await run.waitForContenders(name, 1);
     // What a lock does is not counted as its client's own doing, as in etcd.
     const txns = 'grpc_server_started_total{grpc_method="Txn",grpc_service="etcdserverpb.KV",grpc_type="unary"}';
     assert.equal(await readMetric(member.port, txns), 0);
@@ -391,11 +392,11 @@ test(
 
 test("an observer that stops reading misses no update", { skip }, async () => {
   const { member } = pair.ours;
-  const course = new Course(grpc, pair.ours);
+  const run = new ScenarioRun(grpc, pair.ours);
   const name = "slow";
   const proclaims = 200;
-  await course.grant(91_000);
-  const first = await course.campaign(name, 91_000, "0").answer;
+  await run.grant(91_000);
+  const first = await run.campaign(name, 91_000, "0").response;
   const rev = Number(/"rev":"(\d+)"/.exec(first)![1]);
   const stream = new LineStream({
     port: member.port,
@@ -408,7 +409,7 @@ test("an observer that stops reading misses no update", { skip }, async () => {
   const padding = "x".repeat(64 << 10);
   for (let i = 1; i <= proclaims; i++) {
     const value = base64(`${i} ${padding}`);
-    await course.start("v3electionpb.Election", "Proclaim", { leader, value }).answer;
+    await run.start("v3electionpb.Election", "Proclaim", { leader, value }).response;
   }
   await stream.pause(false);
   for (let i = 1; i <= proclaims; i++) {
@@ -420,15 +421,15 @@ test("an observer that stops reading misses no update", { skip }, async () => {
 });
 
 test("a member shuts down while calls are blocked", { skip }, async () => {
-  const course = new Course(grpc, pair.ours);
-  await course.grant(92_000);
-  await course.grant(92_001);
-  await course.lock("stop", 92_000).answer;
-  const waits = course.lock("stop", 92_001);
-  await course.contenders("stop", 2);
-  const seen = course.observe("nobody");
+  const run = new ScenarioRun(grpc, pair.ours);
+  await run.grant(92_000);
+  await run.grant(92_001);
+  await run.lock("stop", 92_000).response;
+  const waits = run.lock("stop", 92_001);
+  await run.waitForContenders("stop", 2);
+  const seen = run.observe("nobody");
   const { code, signal } = await pair.ours.member.stop();
   assert.ok(code === 0 || signal === "SIGTERM", `exited with ${code} ${signal}`);
-  await waits.answer;
+  await waits.response;
   seen.close();
 });

@@ -7,8 +7,8 @@ import {
   freePorts,
   Member,
   ourCommand,
-  steady,
-  temporaryFolder,
+  stableLeaderFlags,
+  temporaryDir,
   type ClusterMember,
   type JsonObject,
 } from "../support/index.js";
@@ -20,7 +20,7 @@ after(async () => {
 });
 
 const start = async (kinds: readonly (readonly string[])[]): Promise<Cluster> => {
-  const cluster = await Cluster.start(kinds, steady);
+  const cluster = await Cluster.start(kinds, stableLeaderFlags);
   started.push(cluster);
   return cluster;
 };
@@ -54,7 +54,7 @@ describe("a member", () => {
     await put(learner, "a", "1");
 
     const { member } = learner;
-    await cluster.expel(learner);
+    await cluster.removeWithoutKilling(learner);
     assert.deepEqual(await member!.exited, { code: 0, signal: null });
     assert.ok(member!.log.some((line) => line.includes("the member has been permanently removed from the cluster")));
     const again = learner.launch(ours, "");
@@ -69,11 +69,11 @@ describe("a member", () => {
     const [clientPort, peerPort] = (await freePorts(2)) as [number, number];
     const peerUrl = `http://localhost:${peerPort}`;
     await first.call("Cluster/MemberAdd", { peerURLs: [peerUrl] });
-    const folder = await temporaryFolder();
-    const options = { command: ours, dataDir: folder.path, clientPort, peerPort };
+    const dir = await temporaryDir();
+    const options = { command: ours, dataDir: dir.path, clientPort, peerPort };
     const joined = Member.launchBare(options, [
       "--name=joined",
-      `--data-dir=${folder.path}`,
+      `--data-dir=${dir.path}`,
       `--listen-client-urls=http://127.0.0.1:${clientPort}`,
       `--advertise-client-urls=http://127.0.0.1:${clientPort}`,
       `--listen-peer-urls=http://127.0.0.1:${peerPort}`,
@@ -84,7 +84,7 @@ describe("a member", () => {
     await joined.ready();
     assert.deepEqual(await names(first), ["joined", first.name]);
     await joined.kill();
-    await folder.remove();
+    await dir.remove();
   });
 
   test("continues alone with --force-new-cluster, keeps all committed data, and can add members again", async () => {
@@ -93,7 +93,7 @@ describe("a member", () => {
     await put(first, "a", "1");
     assert.equal(await get(survivor, "a"), "1");
     // Stopped in order, it has on its disk what it has served; the quorum that a write needs may be the others.
-    await survivor.member!.stopWhole();
+    await survivor.member!.stopCleanly();
     await Promise.all([first.member!.kill(), third.member!.kill()]);
     const alone = survivor.launch(ours, "", "new", ["--force-new-cluster"]);
     await alone.ready();

@@ -11,7 +11,7 @@ export const absent: Readonly<Record<string, string>> = {
 };
 
 /** What ours exports beside it: names that older guides alert on. */
-export const older: readonly string[] = [
+export const legacyMetrics: readonly string[] = [
   "etcd_server_apply_commits_index",
   "etcd_server_commits_total",
   "etcd_server_leader_commits_index",
@@ -21,7 +21,7 @@ export const older: readonly string[] = [
 const slow = "increases only when the machine is briefly slow";
 
 /** Series that etcd moves in this test and we do not, or not always, and why. */
-export const unmoved: Readonly<Record<string, string>> = {
+export const mayStayZero: Readonly<Record<string, string>> = {
   etcd_mvcc_db_open_read_transactions: "bbolt always holds one; LMDB has one open only during a read",
   etcd_server_heartbeat_send_failures_total: slow,
   etcd_server_proposals_failed_total: slow,

@@ -18,7 +18,7 @@ import {
   type Decoded,
   type JsonObject,
 } from "../support/index.js";
-import { absent, equalPrefixes, older, unmoved } from "./metrics-expected.js";
+import { absent, equalPrefixes, legacyMetrics, mayStayZero } from "./metrics-expected.js";
 import { startPair, type PairMember } from "./pair.js";
 
 interface Family {
@@ -118,17 +118,17 @@ const work = async ({ member }: PairMember): Promise<void> => {
 /** A watch that hears of a put and, when nothing happens, of progress. */
 const watchWork = async (port: number, put: () => Promise<void>): Promise<void> => {
   const stream = new GrpcStream(port, "/etcdserverpb.Watch/Watch");
-  const hears = async (what: (response: Decoded) => boolean): Promise<void> => {
+  const waitForResponse = async (what: (response: Decoded) => boolean): Promise<void> => {
     for (;;) {
       for (const message of await stream.next()) if (what(decodeMessage("etcdserverpb.WatchResponse", message))) return;
     }
   };
   const create = { key: base64("k"), progress_notify: true, prev_kv: true };
   stream.send(encodeMessage("etcdserverpb.WatchRequest", { create_request: create }));
-  await hears(({ plain }) => plain["created"] === true);
+  await waitForResponse(({ plain }) => plain["created"] === true);
   await put();
-  await hears(({ plain }) => plain["events"] !== undefined);
-  await hears(({ plain }) => plain["events"] === undefined);
+  await waitForResponse(({ plain }) => plain["events"] !== undefined);
+  await waitForResponse(({ plain }) => plain["events"] === undefined);
   stream.close();
 };
 
@@ -193,7 +193,7 @@ const compareFamilies = (etcd: Exposition, other: Exposition): string[] => {
     const theirs = etcd.families.get(name);
     if (theirs !== undefined && theirs.help !== family.help)
       problems.push(`${name}: help "${family.help}", etcd "${theirs.help}"`);
-    if (!isEtcds(name) || older.includes(name)) continue;
+    if (!isEtcds(name) || legacyMetrics.includes(name)) continue;
     if (theirs === undefined) problems.push(`${name}: etcd has none`);
     else if (theirs.kind !== family.kind) problems.push(`${name}: ${family.kind}, etcd ${theirs.kind}`);
     else if (theirs.labels.size > 0 && family.labels.size > 0) {
@@ -207,13 +207,14 @@ const compareFamilies = (etcd: Exposition, other: Exposition): string[] => {
 };
 
 /** Series that etcd has moved from 0 and we have not. Sizes and times differ; that they move at all must not. */
-const compareMoved = (etcd: Exposition, other: Exposition): string[] => {
+const compareNonzero = (etcd: Exposition, other: Exposition): string[] => {
   const problems: string[] = [];
   for (const [series, value] of etcd.samples) {
     const name = series.slice(0, series.indexOf("{"));
     if (value === 0 || !isWanted(name) || /_(bucket|sum)$/.test(name)) continue;
     const family = name.replace(/_count$/, "");
-    if (absent[family] !== undefined || unmoved[family] !== undefined || unmoved[series] !== undefined) continue;
+    if (absent[family] !== undefined || mayStayZero[family] !== undefined || mayStayZero[series] !== undefined)
+      continue;
     if ((other.samples.get(series) ?? 0) === 0) problems.push(`${series}: ${other.samples.get(series)}, etcd ${value}`);
   }
   return problems;
@@ -236,11 +237,11 @@ const expired = "etcd_debugging_server_lease_expired_total{}";
 const scrapeAtEnd = async (member: PairMember): Promise<Exposition> => {
   // A scrape counts itself when it is done.
   let exposition = await scrape(member);
-  const hasEnded = async (): Promise<boolean> => {
+  const hasExpired = async (): Promise<boolean> => {
     exposition = await scrape(member);
     return (exposition.samples.get(expired) ?? 0) > 0;
   };
-  await until(hasEnded, "the lease expires");
+  await until(hasExpired, "the lease expires");
   return exposition;
 };
 
@@ -267,7 +268,7 @@ test("metrics have etcd's names, types, labels, buckets and values", { skip }, a
     const [etcd, other] = [await scrapeAtEnd(pair.etcd), await scrapeAtEnd(pair.ours)];
     const names = [...other.families.keys()].filter(isEtcds);
     t.diagnostic(`${names.length} of etcd's ${[...etcd.families.keys()].filter(isEtcds).length} families`);
-    const problems = [...compareNames(etcd, other), ...compareFamilies(etcd, other), ...compareMoved(etcd, other)];
+    const problems = [...compareNames(etcd, other), ...compareFamilies(etcd, other), ...compareNonzero(etcd, other)];
     assert.deepEqual([...problems, ...compareSamples(etcd, other)], []);
     assert.deepEqual(await varsOf(pair.ours), await varsOf(pair.etcd));
   } finally {

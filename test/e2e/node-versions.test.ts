@@ -16,24 +16,24 @@ import {
   LineStream,
   Member,
   type MemberOptions,
-  nodeFolder,
+  nodeBinDir,
   nodeVersions,
   ourCommand,
-  temporaryFolder,
+  temporaryDir,
 } from "../support/index.js";
 
 const keys = 200;
 
-let folder: Awaited<ReturnType<typeof temporaryFolder>>;
+let dir: Awaited<ReturnType<typeof temporaryDir>>;
 let member: Member | undefined;
 
 beforeEach(async () => {
-  folder = await temporaryFolder();
+  dir = await temporaryDir();
 });
 
 afterEach(async () => {
   await member?.kill();
-  await folder.remove();
+  await dir.remove();
 });
 
 const start = async (options: MemberOptions): Promise<Member> => (member = await Member.start(options));
@@ -74,11 +74,11 @@ const watchedByJson = async (port: number): Promise<string[]> => {
 
 for (const version of nodeVersions) {
   test(`Node ${version}: puts, watches, SIGKILL, restart, maintenance and shutdown`, async (t) => {
-    const node = await nodeFolder(version);
+    const node = await nodeBinDir(version);
     if (node === null) return t.skip(`skipped: no Node ${version} for this platform`);
     const [clientPort = 0, peerPort = 0] = await freePorts(2);
     const env = { PATH: [node, process.env["PATH"]].join(delimiter) };
-    const options = { command: ourCommand(), dataDir: folder.path, clientPort, peerPort, env };
+    const options = { command: ourCommand(), dataDir: dir.path, clientPort, peerPort, env };
     const first = await start(options);
     assert.match(await first.waitForLog("starting an etcd server"), new RegExp(`Node\\.js v${version}`));
     const names = Array.from({ length: keys }, (_, index) => `k${String(index).padStart(4, "0")}`);

@@ -6,7 +6,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { test } from "node:test";
-import { base64, callAt, freePorts, type JsonObject, packageRoot, temporaryFolder } from "../support/index.js";
+import { base64, callAt, freePorts, type JsonObject, packageRoot, temporaryDir } from "../support/index.js";
 
 const { scripts } = JSON.parse(readFileSync(join(packageRoot, "package.json"), "utf8")) as {
   scripts: { cluster: string };
@@ -18,7 +18,7 @@ async function run(...args: readonly string[]) {
     cwd: packageRoot,
     stdio: ["ignore", "pipe", "pipe"],
   });
-  const ended = once(child, "close").then(([status]) => status as number | null);
+  const exited = once(child, "close").then(([status]) => status as number | null);
   const lines: string[] = [];
   const served = new Promise<boolean>((resolve) => {
     for (const output of [child.stdout, child.stderr])
@@ -26,26 +26,26 @@ async function run(...args: readonly string[]) {
         lines.push(line);
         if (line.startsWith("The cluster serves")) resolve(true);
       });
-    void ended.then(() => resolve(false));
+    void exited.then(() => resolve(false));
   });
   const stop = (): Promise<number | null> => {
     child.kill("SIGINT");
-    return ended;
+    return exited;
   };
-  return { isServing: await served, lines, ended, stop };
+  return { isServing: await served, lines, ended: exited, stop };
 }
 
 test("three members serve requests, shut down gracefully, and restart with their data", async () => {
-  const folder = await temporaryFolder();
+  const dir = await temporaryDir();
   const ports = await freePorts(6);
   // Members speak to each other on the port behind their clients'.
-  const own = [0, 2, 4].map((i) => ports[i]!);
-  const args = [`--folder=${folder.path}`, `--ports=${own.join()}`];
+  const clientPorts = [0, 2, 4].map((i) => ports[i]!);
+  const args = [`--folder=${dir.path}`, `--ports=${clientPorts.join()}`];
   try {
     const first = await run(...args, "--max-txn-ops=2");
     assert.ok(first.isServing, first.lines.join("\n"));
-    await callAt(own[1]!, "KV/Put", { key: base64("kept"), value: base64("value") });
-    const { members } = await callAt(own[0]!, "Cluster/MemberList", {});
+    await callAt(clientPorts[1]!, "KV/Put", { key: base64("kept"), value: base64("value") });
+    const { members } = await callAt(clientPorts[0]!, "Cluster/MemberList", {});
     assert.deepEqual((members as JsonObject[]).map(({ name }) => name).toSorted(), ["n1", "n2", "n3"]);
     const busy = await run(...args);
     assert.equal(busy.isServing, false);
@@ -63,10 +63,10 @@ test("three members serve requests, shut down gracefully, and restart with their
 
     const second = await run(...args);
     assert.ok(second.isServing, second.lines.join("\n"));
-    const { kvs } = await callAt(own[2]!, "KV/Range", { key: base64("kept") });
+    const { kvs } = await callAt(clientPorts[2]!, "KV/Range", { key: base64("kept") });
     assert.equal((kvs as JsonObject[]).length, 1);
     assert.equal(await second.stop(), 0);
   } finally {
-    await folder.remove();
+    await dir.remove();
   }
 });

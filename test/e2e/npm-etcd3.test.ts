@@ -14,9 +14,9 @@ const ours = ourCommand();
 const skip = cache.kind === "skipped" ? cache.reason : false;
 
 /** What a course saw, a line a step. */
-type Course = (client: Etcd3, side: PairMember) => Promise<unknown[]>;
+type Scenario = (client: Etcd3, side: PairMember) => Promise<unknown[]>;
 
-const onBoth = async (course: Course): Promise<readonly unknown[]> => {
+const onBoth = async (scenario: Scenario): Promise<readonly unknown[]> => {
   if (cache.kind === "skipped") throw new Error(cache.reason);
   const pair = await startPair(cache.binaries.etcd, ours);
   try {
@@ -24,7 +24,7 @@ const onBoth = async (course: Course): Promise<readonly unknown[]> => {
       [pair.etcd, pair.ours].map(async (side) => {
         const client = new Etcd3({ hosts: side.endpoint });
         try {
-          return await course(client, side);
+          return await scenario(client, side);
         } finally {
           client.close();
         }
@@ -47,7 +47,7 @@ const failure = (call: Promise<unknown>): Promise<string> =>
     (error: Error) => `${error.name}: ${error.message}`,
   );
 
-const keys: Course = async (client) => {
+const keys: Scenario = async (client) => {
   const seen: unknown[] = [];
   for (const [key, value] of Object.entries({ a: "1", b: "2", ba: "3", c: "4" })) await client.put(key).value(value);
   seen.push(
@@ -75,7 +75,7 @@ const keys: Course = async (client) => {
   return seen;
 };
 
-const concurrency: Course = async (client) => {
+const concurrency: Scenario = async (client) => {
   const seen: unknown[] = [];
   const first = await client.lock("mutex").ttl(300).acquire();
   seen.push(
@@ -119,7 +119,7 @@ const collect = (watcher: Watcher, count: number): Promise<string[]> =>
     watcher.on("error", reject);
   });
 
-const restarts: Course = async (client, side) => {
+const restarts: Scenario = async (client, side) => {
   const watcher = await client.watch().prefix("w").withPreviousKV().create();
   const events = collect(watcher, 5);
   const lease = client.lease(300);
@@ -132,8 +132,8 @@ const restarts: Course = async (client, side) => {
   try {
     // The client does not try a write again by itself.
     const isPut = (): Promise<boolean> => {
-      const answer = client.put("w").value("3").exec();
-      return answer.then(
+      const response = client.put("w").value("3").exec();
+      return response.then(
         () => true,
         () => false,
       );

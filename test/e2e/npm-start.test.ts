@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeEach, test } from "node:test";
-import { base64, callAt, freePorts, type JsonObject, Member, packageRoot, temporaryFolder } from "../support/index.js";
+import { base64, callAt, freePorts, type JsonObject, Member, packageRoot, temporaryDir } from "../support/index.js";
 
 const { scripts } = JSON.parse(readFileSync(join(packageRoot, "package.json"), "utf8")) as {
   scripts: { start: string };
@@ -12,21 +12,21 @@ const { scripts } = JSON.parse(readFileSync(join(packageRoot, "package.json"), "
 const command = ["/bin/sh", "-c", `${scripts.start} "$@"`, "start"];
 
 let member: Member | undefined;
-let folder: Awaited<ReturnType<typeof temporaryFolder>>;
+let dir: Awaited<ReturnType<typeof temporaryDir>>;
 
 const launch = async (...flags: readonly string[]): Promise<Member> => {
   const [clientPort = 0, peerPort = 0] = await freePorts(2);
-  const dataDir = join(folder.path, "a folder");
+  const dataDir = join(dir.path, "a folder");
   return (member = Member.launch({ command, cwd: packageRoot, dataDir, clientPort, peerPort, flags }));
 };
 
 beforeEach(async () => {
-  folder = await temporaryFolder();
+  dir = await temporaryDir();
 });
 
 afterEach(async () => {
   await member?.kill();
-  await folder.remove();
+  await dir.remove();
 });
 
 test("serves with the given flags, exits on Ctrl-C, and loses no data", async () => {

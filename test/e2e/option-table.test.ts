@@ -22,7 +22,7 @@ import {
   packageRoot,
   RawHttp2,
   readMetric,
-  temporaryFolder,
+  temporaryDir,
   until,
 } from "../support/index.js";
 
@@ -38,7 +38,7 @@ const tls = "test/e2e/tls.test.ts";
 const tlsCluster = "test/e2e/tls-cluster.test.ts";
 const tlsOptions = "src/platform/tls/options.test.ts";
 const member = "test/support/member.ts";
-const refused = "src/platform/config/refused.test-support.ts";
+const rejectedConfigs = "src/platform/config/refused.test-support.ts";
 const core = "src/server/member/member-core.test.ts";
 const audit = "test/e2e/audit.test.ts";
 const tracing = "src/api/tracing/tracing.test.ts";
@@ -150,7 +150,11 @@ const rows: Readonly<Record<OptionName, Row>> = {
     "test/e2e/discovery.test.ts",
     "--discovery-password",
   ],
-  "discovery-fallback": ["rejects the value proxy and has no other effect", refused, "--discovery-fallback=proxy"],
+  "discovery-fallback": [
+    "rejects the value proxy and has no other effect",
+    rejectedConfigs,
+    "--discovery-fallback=proxy",
+  ],
   "discovery-srv": ["discovers members by DNS", "test/e2e/srv-cluster.ts", "--discovery-srv"],
   "discovery-srv-name": [
     "adds this suffix to the SRV name",
@@ -222,7 +226,7 @@ const rows: Readonly<Record<OptionName, Row>> = {
   "listen-metrics-urls": ["listens there for metrics and health checks", listeners, "--listen-metrics-urls"],
   "enable-pprof": ["serves profiles", here],
   metrics: ["exports per-RPC latencies when set to extensive", "test/e2e/metrics.test.ts", "--metrics"],
-  logger: ["rejects every logger except zap", refused, "--logger=foo"],
+  logger: ["rejects every logger except zap", rejectedConfigs, "--logger=foo"],
   "log-outputs": ["logs there", here],
   "log-level": ["logs messages of at least this level", "test/e2e/slow-requests.test.ts", "--log-level"],
   "log-format": ["logs in JSON or console format", "test/e2e/process.test.ts", "--log-format"],
@@ -344,15 +348,15 @@ const mayLock = await readFile("/proc/self/limits", "utf8").then(
 );
 
 describe("a member with many options", () => {
-  let folder: Awaited<ReturnType<typeof temporaryFolder>>;
+  let dir: Awaited<ReturnType<typeof temporaryDir>>;
   let server: Member;
 
   before(async () => {
-    folder = await temporaryFolder();
+    dir = await temporaryDir();
     const [clientPort = 0, peerPort = 0] = await freePorts(2);
     server = await Member.start({
       command: ourCommand(),
-      dataDir: join(folder.path, "data"),
+      dataDir: join(dir.path, "data"),
       clientPort,
       peerPort,
       flags: [
@@ -368,7 +372,7 @@ describe("a member with many options", () => {
         "--grpc-keepalive-interval=1s",
         "--grpc-keepalive-timeout=1s",
         "--enable-pprof",
-        `--log-outputs=stderr,${join(folder.path, "logs", "etcd.log")}`,
+        `--log-outputs=stderr,${join(dir.path, "logs", "etcd.log")}`,
         "--enable-log-rotation",
         '--log-rotation-config-json={"maxsize":1}',
         "--warning-apply-duration=1ns",
@@ -378,7 +382,7 @@ describe("a member with many options", () => {
 
   after(async () => {
     await server.kill();
-    await folder.remove();
+    await dir.remove();
   });
 
   const get = async (path: string, headers: Readonly<Record<string, string>> = {}, method = "GET") => {
@@ -443,15 +447,15 @@ describe("a member with many options", () => {
 
   test("--grpc-keepalive-min-time", async () => {
     const session = connect(`http://127.0.0.1:${server.port}`);
-    let isSentAway = false;
-    session.once("goaway", () => (isSentAway = true));
+    let gotGoaway = false;
+    session.once("goaway", () => (gotGoaway = true));
     // Without a call pings are expected each two hours, whatever this option says.
     session.request({ ":method": "POST", ":path": "/etcdserverpb.Watch/Watch", "content-type": "application/grpc" });
     for (let i = 0; i < 5; i++) {
       await new Promise((resolve) => session.ping(resolve));
       await delay(5);
     }
-    assert.equal(isSentAway, false);
+    assert.equal(gotGoaway, false);
     session.destroy();
   });
 
@@ -463,7 +467,7 @@ describe("a member with many options", () => {
   });
 
   test("--log-outputs, --enable-log-rotation", async () => {
-    const logs = join(folder.path, "logs");
+    const logs = join(dir.path, "logs");
     assert.deepEqual(await readdir(logs), ["etcd.log"]);
     assert.match(await readFile(join(logs, "etcd.log"), "utf8"), /"msg":"ready to serve client requests"/);
   });
@@ -479,10 +483,10 @@ describe("a member with many options", () => {
     assert.match((await get("/debug/pprof/heap?debug=1")).body.toString(), /^inuse_space\/bytes\n/);
     assert.match((await get("/debug/pprof/trace")).body.toString(), /no Go program/);
     assert.equal((await get("/debug/pprof/nope")).status, 404);
-    const textsIn = async (name: string): Promise<readonly string[]> =>
+    const profileStrings = async (name: string): Promise<readonly string[]> =>
       decodeProfile(gunzipSync((await get(`/debug/pprof/${name}`)).body)).stringTable;
-    const inHeap = await textsIn("heap");
-    for (const thread of ["main", "apply", "http"]) assert.ok(inHeap.includes(`thread ${thread}`), thread);
-    assert.ok((await textsIn("profile?seconds=0.2")).includes("nanoseconds"));
+    const heapStrings = await profileStrings("heap");
+    for (const thread of ["main", "apply", "http"]) assert.ok(heapStrings.includes(`thread ${thread}`), thread);
+    assert.ok((await profileStrings("profile?seconds=0.2")).includes("nanoseconds"));
   });
 });

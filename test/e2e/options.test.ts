@@ -6,16 +6,16 @@ import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
-import { refused as refusedArguments, refusedFiles } from "../../src/platform/config/refused.test-support.js";
+import { invalidArguments as refusedArguments, invalidFiles } from "../../src/platform/config/refused.test-support.js";
 import { helpText, options, type OptionName } from "../../src/platform/config/index.js";
-import { etcdBinaries, Member, optionsAlike, ourCommand, temporaryFolder } from "../support/index.js";
+import { etcdBinaries, Member, optionsWithFixedIds, ourCommand, temporaryDir } from "../support/index.js";
 import { runProgram, startPair } from "./pair.js";
 
 const cache = await etcdBinaries();
 const skip = cache.kind === "skipped" ? cache.reason : false;
 const etcd = cache.kind === "ready" ? cache.binaries.etcd : "";
 
-const onlyOurs: readonly string[] = [
+const extensionFlags: readonly string[] = [
   "backend-compression",
   "prefix-rates",
   "user-rates",
@@ -38,23 +38,24 @@ const onlyOurs: readonly string[] = [
 const onlyInHelp = ["discovery", "discovery-proxy"];
 
 /** Defaults that etcd's help shows in another way, by flag: what it shows, and why ours differs. */
-const shownOtherwise: Readonly<Partial<Record<OptionName, readonly [shown: string | undefined, why: string]>>> = {
-  "data-dir": ["${name}.etcd", "derived from --name when empty, as the help text says"],
-  "initial-cluster": ["default=http://localhost:2380", "derived from --name and the peer URLs when empty"],
-  "max-concurrent-streams": ["math.MaxUint32", "the same number"],
-  "backend-batch-interval": ["", "0 means the default in both"],
-  "compaction-batch-limit": ["1000", "0 means this value in both"],
-  "watch-progress-notify-interval": ["10m", "0 means this value in both"],
-  "log-rotation-config-json": [
-    '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}',
-    "the same JSON, with spaces",
-  ],
-  "bootstrap-defrag-threshold-megabytes": [undefined, "etcd's help shows no default"],
-  "compaction-sleep-interval": [undefined, "etcd's help shows no default"],
-  "downgrade-check-time": [undefined, "etcd's help shows no default"],
-  "snapshot-catchup-entries": [undefined, "etcd's help shows no default"],
-  "enable-grpc-gateway": [undefined, "etcd's help shows no default"],
-};
+const helpDefaultExceptions: Readonly<Partial<Record<OptionName, readonly [shown: string | undefined, why: string]>>> =
+  {
+    "data-dir": ["${name}.etcd", "derived from --name when empty, as the help text says"],
+    "initial-cluster": ["default=http://localhost:2380", "derived from --name and the peer URLs when empty"],
+    "max-concurrent-streams": ["math.MaxUint32", "the same number"],
+    "backend-batch-interval": ["", "0 means the default in both"],
+    "compaction-batch-limit": ["1000", "0 means this value in both"],
+    "watch-progress-notify-interval": ["10m", "0 means this value in both"],
+    "log-rotation-config-json": [
+      '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}',
+      "the same JSON, with spaces",
+    ],
+    "bootstrap-defrag-threshold-megabytes": [undefined, "etcd's help shows no default"],
+    "compaction-sleep-interval": [undefined, "etcd's help shows no default"],
+    "downgrade-check-time": [undefined, "etcd's help shows no default"],
+    "snapshot-catchup-entries": [undefined, "etcd's help shows no default"],
+    "enable-grpc-gateway": [undefined, "etcd's help shows no default"],
+  };
 
 /** Flags and the default shown with each; undefined: none is shown. */
 const parseHelp = (help: string): Map<string, string | undefined> => {
@@ -65,7 +66,7 @@ const parseHelp = (help: string): Map<string, string | undefined> => {
   return flags;
 };
 
-const nameOf = (flag: string): OptionName | undefined => (flag in options ? (flag as OptionName) : undefined);
+const asOptionName = (flag: string): OptionName | undefined => (flag in options ? (flag as OptionName) : undefined);
 
 /** The text is what our option reads as its default. */
 const isDefault = (name: OptionName, shown: string | undefined): boolean => {
@@ -82,13 +83,13 @@ test("every flag in etcd's help exists with the same default", { skip }, async (
   assert.ok(theirs.size > 100);
   const problems: string[] = [];
   for (const [flag, shown] of theirs) {
-    const name = nameOf(flag);
+    const name = asOptionName(flag);
     if (name === undefined) {
       if (!onlyInHelp.includes(flag)) problems.push(`--${flag} is missing`);
       continue;
     }
-    const otherwise = shownOtherwise[name];
-    const isSame = otherwise === undefined ? isDefault(name, shown) : otherwise[0] === shown;
+    const exception = helpDefaultExceptions[name];
+    const isSame = exception === undefined ? isDefault(name, shown) : exception[0] === shown;
     if (!isSame) problems.push(`--${flag}: etcd shows ${shown}, our default is ${String(options[name].default)}`);
   }
   assert.deepEqual(problems, []);
@@ -99,17 +100,17 @@ test("every flag in etcd's help exists with the same default", { skip }, async (
     shared.filter((flag) => !theirs.has(flag)),
     [],
   );
-  assert.deepEqual(extensions.toSorted(), onlyOurs.toSorted());
+  assert.deepEqual(extensions.toSorted(), extensionFlags.toSorted());
 });
 
 test("etcd accepts each of our shared flags with our default", { skip }, async () => {
-  const shared = Object.entries(options).filter(([name]) => !onlyOurs.includes(name));
-  const given = shared.map(([name, option]) => {
+  const shared = Object.entries(options).filter(([name]) => !extensionFlags.includes(name));
+  const flags = shared.map(([name, option]) => {
     const print = option.print as (value: unknown) => string;
     return `--${name}=${print(option.default)}`;
   });
   // Flags are read before the version is told, and nothing is started.
-  const { code, stdout, stderr } = await runProgram(etcd, [...given, "--version"]);
+  const { code, stdout, stderr } = await runProgram(etcd, [...flags, "--version"]);
   assert.equal(code, 0, stderr);
   assert.match(stdout, /^etcd Version/);
   for (const flag of onlyInHelp) {
@@ -126,16 +127,25 @@ const startLine = (member: Member): Record<string, unknown> => {
   return JSON.parse(line) as Record<string, unknown>;
 };
 
-const ofThePlace = ["ts", "caller", "git-sha", "go-version", "data-dir", "listen-peer-urls", "listen-client-urls"];
-const loggedOtherwise: Readonly<Record<string, string>> = {
+/** Fields that depend on the build, the time or the location, and so are not compared. */
+const environmentFields = [
+  "ts",
+  "caller",
+  "git-sha",
+  "go-version",
+  "data-dir",
+  "listen-peer-urls",
+  "listen-client-urls",
+];
+const loggedDifferently: Readonly<Record<string, string>> = {
   "quota-backend-bytes": "etcd logs the default that 0 selects",
   "auto-compaction-retention": "etcd logs it as a duration",
   "discovery-endpoints": "etcd logs an empty list as an empty string",
 };
 
 /** What both tell, and not alike. */
-const differing = (theirs: Record<string, unknown>, ours: Record<string, unknown>): string[] => {
-  const shared = Object.keys(theirs).filter((name) => name in ours && !ofThePlace.includes(name));
+const differingFields = (theirs: Record<string, unknown>, ours: Record<string, unknown>): string[] => {
+  const shared = Object.keys(theirs).filter((name) => name in ours && !environmentFields.includes(name));
   assert.ok(shared.length > 30, shared.join());
   return shared.filter((name) => JSON.stringify(theirs[name]) !== JSON.stringify(ours[name])).toSorted();
 };
@@ -144,7 +154,7 @@ test("a member without options starts with etcd's values", { skip }, async () =>
   const pair = await startPair(etcd, ourCommand());
   const [theirs, ours] = [startLine(pair.etcd.member), startLine(pair.ours.member)];
   await pair.stop();
-  assert.deepEqual(differing(theirs, ours), Object.keys(loggedOtherwise).toSorted());
+  assert.deepEqual(differingFields(theirs, ours), Object.keys(loggedDifferently).toSorted());
 });
 
 /** Settings that no member has by itself, as variables have them; a duration also as the nanoseconds of a file. */
@@ -171,7 +181,7 @@ const settings: Readonly<Record<string, string | readonly [text: string, nanosec
   "snapshot-catchup-entries": "40",
   "snapshot-count": "500",
 };
-const textTypes = ["auto-compaction-retention"];
+const stringSettings = ["auto-compaction-retention"];
 
 const asVariables = (all: typeof settings): NodeJS.ProcessEnv => {
   const variables: NodeJS.ProcessEnv = {};
@@ -182,15 +192,17 @@ const asVariables = (all: typeof settings): NodeJS.ProcessEnv => {
 
 const asFile = (all: typeof settings): string =>
   Object.entries(all)
-    .map(([name, value]) => `${name}: ${textTypes.includes(name) ? `"${String(value)}"` : [value].flat().at(-1)}\n`)
+    .map(
+      ([name, value]) => `${name}: ${stringSettings.includes(name) ? `"${String(value)}"` : [value].flat().at(-1)}\n`,
+    )
     .join("");
 
 test("environment variables and config file keys have the same effect as in etcd", { skip }, async (t) => {
-  const folder = await temporaryFolder();
-  t.after(() => folder.remove());
+  const dir = await temporaryDir();
+  t.after(() => dir.remove());
   /** What a member says that it was given, by variables or by a file. */
-  const given = async (command: readonly string[], dataDir: string, isFile: boolean) => {
-    const options = await optionsAlike(command, dataDir);
+  const loggedConfig = async (command: readonly string[], dataDir: string, isFile: boolean) => {
+    const options = await optionsWithFixedIds(command, dataDir);
     const all = {
       ...settings,
       "data-dir": dataDir,
@@ -209,11 +221,11 @@ test("environment variables and config file keys have the same effect as in etcd
     return startLine(member);
   };
   for (const isFile of [false, true]) {
-    const theirs = await given([etcd], join(folder.path, `etcd-${isFile}`), isFile);
-    const ours = await given(ourCommand(), join(folder.path, `ours-${isFile}`), isFile);
+    const theirs = await loggedConfig([etcd], join(dir.path, `etcd-${isFile}`), isFile);
+    const ours = await loggedConfig(ourCommand(), join(dir.path, `ours-${isFile}`), isFile);
     // Two are told in other words, as without settings.
-    const told = ["auto-compaction-retention", "discovery-endpoints"];
-    assert.deepEqual(differing(theirs, ours), told, isFile ? "file" : "variables");
+    const expectedDifferences = ["auto-compaction-retention", "discovery-endpoints"];
+    assert.deepEqual(differingFields(theirs, ours), expectedDifferences, isFile ? "file" : "variables");
   }
 });
 
@@ -225,7 +237,7 @@ const freeListeners = [
 ];
 
 /** Runs etcd, which is to refuse this, and returns its exit status and all that it said, as plain text. */
-const refusalOf = async (args: readonly string[]): Promise<readonly [number, string]> => {
+const runRejected = async (args: readonly string[]): Promise<readonly [number, string]> => {
   const { code, stderr } = await runProgram(etcd, args);
   const errors = stderr.split("\n").map((line) => {
     const isLogged = line.startsWith("{") && line.includes('"error":');
@@ -238,23 +250,23 @@ test(
   "etcd rejects the arguments that our unit tests list as invalid, with the same exit code and message",
   { skip },
   async () => {
-    const folder = await temporaryFolder();
+    const dir = await temporaryDir();
     for (const [args, code, text] of refusedArguments) {
       const listeners = args.some((arg) => arg.includes("-urls")) ? [] : freeListeners;
-      const [theirs, said] = await refusalOf([`--data-dir=${folder.path}`, ...listeners, ...args]);
-      assert.deepEqual([theirs, said.includes(text)], [code, true], `${args.join(" ")}: ${said}`);
+      const [theirs, output] = await runRejected([`--data-dir=${dir.path}`, ...listeners, ...args]);
+      assert.deepEqual([theirs, output.includes(text)], [code, true], `${args.join(" ")}: ${output}`);
     }
-    await folder.remove();
+    await dir.remove();
   },
 );
 
 test("etcd rejects the config files that our unit tests list as invalid, with the same message", { skip }, async () => {
-  const folder = await temporaryFolder();
-  const path = join(folder.path, "etcd.yml");
-  for (const [what, [content, text]] of Object.entries(refusedFiles)) {
+  const dir = await temporaryDir();
+  const path = join(dir.path, "etcd.yml");
+  for (const [what, [content, text]] of Object.entries(invalidFiles)) {
     await writeFile(path, content);
-    const [code, said] = await refusalOf(["--config-file", path]);
-    assert.deepEqual([code, said.includes(text)], [1, true], `${what}: ${said}`);
+    const [code, output] = await runRejected(["--config-file", path]);
+    assert.deepEqual([code, output.includes(text)], [1, true], `${what}: ${output}`);
   }
-  await folder.remove();
+  await dir.remove();
 });

@@ -8,7 +8,7 @@ import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { dirname, join, parse } from "node:path";
 import { after, before, test } from "node:test";
-import { etcdBinaries, etcdctlGuide, ourCommand, packageRoot, temporaryFolder } from "../support/index.js";
+import { etcdBinaries, etcdctlGuide, ourCommand, packageRoot, temporaryDir } from "../support/index.js";
 import { examplesOf, mask, sections, words, type Step } from "./etcdctl-steps.js";
 import { ownEtcdctl, runOwnEtcdctl, withoutExtensions } from "./own-etcdctl.js";
 import { programEnv, runProgram, startMember, startPair, type PairMember, type ProgramResult } from "./pair.js";
@@ -174,47 +174,47 @@ const guide = examplesOf(await etcdctlGuide());
 
 let pair: Awaited<ReturnType<typeof startPair>> | null = null;
 let realEtcd: PairMember | null = null;
-const folder = await temporaryFolder();
+const dir = await temporaryDir();
 
 before(async () => {
   if (cache.kind === "skipped") return;
-  const starting = startMember("etcd", [cache.binaries.etcd], folder.path, []);
+  const starting = startMember("etcd", [cache.binaries.etcd], dir.path, []);
   [pair, realEtcd] = await Promise.all([startPair(ourCommand()[0]!, ourCommand()), starting]);
 });
 
 after(async () => {
   await pair?.stop();
   await realEtcd?.member.kill();
-  await folder.remove();
+  await dir.remove();
 });
 
 /** Without the lines that a log has, which name places in etcd's sources. */
-const unlogged = (text: string): string => text.replace(/^\{"level":.*\n/gm, "");
+const withoutLogLines = (text: string): string => text.replace(/^\{"level":.*\n/gm, "");
 
-const outcome = (step: Step, side: PairMember, { stdout, stderr, code }: ProgramResult): object => ({
+const outcome = (step: Step, server: PairMember, { stdout, stderr, code }: ProgramResult): object => ({
   command: step.args.join(" "),
   code,
-  stdout: withoutExtensions(mask(stdout, side)),
-  stderr: withoutExtensions(unlogged(mask(stderr, side))),
+  stdout: withoutExtensions(mask(stdout, server)),
+  stderr: withoutExtensions(withoutLogLines(mask(stderr, server))),
 });
 
 for (const [name, steps] of Object.entries({ help, ...sections, "etcd's guide": guide, auth })) {
   test(`own etcdctl: ${name} (${steps.length} commands)`, { skip }, async (t) => {
     if (pair === null || realEtcd === null || cache.kind === "skipped") throw new Error("not started");
     if (steps.length === 0) return t.skip("skipped: Go is missing");
-    const { etcd: one, ours: other } = pair;
+    const { etcd: reference, ours: other } = pair;
     let differing = 0;
     for (const step of steps) {
       const { args, stdin } = step;
       const input = stdin === undefined ? {} : { stdin };
-      const own = async (side: PairMember): Promise<object> =>
-        outcome(step, side, await runOwnEtcdctl([`--endpoints=${side.endpoint}`, ...args], stdin));
+      const runOwn = async (server: PairMember): Promise<object> =>
+        outcome(step, server, await runOwnEtcdctl([`--endpoints=${server.endpoint}`, ...args], stdin));
       const [result, ...actual] = await Promise.all([
-        runProgram(cache.binaries.etcdctl, [`--endpoints=${one.endpoint}`, ...args], input),
-        own(other),
-        own(realEtcd),
+        runProgram(cache.binaries.etcdctl, [`--endpoints=${reference.endpoint}`, ...args], input),
+        runOwn(other),
+        runOwn(realEtcd),
       ]);
-      const expected = outcome(step, one, result);
+      const expected = outcome(step, reference, result);
       try {
         assert.deepEqual(actual, [expected, expected]);
       } catch (error) {
@@ -243,7 +243,7 @@ test("own etcdctl: the bundle includes no server configuration code except URL p
 });
 
 /** Words before the one that is being written, which is the last. */
-const unfinished: readonly string[] = [
+const partialLines: readonly string[] = [
   "en",
   "g",
   "∅",
@@ -270,7 +270,7 @@ const unfinished: readonly string[] = [
 test("own etcdctl: offers the same completions as etcd's", { skip }, async (t) => {
   if (cache.kind === "skipped") throw new Error("not started");
   let differing = 0;
-  for (const line of unfinished) {
+  for (const line of partialLines) {
     const { args } = words(`__complete ${line}`);
     const [expected, actual] = await Promise.all([runProgram(cache.binaries.etcdctl, args), runOwnEtcdctl(args)]);
     if (withoutExtensions(actual.stdout) === expected.stdout) continue;
@@ -281,7 +281,7 @@ test("own etcdctl: offers the same completions as etcd's", { skip }, async (t) =
 });
 
 /** Lines as typed up to the tab, and the word that it makes of the last one. */
-const completed = [
+const completionCases = [
   ["etcdctl endpoint he", "health"],
   ["etcdctl get --order=D", "--order=DESCEND"],
   ["etcdctl get --cacert=/etc/host.c", "--cacert=/etc/host.conf"],
@@ -322,12 +322,12 @@ for (const [shell, script] of Object.entries(shells)) {
   const isMissing = spawnSync(shell, ["-c", "exit"]).error !== undefined && `${shell} is not installed`;
   test(`own etcdctl and etcdutl: ${shell} completes a command line`, { skip: isMissing }, async () => {
     const env = { PATH: `${dirname(ownEtcdctl)}:${process.env["PATH"]}`, TERM: "xterm" };
-    const lines = completed.map(([line]) => line);
+    const lines = completionCases.map(([line]) => line);
     const args = shell === "fish" ? ["--no-config", "-c", script] : ["-c", script, shell];
     const { stdout, stderr } = await runProgram(shell, [...args, ...lines], { env });
     assert.deepEqual(
       stdout.trim().split("\n"),
-      completed.map(([, word]) => word),
+      completionCases.map(([, word]) => word),
       stderr,
     );
   });
@@ -357,28 +357,28 @@ test("own etcdctl: export returns the keys that were imported", { skip }, async 
 });
 
 test("own etcdctl: get --tree, edit, diff and top", { skip }, async () => {
-  const own = async (...args: readonly string[]): Promise<string> => {
+  const runOwn = async (...args: readonly string[]): Promise<string> => {
     const { stdout, stderr, code } = await runOwnEtcdctl([`--endpoints=${pair!.ours.endpoint}`, ...args]);
     return code === 0 ? stdout : stderr;
   };
   for (const [key, value] of ["/t/a/1 x", "/t/a/2 x", "/t/b x", "/t/c/d/e one\ntwo\nthree"].map((line) =>
     line.split(/ (.*)/s),
   ))
-    await own("put", key!, value!);
+    await runOwn("put", key!, value!);
   const { stdout } = await runOwnEtcdctl([`--endpoints=${pair!.ours.endpoint}`, "get", "x", "-w", "json"]);
   const { revision } = (JSON.parse(stdout) as { header: { revision: number } }).header;
-  assert.equal(await own("get", "--tree", "/t"), "/t/\n  a/\n    1\n    2\n  b\n  c/\n    d/\n      e\n");
+  assert.equal(await runOwn("get", "--tree", "/t"), "/t/\n  a/\n    1\n    2\n  b\n  c/\n    d/\n      e\n");
   programEnv.EDITOR = "sed -i s/two/2/";
-  assert.equal(await own("edit", "/t/c/d/e"), "OK\n");
-  assert.equal(await own("edit", "/t/c/d/e"), "not changed\n");
+  assert.equal(await runOwn("edit", "/t/c/d/e"), "OK\n");
+  assert.equal(await runOwn("edit", "/t/c/d/e"), "not changed\n");
   programEnv.EDITOR = 'printf "$NODE_EXTRA_CA_CERTS" >';
   programEnv.CALLERS_NODE_EXTRA_CA_CERTS = "new";
-  assert.equal(await own("edit", "/t/new"), "OK\n");
-  await own("del", "/t/b");
-  await own("put", "/t/a/1", "x");
+  assert.equal(await runOwn("edit", "/t/new"), "OK\n");
+  await runOwn("del", "/t/b");
+  await runOwn("put", "/t/a/1", "x");
   const header = /^(---|\+\+\+) (\S+)(\trevision \d+)?$/gm;
   assert.equal(
-    (await own("diff", String(revision), "--prefix=/t/")).replace(header, "$1 $2"),
+    (await runOwn("diff", String(revision), "--prefix=/t/")).replace(header, "$1 $2"),
     `--- /t/b
 +++ /dev/null
 @@ -1,1 +0,0 @@
@@ -399,7 +399,7 @@ test("own etcdctl: get --tree, edit, diff and top", { skip }, async () => {
 \\ No newline at end of file
 `,
   );
-  await own("compaction", String(revision));
-  assert.match(await own("diff", "1"), /compacted/);
-  assert.match(await own("top", "--interval=100ms"), / leader .*\n(no key was changed|PREFIX)/s);
+  await runOwn("compaction", String(revision));
+  assert.match(await runOwn("diff", "1"), /compacted/);
+  assert.match(await runOwn("top", "--interval=100ms"), / leader .*\n(no key was changed|PREFIX)/s);
 });

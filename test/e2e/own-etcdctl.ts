@@ -3,13 +3,13 @@ import { join } from "node:path";
 import { complete, execute } from "../../src/tools/cli/index.js";
 import { etcdctl } from "../../src/tools/etcdctl/index.js";
 import { packageRoot } from "../support/index.js";
-import { inFiles } from "./in-files.js";
+import { runInProcess } from "./in-files.js";
 import { programEnv, type ProgramResult } from "./pair.js";
 
 export const ownEtcdctl = join(packageRoot, "dist", "bin", "etcdctl");
 
 export const runOwnEtcdctl = (args: readonly string[], stdin: string | Uint8Array = ""): Promise<ProgramResult> =>
-  inFiles(stdin, () => {
+  runInProcess(stdin, () => {
     const root = etcdctl();
     return complete(root, args) ? Promise.resolve(0) : execute(root, args, programEnv);
   });

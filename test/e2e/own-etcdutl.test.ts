@@ -9,24 +9,24 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { execute } from "../../src/tools/cli/index.js";
 import { etcdutl } from "../../src/tools/etcdutl/index.js";
-import { etcdBinaries, Member, optionsAlike, ourCommand, packageRoot, temporaryFolder } from "../support/index.js";
-import { inFiles } from "./in-files.js";
+import { etcdBinaries, Member, optionsWithFixedIds, ourCommand, packageRoot, temporaryDir } from "../support/index.js";
+import { runInProcess } from "./in-files.js";
 import { withoutExtensionHelp } from "./own-etcdctl.js";
 import { programEnv, runProgram, type ProgramResult } from "./pair.js";
 
 const cache = await etcdBinaries();
 const skip = cache.kind === "skipped" ? cache.reason : false;
-const own = (name: string): string => join(packageRoot, "dist", "bin", name);
+const ownTool = (name: string): string => join(packageRoot, "dist", "bin", name);
 
-let folder: Awaited<ReturnType<typeof temporaryFolder>>;
-const at = (name: string): string => join(folder.path, name);
+let dir: Awaited<ReturnType<typeof temporaryDir>>;
+const tempPath = (name: string): string => join(dir.path, name);
 
 /** etcd's etcdutl and a tool of ours, with the same arguments but for a folder of their own, which `{dir}` stands for. */
-const both = async (tool: "etcdctl" | "etcdutl", line: string): Promise<[ProgramResult, ProgramResult]> => {
+const runBoth = async (tool: "etcdctl" | "etcdutl", line: string): Promise<[ProgramResult, ProgramResult]> => {
   if (cache.kind === "skipped") throw new Error(cache.reason);
-  const run = (program: string, side: string): Promise<ProgramResult> =>
-    runProgram(program, line.replaceAll("{dir}", at(side)).split(" "));
-  return Promise.all([run(cache.binaries.etcdutl, "etcd"), run(own(tool), "ours")]);
+  const run = (program: string, dirName: string): Promise<ProgramResult> =>
+    runProgram(program, line.replaceAll("{dir}", tempPath(dirName)).split(" "));
+  return Promise.all([run(cache.binaries.etcdutl, "etcd"), run(ownTool(tool), "ours")]);
 };
 
 const startOn = async (
@@ -34,14 +34,14 @@ const startOn = async (
   dataDir: string,
   flags: readonly string[] = [],
 ): Promise<{ member: Member; endpoint: string }> => {
-  const member = await Member.start(await optionsAlike(command, dataDir, flags));
+  const member = await Member.start(await optionsWithFixedIds(command, dataDir, flags));
   return { member, endpoint: `127.0.0.1:${member.port}` };
 };
 
 before(async () => {
-  folder = await temporaryFolder();
+  dir = await temporaryDir();
   if (cache.kind === "skipped") return;
-  const { member, endpoint } = await startOn(ourCommand(), at("first"));
+  const { member, endpoint } = await startOn(ourCommand(), tempPath("first"));
   const ctl = (line: string): string =>
     execFileSync(cache.binaries.etcdctl, [`--endpoints=${endpoint}`, ...line.split(" ")], {
       env: programEnv,
@@ -52,11 +52,11 @@ before(async () => {
   ctl(`put leased x --lease=${lease}`);
   ctl("del key3");
   ctl("compaction 5");
-  ctl(`snapshot save ${at("backup.db")}`);
+  ctl(`snapshot save ${tempPath("backup.db")}`);
   await member.kill();
 });
 
-after(() => folder.remove());
+after(() => dir.remove());
 
 test("help, version and usage errors match etcd's", { skip }, async () => {
   if (cache.kind === "skipped") throw new Error(cache.reason);
@@ -66,83 +66,87 @@ test("help, version and usage errors match etcd's", { skip }, async () => {
   for (const line of [...lines, "nonsense", "snapshot nonsense", ...commands.map((name) => `${name} --help`)]) {
     const args = line.split(" ").filter((word) => word !== "");
     expected.push([line, await runProgram(cache.binaries.etcdutl, args)]);
-    const ours = await inFiles("", () => execute(etcdutl(), args, programEnv));
+    const ours = await runInProcess("", () => execute(etcdutl(), args, programEnv));
     actual.push([line, { ...ours, stdout: withoutExtensionHelp(ours.stdout) }]);
   }
   assert.deepEqual(actual, expected);
 });
 
 test("snapshot status matches etcd's in every format, and for invalid or missing files", { skip }, async () => {
-  writeFileSync(at("other.db"), "no database".repeat(2000));
+  writeFileSync(tempPath("other.db"), "no database".repeat(2000));
   for (const form of ["simple", "json", "fields", "table", "protobuf"]) {
-    const [expected, actual] = await both("etcdutl", `snapshot status ${at("backup.db")} -w ${form}`);
+    const [expected, actual] = await runBoth("etcdutl", `snapshot status ${tempPath("backup.db")} -w ${form}`);
     assert.deepEqual(actual, expected, form);
   }
   for (const name of ["other.db", "absent.db"]) {
-    const [expected, actual] = await both("etcdutl", `snapshot status ${at(name)}`);
+    const [expected, actual] = await runBoth("etcdutl", `snapshot status ${tempPath(name)}`);
     assert.deepEqual([actual.code, actual.stdout], [expected.code, expected.stdout], name);
   }
   // As older guides have it.
-  const line = ["--write-out=table", "--endpoints", "unused", "snapshot", "status", at("backup.db")];
-  const { stdout, stderr } = await runProgram(own("etcdctl"), line);
-  assert.equal(stdout, (await both("etcdutl", `snapshot status ${at("backup.db")} -w table`))[0].stdout, stderr);
+  const line = ["--write-out=table", "--endpoints", "unused", "snapshot", "status", tempPath("backup.db")];
+  const { stdout, stderr } = await runProgram(ownTool("etcdctl"), line);
+  assert.equal(
+    stdout,
+    (await runBoth("etcdutl", `snapshot status ${tempPath("backup.db")} -w table`))[0].stdout,
+    stderr,
+  );
 });
 
 test("a restored member has the same name, keys, leases and HashKV as with etcd", { skip }, async () => {
   const url = "http://127.0.0.1:7";
   const member = `--name n1 --initial-cluster n1=${url} --initial-cluster-token t --initial-advertise-peer-urls ${url}`;
   const options = `--data-dir {dir} --bump-revision 1000 --mark-compacted ${member}`;
-  const [expected, actual] = await both("etcdctl", `snapshot restore ${at("backup.db")} ${options}`);
+  const [expected, actual] = await runBoth("etcdctl", `snapshot restore ${tempPath("backup.db")} ${options}`);
   assert.deepEqual([actual.code, actual.stdout], [expected.code, expected.stdout], actual.stderr);
-  const again = await both("etcdutl", `snapshot restore ${at("backup.db")} --data-dir {dir}`);
+  const again = await runBoth("etcdutl", `snapshot restore ${tempPath("backup.db")} --data-dir {dir}`);
   assert.equal(
-    again[1].stderr.split("\n").at(-2)?.replace(at("ours"), ""),
-    again[0].stderr.split("\n").at(-2)?.replace(at("etcd"), ""),
+    again[1].stderr.split("\n").at(-2)?.replace(tempPath("ours"), ""),
+    again[0].stderr.split("\n").at(-2)?.replace(tempPath("etcd"), ""),
   );
   if (cache.kind === "skipped") return;
   const flags = ["--name=n1", `--initial-cluster=n1=${url}`];
-  const etcd = await startOn([cache.binaries.etcd], at("etcd"), flags);
-  const ours = await startOn(ourCommand(), at("ours"), flags);
+  const etcd = await startOn([cache.binaries.etcd], tempPath("etcd"), flags);
+  const ours = await startOn(ourCommand(), tempPath("ours"), flags);
   const lines = ["get --prefix k -w json", "lease list", "endpoint hashkv -w json", "member list -w json"];
   try {
     for (const line of [...lines, "put after it -w json"]) {
-      const said = async ({ endpoint }: { endpoint: string }): Promise<string> =>
+      const outputAt = async ({ endpoint }: { endpoint: string }): Promise<string> =>
         (await runProgram(cache.binaries.etcdctl, [`--endpoints=${endpoint}`, ...line.split(" ")])).stdout.replaceAll(
           endpoint,
           "",
         );
-      assert.equal(await said(ours), await said(etcd), line);
+      assert.equal(await outputAt(ours), await outputAt(etcd), line);
     }
   } finally {
     // In order, so that both databases have the last put.
     await etcd.member.stop();
-    await ours.member.stopWhole();
+    await ours.member.stopCleanly();
   }
 });
 
 /** Exit code, output, and the error without what names the side. */
-const said = ({ code, stdout, stderr }: ProgramResult): readonly unknown[] => {
+const comparable = ({ code, stdout, stderr }: ProgramResult): readonly unknown[] => {
   const error = stderr.split("\n").findLast((line) => line.startsWith("Error: ")) ?? "";
-  return [code, stdout, error.replaceAll(at("etcd"), "").replaceAll(at("ours"), "")];
+  return [code, stdout, error.replaceAll(tempPath("etcd"), "").replaceAll(tempPath("ours"), "")];
 };
 
 test("hashkv matches etcd's in every format, for snapshots and member databases", { skip }, async () => {
-  const snapshot = at("backup.db");
+  const snapshot = tempPath("backup.db");
   for (const form of ["simple", "json", "fields", "table", "protobuf"]) {
-    const [expected, actual] = await both("etcdutl", `hashkv ${snapshot} -w ${form}`);
-    assert.deepEqual(said(actual), said(expected), form);
+    const [expected, actual] = await runBoth("etcdutl", `hashkv ${snapshot} -w ${form}`);
+    assert.deepEqual(comparable(actual), comparable(expected), form);
   }
   const lines = [`${snapshot} --rev 10`, `${snapshot} --rev 3`, `${snapshot} --rev 1000`, "{dir}/absent", "", "a b"];
   for (const line of [...lines, "{dir}/member/snap/db"]) {
-    const [expected, actual] = await both("etcdutl", `hashkv ${line}`);
-    assert.deepEqual(said(actual), said(expected), line);
+    const [expected, actual] = await runBoth("etcdutl", `hashkv ${line}`);
+    assert.deepEqual(comparable(actual), comparable(expected), line);
   }
 });
 
 test("defrag and migrate behave like etcd's, on both our data directory and etcd's", { skip }, async () => {
-  cpSync(at("etcd"), at("copy"), { recursive: true });
-  const ofEtcd = async (line: string): Promise<ProgramResult> =>
-    runProgram(own("etcdutl"), line.replaceAll("{dir}", at("copy")).split(" "));
+  cpSync(tempPath("etcd"), tempPath("copy"), { recursive: true });
+  const runOnEtcdCopy = async (line: string): Promise<ProgramResult> =>
+    runProgram(ownTool("etcdutl"), line.replaceAll("{dir}", tempPath("copy")).split(" "));
   const lines = [
     "defrag --data-dir {dir}",
     "defrag --data-dir {dir}/absent",
@@ -158,41 +162,50 @@ test("defrag and migrate behave like etcd's, on both our data directory and etcd
     "migrate --data-dir {dir}",
   ];
   for (const line of lines) {
-    const [expected, actual] = await both("etcdutl", line);
-    assert.deepEqual(said(actual), said(expected), `${line}\n${expected.stderr}\n${actual.stderr}`);
+    const [expected, actual] = await runBoth("etcdutl", line);
+    assert.deepEqual(comparable(actual), comparable(expected), `${line}\n${expected.stderr}\n${actual.stderr}`);
     if (expected.code !== 0) continue;
-    const copied = await ofEtcd(line);
+    const copied = await runOnEtcdCopy(line);
     assert.equal(copied.code, 0, `${line}: ${copied.stderr}`);
     if (cache.kind === "skipped") return;
     const status = (name: string): Promise<ProgramResult> =>
-      runProgram(cache.binaries.etcdutl, ["snapshot", "status", join(at(name), "member", "snap", "db"), "-w", "json"]);
-    const ofFile = ({ stdout }: ProgramResult): unknown => ({ ...(JSON.parse(stdout) as object), totalSize: 0 });
-    assert.deepEqual(ofFile(await status("copy")), ofFile(await status("etcd")), line);
+      runProgram(cache.binaries.etcdutl, [
+        "snapshot",
+        "status",
+        join(tempPath(name), "member", "snap", "db"),
+        "-w",
+        "json",
+      ]);
+    const statusWithoutSize = ({ stdout }: ProgramResult): unknown => ({
+      ...(JSON.parse(stdout) as object),
+      totalSize: 0,
+    });
+    assert.deepEqual(statusWithoutSize(await status("copy")), statusWithoutSize(await status("etcd")), line);
   }
-  const [expected, actual] = await both("etcdutl", "hashkv {dir}/member/snap/db");
-  assert.deepEqual(said(actual), said(expected));
+  const [expected, actual] = await runBoth("etcdutl", "hashkv {dir}/member/snap/db");
+  assert.deepEqual(comparable(actual), comparable(expected));
 });
 
 test("a copied database, which has no digest, can only be restored with --skip-hash-check", { skip }, async () => {
-  copyFileSync(at("backup.db"), at("copied.db"));
-  truncateSync(at("copied.db"), statSync(at("copied.db")).size - 32);
-  const restore = `snapshot restore ${at("copied.db")} --data-dir {dir}`;
+  copyFileSync(tempPath("backup.db"), tempPath("copied.db"));
+  truncateSync(tempPath("copied.db"), statSync(tempPath("copied.db")).size - 32);
+  const restore = `snapshot restore ${tempPath("copied.db")} --data-dir {dir}`;
   const lines = [`${restore}-refused`, `${restore}-copied --skip-hash-check`, "hashkv {dir}-copied/member/snap/db"];
   for (const [i, line] of lines.entries()) {
-    const [expected, actual] = await both("etcdutl", line);
-    assert.deepEqual(said(actual), said(expected), line);
+    const [expected, actual] = await runBoth("etcdutl", line);
+    assert.deepEqual(comparable(actual), comparable(expected), line);
     assert.equal(actual.code, i === 0 ? 1 : 0, actual.stderr);
   }
 });
 
 test("rejects a corrupt snapshot and leaves no files behind", { skip }, async () => {
-  const bytes = readFileSync(at("backup.db"));
+  const bytes = readFileSync(tempPath("backup.db"));
   bytes[9000]! ^= 1;
-  writeFileSync(at("damaged.db"), bytes);
-  const line = ["snapshot", "restore", at("damaged.db"), "--data-dir", at("new")];
+  writeFileSync(tempPath("damaged.db"), bytes);
+  const line = ["snapshot", "restore", tempPath("damaged.db"), "--data-dir", tempPath("new")];
   // As older guides have it.
-  const { code, stderr } = await runProgram(own("etcdctl"), line);
+  const { code, stderr } = await runProgram(ownTool("etcdctl"), line);
   assert.equal(code, 1);
   assert.match(stderr, /expected sha256/);
-  assert.equal(existsSync(join(at("new"), "member")), false);
+  assert.equal(existsSync(join(tempPath("new"), "member")), false);
 });

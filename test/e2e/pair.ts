@@ -1,7 +1,7 @@
 /** The real etcd and ours side by side, with the same names and URLs to the outside. */
 import { execFile } from "node:child_process";
 import { join } from "node:path";
-import { hangMs, Member, optionsAlike, temporaryFolder, waitForStorageVersion } from "../support/index.js";
+import { hangMs, Member, optionsWithFixedIds, temporaryDir, waitForStorageVersion } from "../support/index.js";
 
 /** What a program printed and how it ended. */
 export interface ProgramResult {
@@ -51,7 +51,7 @@ export const startMember = async (
   dataDir: string,
   flags: readonly string[],
 ): Promise<PairMember> => {
-  const member = await Member.start(await optionsAlike(command, dataDir, flags));
+  const member = await Member.start(await optionsWithFixedIds(command, dataDir, flags));
   await waitForStorageVersion(member.port);
   return { name, member, endpoint: `127.0.0.1:${member.port}` };
 };
@@ -62,13 +62,13 @@ export const startPair = async (
   ours: readonly string[],
   flags: readonly string[] = [],
 ): Promise<{ etcd: PairMember; ours: PairMember; stop: () => Promise<void> }> => {
-  const folder = await temporaryFolder();
-  const one = await startMember("etcd", [etcd], join(folder.path, "etcd"), flags);
-  const two = await startMember("ours", ours, join(folder.path, "ours"), flags);
+  const dir = await temporaryDir();
+  const etcdMember = await startMember("etcd", [etcd], join(dir.path, "etcd"), flags);
+  const ourMember = await startMember("ours", ours, join(dir.path, "ours"), flags);
   const stop = async (): Promise<void> => {
-    await one.member.kill();
-    await two.member.kill();
-    await folder.remove();
+    await etcdMember.member.kill();
+    await ourMember.member.kill();
+    await dir.remove();
   };
-  return { etcd: one, ours: two, stop };
+  return { etcd: etcdMember, ours: ourMember, stop };
 };

@@ -18,7 +18,7 @@ import {
   Member,
   ourCommand,
   readStatus,
-  temporaryFolder,
+  temporaryDir,
   test,
   waitForStorageVersion,
   type MemberOptions,
@@ -27,20 +27,23 @@ import { Load } from "./crash-load.js";
 
 const ours = ourCommand();
 
-const folders: (() => Promise<void>)[] = [];
+const dirRemovers: (() => Promise<void>)[] = [];
 after(async () => {
-  for (const remove of folders) await remove();
+  for (const remove of dirRemovers) await remove();
 });
 
-const newFolder = async (): Promise<string> => {
-  const folder = await temporaryFolder();
-  folders.push(folder.remove);
-  return folder.path;
+const newDir = async (): Promise<string> => {
+  const dir = await temporaryDir();
+  dirRemovers.push(dir.remove);
+  return dir.path;
 };
 
-const newOptions = async (command: readonly string[], more: Partial<MemberOptions> = {}): Promise<MemberOptions> => {
+const newOptions = async (
+  command: readonly string[],
+  overrides: Partial<MemberOptions> = {},
+): Promise<MemberOptions> => {
   const [clientPort = 0, peerPort = 0] = await freePorts(2);
-  return { command, dataDir: join(await newFolder(), "data"), clientPort, peerPort, ...more };
+  return { command, dataDir: join(await newDir(), "data"), clientPort, peerPort, ...overrides };
 };
 
 const put = async (port: number, key: string): Promise<void> => {
@@ -60,7 +63,7 @@ const count = async (port: number, key: string): Promise<number> => {
 };
 
 /** The process must end by itself. */
-const refusal = async (member: Member): Promise<{ code: number | null; log: string }> => {
+const waitForExit = async (member: Member): Promise<{ code: number | null; log: string }> => {
   const timer = setTimeout(() => member.signal("SIGKILL"), hangMs);
   const exit = await member.exited;
   clearTimeout(timer);
@@ -136,12 +139,12 @@ const flagCases: readonly FlagCase[] = [
   { name: "version with one dash", args: () => ["-version"] },
 ];
 
-const endOf = async (command: readonly string[], one: FlagCase): ReturnType<typeof refusal> => {
-  const options = await newOptions(command, { env: { PATH: process.env["PATH"] ?? "", ...one.env } });
+const runFlagCase = async (command: readonly string[], flagCase: FlagCase): ReturnType<typeof waitForExit> => {
+  const options = await newOptions(command, { env: { PATH: process.env["PATH"] ?? "", ...flagCase.env } });
   await mkdir(options.dataDir, { mode: 0o700 });
   const [client = 0, peer = 0, free = 0] = await freePorts(3);
   // Nothing of a case that starts by mistake may meet the default ports.
-  const given = one.args({ client, peer });
+  const given = flagCase.args({ client, peer });
   const has = (name: string): boolean => given.some((arg) => arg.startsWith(`--${name}`));
   const filler = [
     ...(has("data-dir") ? [] : [`--data-dir=${options.dataDir}`]),
@@ -152,25 +155,25 @@ const endOf = async (command: readonly string[], one: FlagCase): ReturnType<type
     ...(has("initial-advertise-peer-urls") ? [] : ["--initial-advertise-peer-urls=http://127.0.0.1:7"]),
     ...(has("initial-cluster") || has("name") ? [] : ["--initial-cluster=default=http://127.0.0.1:7"]),
   ];
-  const isQuestion = given.some((arg) => /help|version|^-h$/.test(arg));
-  const member = Member.launchBare(options, isQuestion || given[0] === "--name" ? given : [...filler, ...given]);
-  return refusal(member);
+  const isHelpOrVersion = given.some((arg) => /help|version|^-h$/.test(arg));
+  const member = Member.launchBare(options, isHelpOrVersion || given[0] === "--name" ? given : [...filler, ...given]);
+  return waitForExit(member);
 };
 
 etcdTest(`invalid flags produce etcd's exit codes (${flagCases.length} cases)`, async (_, binaries) => {
   const differing: string[] = [];
-  for (const one of flagCases) {
-    const [etcd, other] = await Promise.all([endOf([binaries.etcd], one), endOf(ours, one)]);
+  for (const flagCase of flagCases) {
+    const [etcd, other] = await Promise.all([runFlagCase([binaries.etcd], flagCase), runFlagCase(ours, flagCase)]);
     if (etcd.code === other.code) continue;
     differing.push(
-      `${one.name}: etcd ${etcd.code}, ours ${other.code}\n${etcd.log.slice(-500)}\n${other.log.slice(-500)}`,
+      `${flagCase.name}: etcd ${etcd.code}, ours ${other.code}\n${etcd.log.slice(-500)}\n${other.log.slice(-500)}`,
     );
   }
   assert.deepEqual(differing, []);
 });
 
 /** For `node --require`: apply's thread stays in the system when it loads lmdb, and the main thread waits for that. */
-const holdingApply = (pipe: string): string => `
+const blockApplyThreadHook = (pipe: string): string => `
   const { openSync, readSync } = require("node:fs");
   const { isMainThread } = require("node:worker_threads");
   const pipe = ${JSON.stringify(pipe)};
@@ -183,14 +186,14 @@ const holdingApply = (pipe: string): string => `
 `;
 
 test("a rejected start does not terminate the apply thread, which would abort while lmdb is loading", async () => {
-  const folder = await newFolder();
-  const [pipe, hook] = [join(folder, "pipe"), join(folder, "hook.cjs")];
+  const dir = await newDir();
+  const [pipe, hook] = [join(dir, "pipe"), join(dir, "hook.cjs")];
   execFileSync("mkfifo", [pipe]);
-  await writeFile(hook, holdingApply(pipe));
+  await writeFile(hook, blockApplyThreadHook(pipe));
   const options = await newOptions([process.execPath, "--require", hook, ...ours]);
-  const ends = { "--no-such-flag": 2, "--log-level=loud": 2, "--election-timeout=400": 1, "--version=true": 0 };
-  for (const [flag, expected] of Object.entries(ends)) {
-    const { code, log } = await refusal(Member.launchBare(options, [flag]));
+  const exitCodes = { "--no-such-flag": 2, "--log-level=loud": 2, "--election-timeout=400": 1, "--version=true": 0 };
+  for (const [flag, expected] of Object.entries(exitCodes)) {
+    const { code, log } = await waitForExit(Member.launchBare(options, [flag]));
     assert.equal(code, expected, `${flag}: ${log}`);
   }
 });
@@ -215,7 +218,7 @@ test("exits with 1 and names the port if it is in use", async () => {
   const options = await newOptions(ours);
   const taken = createServer();
   await new Promise<void>((resolve) => taken.listen(options.clientPort, "127.0.0.1", resolve));
-  const { code, log } = await refusal(Member.launch(options));
+  const { code, log } = await waitForExit(Member.launch(options));
   taken.close();
   assert.equal(code, 1);
   assert.ok(log.includes(String(options.clientPort)), "the port is named");
@@ -235,9 +238,9 @@ for (const signal of ["SIGTERM", "SIGINT"] as const) {
     await http.send({ method: "GET", path: "/health" });
     await stopBy(member, signal);
     http.close();
-    const again = await Member.start(options);
+    const restarted = await Member.start(options);
     assert.equal(await count(options.clientPort, "kept"), 1);
-    await again.kill();
+    await restarted.kill();
   });
 }
 
@@ -252,13 +255,13 @@ test("SIGTERM under load loses nothing", async () => {
   await Promise.race([load.reached, running]);
   await stopBy(member, "SIGTERM");
   await running;
-  const again = await Member.start(options);
+  const restarted = await Member.start(options);
   const unique = load.writes.filter(
     ({ revision, changes }) => revision !== null && changes[0]?.key.startsWith("unique/"),
   );
   assert.ok(unique.length > 50);
   for (const { changes } of unique.slice(-50)) assert.equal(await count(options.clientPort, changes[0]?.key ?? ""), 1);
-  await again.kill();
+  await restarted.kill();
 });
 
 test("a second process on the same data directory is rejected and the first keeps running", async () => {
@@ -266,7 +269,7 @@ test("a second process on the same data directory is rejected and the first keep
   const first = await Member.start(options);
   const [clientPort = 0, peerPort = 0] = await freePorts(2);
   const second = Member.launch({ ...options, clientPort, peerPort });
-  const { code, log } = await refusal(second);
+  const { code, log } = await waitForExit(second);
   assert.equal(code, 1, log.slice(-2000));
   assert.equal(isServing(second), false);
   await put(options.clientPort, "still");
@@ -281,7 +284,7 @@ etcdTest("with adoption turned off, etcd's data directory is rejected and left a
   await etcd.stop();
   const before = await readdir(join(options.dataDir, "member"), { recursive: true });
   const member = Member.launch({ ...options, command: ours, flags: ["--adopt-etcd-data-dir=false"] });
-  const { code, log } = await refusal(member);
+  const { code, log } = await waitForExit(member);
   assert.equal(code, 1, log.slice(-2000));
   assert.equal(isServing(member), false);
   assert.match(log, /etcdutl convert --data-dir/);
@@ -300,21 +303,21 @@ for (const missing of ["wal", "db"] as const) {
     const first = await Member.start(options);
     await put(options.clientPort, "precious");
     await first.stop();
-    const memberFolder = join(options.dataDir, "member");
-    const parts = (await readdir(memberFolder)).filter((name) =>
+    const memberDir = join(options.dataDir, "member");
+    const parts = (await readdir(memberDir)).filter((name) =>
       missing === "wal" ? name === "wal" : /^db|^snap/.test(name),
     );
     assert.ok(parts.length > 0, "the files to remove exist");
-    const aside = await newFolder();
+    const savedDir = await newDir();
     for (const part of parts) {
-      await cp(join(memberFolder, part), join(aside, part), { recursive: true });
-      await rm(join(memberFolder, part), { recursive: true });
+      await cp(join(memberDir, part), join(savedDir, part), { recursive: true });
+      await rm(join(memberDir, part), { recursive: true });
     }
     const second = Member.launch(options);
-    const { code, log } = await refusal(second);
+    const { code, log } = await waitForExit(second);
     assert.equal(code, 1, log.slice(-2000));
     assert.equal(isServing(second), false);
-    for (const part of parts) await cp(join(aside, part), join(memberFolder, part), { recursive: true });
+    for (const part of parts) await cp(join(savedDir, part), join(memberDir, part), { recursive: true });
     const third = await Member.start(options);
     assert.equal(await count(options.clientPort, "precious"), 1, "the data is intact once the files are put back");
     await third.kill();
@@ -324,22 +327,22 @@ for (const missing of ["wal", "db"] as const) {
 test("the data directory is created with mode 0700", async () => {
   const options = await newOptions(ours);
   const member = await Member.start(options);
-  for (const folder of [options.dataDir, join(options.dataDir, "member")]) {
-    assert.equal((await stat(folder)).mode & 0o777, 0o700, folder);
+  for (const dir of [options.dataDir, join(options.dataDir, "member")]) {
+    assert.equal((await stat(dir)).mode & 0o777, 0o700, dir);
   }
   await member.kill();
 });
 
 test("--wal-dir holds the WAL, which is found again after a restart", async () => {
-  const walDir = join(await newFolder(), "wal-elsewhere");
+  const walDir = join(await newDir(), "wal-elsewhere");
   const options = await newOptions(ours, { flags: [`--wal-dir=${walDir}`] });
   const member = await Member.start(options);
   await put(options.clientPort, "kept");
   await member.kill();
   assert.ok((await readdir(walDir)).length > 0);
-  const again = await Member.start(options);
+  const restarted = await Member.start(options);
   assert.equal(await count(options.clientPort, "kept"), 1);
-  await again.kill();
+  await restarted.kill();
 });
 
 test("a restart ignores --initial-cluster, --initial-cluster-state and --initial-cluster-token", async () => {
@@ -351,17 +354,17 @@ test("a restart ignores --initial-cluster, --initial-cluster-state and --initial
     "--initial-cluster=other=http://127.0.0.1:1,default=http://127.0.0.1:7",
     "--initial-cluster-state=existing",
   ];
-  const again = await Member.start({
+  const restarted = await Member.start({
     ...options,
     advertisePeerUrl: "http://127.0.0.1:7",
     flags: [...changed, "--initial-cluster-token=another"],
   });
   assert.equal(await count(options.clientPort, "kept"), 1);
-  await again.kill();
+  await restarted.kill();
 });
 
 test("starts with an empty environment and resolves a relative data directory against the working directory", async () => {
-  const cwd = await newFolder();
+  const cwd = await newDir();
   const options = await newOptions(ours, { env: {}, cwd, dataDir: "relative.etcd" });
   const member = await Member.start(options);
   await put(options.clientPort, "kept");

@@ -5,7 +5,7 @@ import { after, before, describe, test } from "node:test";
 import { silentLogger } from "../../src/platform/base/index.js";
 import { execute } from "../../src/tools/cli/index.js";
 import { proxies } from "../../src/tools/proxy/index.js";
-import { Authority } from "../../src/platform/tls/authority.test-support.js";
+import { CertificateAuthority } from "../../src/platform/tls/authority.test-support.js";
 import {
   etcdBinaries,
   freePorts,
@@ -13,12 +13,12 @@ import {
   Member,
   ourCommand,
   packageRoot,
-  temporaryFolder,
+  temporaryDir,
   until,
 } from "../support/index.js";
-import { inFiles } from "./in-files.js";
+import { runInProcess } from "./in-files.js";
 import { runProgram, startMember, startPair, type PairMember, type ProgramResult } from "./pair.js";
-import { Running } from "./running.js";
+import { RunningCommand } from "./running.js";
 
 const cache = await etcdBinaries();
 const skip = cache.kind === "skipped" ? cache.reason : false;
@@ -53,8 +53,8 @@ const commandLines = [
 /** Our command within this process. */
 const runOwn = (args: readonly string[]): Promise<ProgramResult> => {
   const logger = { ...silentLogger, level: "info" as const, fatal: () => {}, flush: () => {} };
-  const surroundings = { commandLine: args, openLogger: () => logger, ready: () => {}, stopped: Promise.resolve() };
-  return inFiles("", () => execute(proxies(surroundings), args, {}));
+  const dependencies = { commandLine: args, openLogger: () => logger, ready: () => {}, stopped: Promise.resolve() };
+  return runInProcess("", () => execute(proxies(dependencies), args, {}));
 };
 
 test("help output and errors match etcd's", { skip }, async () => {
@@ -71,23 +71,23 @@ test("help output and errors match etcd's", { skip }, async () => {
 
 describe("in front of a cluster", { skip }, () => {
   let pair: Awaited<ReturnType<typeof startPair>>;
-  let folder: Awaited<ReturnType<typeof temporaryFolder>>;
+  let dir: Awaited<ReturnType<typeof temporaryDir>>;
   const started: Member[] = [];
 
   before(async () => {
     if (cache.kind === "skipped") return;
-    folder = await temporaryFolder();
+    dir = await temporaryDir();
     pair = await startPair(cache.binaries.etcd, ourCommand());
   });
   after(async () => {
     // A proxy that is killed leaves the folder of its socket.
     for (const member of started) await member.stop();
     await pair.stop();
-    await folder.remove();
+    await dir.remove();
   });
 
   const start = (port: number, args: readonly string[], command = program!): Member => {
-    const options = { command: [command], dataDir: folder.path, clientPort: port, peerPort: 0, cwd: folder.path };
+    const options = { command: [command], dataDir: dir.path, clientPort: port, peerPort: 0, cwd: dir.path };
     const member = Member.launchBare(options, args);
     started.push(member);
     return member;
@@ -105,8 +105,8 @@ describe("in front of a cluster", { skip }, () => {
   /** Starts a gRPC proxy, ours or etcd's, before a member; the cluster's members are shown unless `flags` say else. */
   const proxyTo = async (command: string, { endpoint }: PairMember, ...flags: readonly string[]): Promise<number> => {
     const [port = 0] = await freePorts(1);
-    const own = [`--endpoints=${endpoint}`, `--listen-addr=127.0.0.1:${port}`, "--advertise-client-url="];
-    const proxy = start(port, ["grpc-proxy", "start", ...own, ...flags], command);
+    const baseFlags = [`--endpoints=${endpoint}`, `--listen-addr=127.0.0.1:${port}`, "--advertise-client-url="];
+    const proxy = start(port, ["grpc-proxy", "start", ...baseFlags, ...flags], command);
     await proxy.waitForLog("started gRPC proxy");
     return port;
   };
@@ -122,28 +122,28 @@ describe("in front of a cluster", { skip }, () => {
   test("the Go client gets the same results through our gRPC proxy as through etcd's", async (t) => {
     const probe = await goProgram("clientv3-probe", join(packageRoot, "test", "e2e", "clientv3"));
     if (probe === null) return t.skip("skipped: Go is missing");
-    const other = await startMember("etcd", [etcd()], join(folder.path, "other"), []);
+    const other = await startMember("etcd", [etcd()], join(dir.path, "other"), []);
     started.push(other.member);
     const ports = [
       await proxyTo(etcd(), other),
       await proxyTo(program!, pair.etcd),
       await proxyTo(program!, pair.ours),
     ];
-    for (const course of ["kv", "concurrency", "wrappers"]) {
+    for (const scenario of ["kv", "concurrency", "wrappers"]) {
       const run = async (port: number): Promise<readonly string[]> => {
-        const { stdout, stderr, code } = await runProgram(probe, [course, `127.0.0.1:${port}`]);
+        const { stdout, stderr, code } = await runProgram(probe, [scenario, `127.0.0.1:${port}`]);
         assert.equal(code, 0, `${stdout.slice(-2000)}${stderr}`);
         return stdout.trimEnd().split("\n");
       };
       const [expected, ...others] = await Promise.all(ports.map(run));
-      for (const actual of others) assert.deepEqual(actual, expected, course);
+      for (const actual of others) assert.deepEqual(actual, expected, scenario);
     }
   });
 
   test("the gateway forwards clients to the endpoints that are reachable", async () => {
     const [port = 0, dead = 0] = await freePorts(2);
-    const sides: readonly PairMember[] = [pair.etcd, pair.ours];
-    const endpoints = [`127.0.0.1:${dead}`, ...sides.map(({ endpoint }) => `http://${endpoint}`)];
+    const servers: readonly PairMember[] = [pair.etcd, pair.ours];
+    const endpoints = [`127.0.0.1:${dead}`, ...servers.map(({ endpoint }) => `http://${endpoint}`)];
     const gateway = start(port, [
       "gateway",
       `--endpoints=${endpoints.join()}`,
@@ -152,7 +152,7 @@ describe("in front of a cluster", { skip }, () => {
     ]);
     await gateway.waitForLog("ready to proxy client requests");
     for (let i = 0; i < 2; i++) assert.equal(await etcdctl(port, "put", "through", "the gateway"), "OK\n");
-    for (const { member } of sides)
+    for (const { member } of servers)
       assert.equal(await etcdctl(member.port, "get", "through"), "through\nthe gateway\n");
     await gateway.waitForLog('"msg":"deactivated endpoint"');
     assert.deepEqual(await gateway.stop(), { code: null, signal: "SIGTERM" });
@@ -160,8 +160,8 @@ describe("in front of a cluster", { skip }, () => {
 
   test("coalesces watches on the same keys, under a namespace that is hidden from clients", async () => {
     const port = await proxyTo(program!, pair.ours, "--namespace=space/");
-    const watch = (...args: string[]): Running =>
-      new Running([
+    const watch = (...args: string[]): RunningCommand =>
+      new RunningCommand([
         cache.kind === "ready" ? cache.binaries.etcdctl : "",
         `--endpoints=127.0.0.1:${port}`,
         "watch",
@@ -172,13 +172,17 @@ describe("in front of a cluster", { skip }, () => {
     await until(async () => shared.test(await http(port, "/proxy/metrics")), "three watches to be coalesced into one");
     assert.equal(await etcdctl(port, "put", "w/1", "a"), "OK\n");
     assert.equal(await etcdctl(port, "put", "w/1", "b"), "OK\n");
-    const printed = await Promise.all([watching[0]!.printed(6), watching[1]!.printed(6), watching[2]!.printed(8)]);
+    const printed = await Promise.all([
+      watching[0]!.waitForLines(6),
+      watching[1]!.waitForLines(6),
+      watching[2]!.waitForLines(8),
+    ]);
     const plain = "PUT\nw/1\na\nPUT\nw/1\nb\n";
     assert.deepEqual(printed, [plain, plain, "PUT\nw/1\na\nPUT\nw/1\na\nw/1\nb\n"]);
     await Promise.all(watching.map((one) => one.end("SIGINT")));
     assert.equal(await etcdctl(pair.ours.member.port, "get", "space/w/1"), "space/w/1\nb\n");
     const late = watch("w/", "--prefix", "--rev=1");
-    assert.equal(await late.printed(6), plain);
+    assert.equal(await late.waitForLines(6), plain);
     await late.end("SIGINT");
     const { stdout } = await runProgram(
       cache.kind === "ready" ? cache.binaries.etcdctl : "",
@@ -247,14 +251,14 @@ describe("in front of a cluster", { skip }, () => {
   });
 
   test("supports TLS toward both clients and members", async () => {
-    const authority = new Authority(join(folder.path, "pki"));
+    const authority = new CertificateAuthority(join(dir.path, "pki"));
     const pair = authority.issue("proxy", { commonName: "" });
     const named = authority.issue("root");
     const ca = ["--trusted-ca-file", authority.certFile];
     const tls = ["--cert-file", pair.certFile, "--key-file", pair.keyFile, ...ca];
     const [clientPort = 0, peerPort = 0, port = 0] = await freePorts(3);
     const url = `https://127.0.0.1:${clientPort}`;
-    const options = { command: [etcd()], dataDir: join(folder.path, "tls"), clientPort, peerPort };
+    const options = { command: [etcd()], dataDir: join(dir.path, "tls"), clientPort, peerPort };
     const member = await Member.start({
       ...options,
       flags: [`--listen-client-urls=${url}`, `--advertise-client-urls=${url}`, "--client-cert-auth", ...tls],
@@ -272,9 +276,9 @@ describe("in front of a cluster", { skip }, () => {
     const address = `127.0.0.1:${port}`;
     const own = [`--listen-addr=${address}`, `--advertise-client-url=${address}`, ...tls];
     const asRoot = [`--endpoints=${url}`, `--cert=${named.certFile}`, `--key=${named.keyFile}`, ...own];
-    const refused = await runProgram(etcd(), ["grpc-proxy", "start", ...asRoot]);
-    assert.equal(refused.code, 1);
-    assert.match(refused.stderr, /cert has non empty Common Name \(root\): /);
+    const rejected = await runProgram(etcd(), ["grpc-proxy", "start", ...asRoot]);
+    assert.equal(rejected.code, 1);
+    assert.match(rejected.stderr, /cert has non empty Common Name \(root\): /);
     await start(port, ["grpc-proxy", "start", ...upstream, ...own]).waitForLog("started gRPC proxy");
     const asClient = [`--cacert=${authority.certFile}`, `--cert=${pair.certFile}`, `--key=${pair.keyFile}`];
     assert.equal(await etcdctl(port, ...asClient, "put", "secret", "1"), "OK\n");

@@ -15,11 +15,11 @@ const ours = ourCommand();
 const skip = cache.kind === "skipped" ? cache.reason : false;
 const packages = ["aetcd==1.0.0", "grpcio==1.85.3", "protobuf==7.36.2", "typing_extensions==4.16.0"];
 
-const linesOf = async (python: string, side: PairMember): Promise<string[]> => {
-  let { member } = side;
+const runProbe = async (python: string, server: PairMember): Promise<string[]> => {
+  let { member } = server;
   const lines: string[] = [];
   const probe = join(packageRoot, "test", "e2e", "python", "probe.py");
-  const child = spawn(python, [probe, side.endpoint], { stdio: ["pipe", "pipe", "pipe"] });
+  const child = spawn(python, [probe, server.endpoint], { stdio: ["pipe", "pipe", "pipe"] });
   let stderr = "";
   child.stderr.on("data", (chunk: Buffer) => (stderr += chunk.toString()));
   child.stdin.on("error", () => {});
@@ -37,7 +37,7 @@ const linesOf = async (python: string, side: PairMember): Promise<string[]> => {
       child.once("error", reject);
       child.once("close", (code) => {
         if (code === 0) resolve(lines);
-        else reject(new Error(`${side.name}: the probe exited with ${String(code)}: ${stderr}`));
+        else reject(new Error(`${server.name}: the probe exited with ${String(code)}: ${stderr}`));
       });
     });
   } finally {
@@ -56,7 +56,7 @@ test("aetcd: keys, transactions, watches, leases, locks, and a kill -9", { skip 
   const pair = await startPair(cache.binaries.etcd, ours);
   try {
     const { python } = environment;
-    const [expected, actual] = await Promise.all([pair.etcd, pair.ours].map((side) => linesOf(python, side)));
+    const [expected, actual] = await Promise.all([pair.etcd, pair.ours].map((server) => runProbe(python, server)));
     assert.ok(expected!.length >= 20, `the probe ran to completion: ${expected!.join("\n")}`);
     assert.deepEqual(actual, expected);
   } finally {

@@ -11,19 +11,19 @@ import {
   hangMs,
   Member,
   ourCommand,
-  temporaryFolder,
+  temporaryDir,
   type JsonObject,
 } from "../support/index.js";
 
 const runMs = 1500;
 
 test("a client that writes in a loop is held to its rate, while others are served and keep their leases", async (t) => {
-  const folder = await temporaryFolder();
-  t.after(() => folder.remove());
+  const dir = await temporaryDir();
+  t.after(() => dir.remove());
   const [clientPort = 0, peerPort = 0] = await freePorts(2);
   const server = await Member.start({
     command: ourCommand(),
-    dataDir: join(folder.path, "data"),
+    dataDir: join(dir.path, "data"),
     clientPort,
     peerPort,
     flags: ["--prefix-rates=greedy/=100", "--user-rates=bob=1"],
@@ -34,14 +34,14 @@ test("a client that writes in a loop is held to its rate, while others are serve
   const put = (key: string, headers = {}): Promise<JsonObject> =>
     call("KV/Put", { key: base64(key), value: base64("v") }, headers);
 
-  const beganAt = performance.now();
-  const until = beganAt + runMs;
+  const startedAt = performance.now();
+  const deadline = startedAt + runMs;
   const outcomes = { put: 0, refused: 0 };
   const client = new GrpcClient(server.port);
   t.after(() => client.close());
   const loop = async (): Promise<void> => {
     // On a slow machine it takes longer until they are too many.
-    while (performance.now() < until || (outcomes.refused === 0 && performance.now() < beganAt + hangMs))
+    while (performance.now() < deadline || (outcomes.refused === 0 && performance.now() < startedAt + hangMs))
       await callOn(client, "KV/Put", { key: base64("greedy/k"), value: base64("v") }).then(
         () => outcomes.put++,
         (error: Error) => {
@@ -57,7 +57,7 @@ test("a client that writes in a loop is held to its rate, while others are serve
     assert.notEqual((await call("Lease/LeaseTimeToLive", { ID: String(ID) }))["TTL"], "-1");
   }
   await greedy;
-  const seconds = (performance.now() - beganAt) / 1000;
+  const seconds = (performance.now() - startedAt) / 1000;
   // A second's worth may come at once.
   assert.ok(outcomes.put > 0 && outcomes.put <= 100 * (seconds + 1) + 1, `${JSON.stringify(outcomes)} in ${seconds} s`);
   assert.ok(outcomes.refused > 0);
@@ -66,8 +66,8 @@ test("a client that writes in a loop is held to its rate, while others are serve
   for (const name of ["root", "bob"]) await call("Auth/UserGrantRole", { user: name, role: "root" });
   await call("Auth/AuthEnable", {});
   const token = String((await call("Auth/Authenticate", { name: "bob", password: "pass" }))["token"]);
-  const began = performance.now();
+  const bobStartedAt = performance.now();
   await put("k", { token });
   await put("k", { token });
-  assert.ok(performance.now() - began > 800, "bob's second request is delayed");
+  assert.ok(performance.now() - bobStartedAt > 800, "bob's second request is delayed");
 });

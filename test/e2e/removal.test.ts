@@ -9,16 +9,16 @@ import { EntryBatch, EntryType } from "../../src/platform/base/index.js";
 import { formatMember } from "../../src/state/membership/index.js";
 import { decodeRaftConfChange, encodeRaftConfChange, type HardState } from "../../src/proto/index.js";
 import { Wal } from "../../src/storage/wal/index.js";
-import { Member, optionsAlike, ourCommand, temporaryFolder, type MemberOptions } from "../support/index.js";
+import { Member, optionsWithFixedIds, ourCommand, temporaryDir, type MemberOptions } from "../support/index.js";
 
 /** Other member: it comes in first, since a cluster never loses its last voter. */
-const heir = { id: 0x77n, name: "heir", peerURLs: ["http://127.0.0.1:8"], clientURLs: [], isLearner: false };
+const successor = { id: 0x77n, name: "heir", peerURLs: ["http://127.0.0.1:8"], clientURLs: [], isLearner: false };
 
 /** Appends to a stopped member's log what a cluster would: another voter comes, this one goes. */
 async function writeRemoval(dir: string): Promise<bigint> {
-  let told: () => void = () => {};
-  const durable = new Promise<void>((resolve) => (told = resolve));
-  const wal = await Wal.open({ dir, onDurable: () => told(), onFatal: (error) => assert.fail(error) });
+  let resolveDurable: () => void = () => {};
+  const durable = new Promise<void>((resolve) => (resolveDurable = resolve));
+  const wal = await Wal.open({ dir, onDurable: () => resolveDurable(), onFatal: (error) => assert.fail(error) });
   let hardState: HardState = { term: 0, vote: 0n, commit: 0 };
   let lastIndex = 0;
   let self = 0n;
@@ -32,7 +32,7 @@ async function writeRemoval(dir: string): Promise<bigint> {
     snapshotMark: () => {},
   });
   const changes = [
-    encodeRaftConfChange({ id: 1n, nodeId: heir.id, context: formatMember(heir) }),
+    encodeRaftConfChange({ id: 1n, nodeId: successor.id, context: formatMember(successor) }),
     encodeRaftConfChange({ id: 2n, type: 1, nodeId: self }),
   ];
   const batch = new EntryBatch({
@@ -49,7 +49,7 @@ async function writeRemoval(dir: string): Promise<bigint> {
 }
 
 /** Starts the member, which ends by itself. */
-async function runsToItsEnd(options: MemberOptions): Promise<Member> {
+async function runUntilExit(options: MemberOptions): Promise<Member> {
   const member = Member.launch(options);
   await member.waitForLog('"server error"');
   assert.deepEqual(await member.exited, { code: 0, signal: null });
@@ -57,15 +57,15 @@ async function runsToItsEnd(options: MemberOptions): Promise<Member> {
 }
 
 test("a member that applies its own removal exits as etcd does, at every start", async (t) => {
-  const folder = await temporaryFolder();
-  t.after(() => folder.remove());
-  const options = await optionsAlike(ourCommand(), join(folder.path, "data"));
+  const dir = await temporaryDir();
+  t.after(() => dir.remove());
+  const options = await optionsWithFixedIds(ourCommand(), join(dir.path, "data"));
   const before = Member.launch(options);
   await before.ready();
   await before.stop();
   const self = await writeRemoval(join(options.dataDir, "member", "wal"));
   for (let start = 0; start < 2; start++) {
-    const member = await runsToItsEnd(options);
+    const member = await runUntilExit(options);
     const warned = member.log
       .map((line) => JSON.parse(line) as Record<string, unknown>)
       .filter(({ level, logger }) => level !== "info" && level !== "debug" && logger !== "raft")
@@ -78,7 +78,7 @@ test("a member that applies its own removal exits as etcd does, at every start",
         ["warn", "data-dir used by this member must be removed", undefined],
       ],
     );
-    const told = member.log.some((line) => line.includes('"removed member"') && line.includes(self.toString(16)));
-    assert.equal(told, start === 0, "applied once");
+    const isLogged = member.log.some((line) => line.includes('"removed member"') && line.includes(self.toString(16)));
+    assert.equal(isLogged, start === 0, "applied once");
   }
 });

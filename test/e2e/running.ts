@@ -5,9 +5,9 @@ import { until } from "../support/index.js";
 import { programEnv } from "./pair.js";
 
 /** A command that is under way. */
-export class Running {
+export class RunningCommand {
   readonly #child: ChildProcessByStdio<Writable, Readable, Readable>;
-  readonly #ended: Promise<void>;
+  readonly #exited: Promise<void>;
   #output = "";
 
   /** With `bar` stderr holds nothing but a bar that shows progress, which is not kept. */
@@ -23,7 +23,7 @@ export class Running {
       });
     }
     this.#child.stdin.on("error", () => {});
-    this.#ended = new Promise((resolve) =>
+    this.#exited = new Promise((resolve) =>
       this.#child.once("close", (code, signal) => {
         if (code !== 0) this.#output += `status ${code ?? signal}`;
         resolve();
@@ -40,7 +40,7 @@ export class Running {
   }
 
   /** Returns when so many lines were printed. */
-  async printed(lines: number): Promise<string> {
+  async waitForLines(lines: number): Promise<string> {
     await until(
       () => this.#output.split("\n").length > lines,
       () => `${lines} lines, but got only ${JSON.stringify(this.#output)}`,
@@ -51,7 +51,7 @@ export class Running {
   /** Ends by itself, or at a signal. */
   async end(signal?: NodeJS.Signals): Promise<string> {
     if (signal !== undefined) this.#child.kill(signal);
-    await this.#ended;
+    await this.#exited;
     return this.output;
   }
 }

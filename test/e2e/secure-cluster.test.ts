@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
-import { apiserverTests, etcdBinaries, ourCommand, temporaryFolder } from "../support/index.js";
+import { apiserverTests, etcdBinaries, ourCommand, temporaryDir } from "../support/index.js";
 import { blocksOf, hosts, Operator, type Host } from "./cluster/operator.js";
 import { goTestsPass } from "./go-tests.js";
 
@@ -21,25 +21,25 @@ test("the page's commands create a secure cluster that serves etcdctl and a kube
   const [cache, program] = [await etcdBinaries(), await apiserverTests("factory")];
   if (cache.kind !== "ready" || program === null) return t.skip("skipped: Go is missing");
   if (process.platform !== "linux") return t.skip("needs more than one loopback address");
-  const folder = await temporaryFolder();
-  const operator = new Operator(folder.path, dirname(cache.binaries.etcdctl));
+  const dir = await temporaryDir();
+  const operator = new Operator(dir.path, dirname(cache.binaries.etcdctl));
   t.after(async () => {
-    await operator.end();
-    await folder.remove();
+    await operator.killMembers();
+    await dir.remove();
   });
-  const here = `cd ${folder.path}`;
+  const cdToDir = `cd ${dir.path}`;
   const blocks = await blocksOf("security.md", "sh", "A secure cluster in ten commands");
   const [certificates = [], [start = ""] = [], users = []] = blocks.map(commandsIn);
   assert.equal(certificates.length + hosts.length + users.length, 10);
-  await operator.type(1, here, ...certificates);
-  await Promise.all(hosts.map((host) => operator.serve(host, ourCommand().join(" "), here, startOn(host, start))));
-  await operator.type(1, here, ...users);
+  await operator.runCommands(1, cdToDir, ...certificates);
+  await Promise.all(hosts.map((host) => operator.serve(host, ourCommand().join(" "), cdToDir, startOn(host, start))));
+  await operator.runCommands(1, cdToDir, ...users);
 
   const [endpoints = "", files = ""] = users;
   const as = (user: string, ...commands: readonly string[]): Promise<string> =>
-    operator.type(1, here, endpoints, files.replaceAll("root", user), ...commands);
+    operator.runCommands(1, cdToDir, endpoints, files.replaceAll("root", user), ...commands);
   for (const user of ["apiserver", "app"]) {
-    await operator.type(1, here, certificates[2]!.replaceAll("root", user));
+    await operator.runCommands(1, cdToDir, certificates[2]!.replaceAll("root", user));
     await as("root", `etcdctl user add ${user} --no-password`);
   }
   await as(
@@ -57,12 +57,12 @@ test("the page's commands create a secure cluster that serves etcdctl and a kube
     command: [program],
     only: "^TestSecureCluster$",
     passedMin: 1,
-    cwd: folder.path,
+    cwd: dir.path,
     env: {
-      ETCD_SERVERS: (await operator.type(1, endpoints, "echo $ETCDCTL_ENDPOINTS")).trim(),
-      ETCD_CAFILE: join(folder.path, "ca.crt"),
-      ETCD_CERTFILE: join(folder.path, "apiserver.crt"),
-      ETCD_KEYFILE: join(folder.path, "apiserver.key"),
+      ETCD_SERVERS: (await operator.runCommands(1, endpoints, "echo $ETCDCTL_ENDPOINTS")).trim(),
+      ETCD_CAFILE: join(dir.path, "ca.crt"),
+      ETCD_CERTFILE: join(dir.path, "apiserver.crt"),
+      ETCD_KEYFILE: join(dir.path, "apiserver.key"),
     },
   });
   assert.equal(await as("root", "etcdctl get /registry --prefix --keys-only"), "/registry/pods/abc\n\n");

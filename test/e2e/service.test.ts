@@ -16,7 +16,7 @@ import {
   Member,
   ourCommand,
   patience,
-  temporaryFolder,
+  temporaryDir,
   test,
   until,
   type MemberOptions,
@@ -26,21 +26,21 @@ import {
 const bounded = { timeout: 600_000 * patience };
 
 let member: Member | undefined;
-let folder: Awaited<ReturnType<typeof temporaryFolder>>;
+let dir: Awaited<ReturnType<typeof temporaryDir>>;
 
-const start = async (more: Partial<MemberOptions> = {}): Promise<Member> => {
+const start = async (overrides: Partial<MemberOptions> = {}): Promise<Member> => {
   const [clientPort = 0, peerPort = 0] = await freePorts(2);
-  const dataDir = join(folder.path, "data");
-  return (member = await Member.start({ command: ourCommand(), dataDir, clientPort, peerPort, ...more }));
+  const dataDir = join(dir.path, "data");
+  return (member = await Member.start({ command: ourCommand(), dataDir, clientPort, peerPort, ...overrides }));
 };
 
 beforeEach(async () => {
-  folder = await temporaryFolder();
+  dir = await temporaryDir();
 });
 
 afterEach(async () => {
   await member?.kill();
-  await folder.remove();
+  await dir.remove();
 });
 
 describe("the process", () => {
@@ -48,7 +48,7 @@ describe("the process", () => {
     const { pid } = await start({ flags: ["--name=default", "--max-txn-ops=7"] });
     assert.equal(readFileSync(`/proc/${pid}/comm`, "utf8"), "etcd\n");
     const [command, first] = readFileSync(`/proc/${pid}/cmdline`, "utf8").split("\0");
-    assert.deepEqual([command, first], [ourCommand()[0], `--data-dir=${join(folder.path, "data")}`]);
+    assert.deepEqual([command, first], [ourCommand()[0], `--data-dir=${join(dir.path, "data")}`]);
     assert.match(execFileSync("ps", ["-o", "args=", "-p", String(pid)], { encoding: "utf8" }), /--max-txn-ops=7$/m);
   });
 
@@ -65,7 +65,7 @@ describe("a hardened systemd unit", () => {
     "runs the server without privileges and with only its data directory writable",
     { ...bounded, skip },
     async () => {
-      const data = join(folder.path, "data");
+      const data = join(dir.path, "data");
       mkdirSync(data, { mode: 0o700 });
       const script = `set -e
         mount --bind "$0" "$0"
@@ -146,14 +146,14 @@ text, [(_, _, sender)], _, _ = s.recvmsg(99, 99)
 print(struct.unpack("3i", sender)[0], text.decode(), flush=True)`;
 
   /** The first word that the manager hears from a server whose settings are all in its environment, as in etcd's unit. */
-  const heard = async (socket: string): Promise<string> => {
+  const firstNotification = async (socket: string): Promise<string> => {
     const python = spawn("python3", ["-c", manager, socket], { stdio: ["ignore", "pipe", "inherit"] });
     const lines = createInterface({ input: python.stdout })[Symbol.asyncIterator]();
     assert.equal((await lines.next()).value, "listening");
     const [clientPort = 0, peerPort = 0] = await freePorts(2);
     const [client, peer] = [`http://127.0.0.1:${clientPort}`, `http://127.0.0.1:${peerPort}`];
     const settings = {
-      ETCD_DATA_DIR: join(folder.path, "data"),
+      ETCD_DATA_DIR: join(dir.path, "data"),
       ETCD_NAME: "0123456789abcdef",
       ETCD_LISTEN_CLIENT_URLS: client,
       ETCD_ADVERTISE_CLIENT_URLS: client,
@@ -164,21 +164,21 @@ print(struct.unpack("3i", sender)[0], text.decode(), flush=True)`;
     const env = { PATH: process.env["PATH"], NOTIFY_SOCKET: socket, ...settings };
     const options = { command: ourCommand(), dataDir: settings.ETCD_DATA_DIR, clientPort, peerPort, cwd: "/", env };
     member = Member.launchBare(options, []);
-    const word = (await lines.next()).value as string;
+    const notification = (await lines.next()).value as string;
     await callAt(clientPort, "Maintenance/Status", {});
-    return word;
+    return notification;
   };
 
   extendedTest("receives the readiness notification from the main process", { ...bounded, skip }, async () => {
-    assert.equal(await heard(join(folder.path, "notify")), `${member!.pid} READY=1`);
+    assert.equal(await firstNotification(join(dir.path, "notify")), `${member!.pid} READY=1`);
   });
 
   extendedTest("receives the notification on an abstract socket", { ...bounded, skip }, async () => {
-    assert.equal(await heard(`@etcd-ts-test-${process.pid}`), `${member!.pid} READY=1`);
+    assert.equal(await firstNotification(`@etcd-ts-test-${process.pid}`), `${member!.pid} READY=1`);
   });
 
   test("that is not listening causes a logged error, and the server keeps running", bounded, async () => {
-    const socket = join(folder.path, "nobody");
+    const socket = join(dir.path, "nobody");
     const { port } = await start({ env: { PATH: process.env["PATH"], NOTIFY_SOCKET: socket } });
     assert.match(await member!.waitForLog("failed to notify systemd for readiness"), /"level":"error".*No such file/);
     await callAt(port, "Maintenance/Status", {});
@@ -215,7 +215,7 @@ describe("a failed start", () => {
   /** The last line of a start with these flags behind the usual ones. */
   const lastLine = async (...flags: string[]): Promise<{ code: number | null; line: Record<string, unknown> }> => {
     const [clientPort = 0, peerPort = 0] = await freePorts(2);
-    member = Member.launch({ command: ourCommand(), dataDir: join(folder.path, "data"), clientPort, peerPort, flags });
+    member = Member.launch({ command: ourCommand(), dataDir: join(dir.path, "data"), clientPort, peerPort, flags });
     const { code } = await member.exited;
     return { code, line: JSON.parse(member.log.at(-1)!) as Record<string, unknown> };
   };
@@ -225,7 +225,7 @@ describe("a failed start", () => {
     t.after(() => taken.close());
     await new Promise<void>((resolve) => taken.listen(0, "127.0.0.1", resolve));
     const { port } = taken.address() as AddressInfo;
-    const file = join(folder.path, "file");
+    const file = join(dir.path, "file");
     writeFileSync(file, "");
     for (const [flag, message, reason] of [
       [`--listen-client-urls=http://127.0.0.1:${port}`, "failed to listen", /address already in use/],

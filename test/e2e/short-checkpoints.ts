@@ -5,7 +5,7 @@
 import { startApi } from "../../src/api/index.js";
 import { createLogger } from "../../src/platform/base/index.js";
 import { loadConfig } from "../../src/platform/config/index.js";
-import { writeWhatFits } from "../../src/platform/native/index.js";
+import { writeBounded } from "../../src/platform/native/index.js";
 import { NoNetwork } from "../../src/peer/index.js";
 import { addServerMetrics, EtcdServer } from "../../src/server/index.js";
 
@@ -14,7 +14,7 @@ const leaseCheckpointMs = 500;
 const loaded = loadConfig(process.argv.slice(2), {});
 if (loaded.kind !== "config") throw new Error(`expected server flags, but the arguments yield ${loaded.kind}`);
 const { config } = loaded;
-const logger = createLogger({ level: "info", format: "json", outputs: ["stderr"], write: writeWhatFits });
+const logger = createLogger({ level: "info", format: "json", outputs: ["stderr"], write: writeBounded });
 const fatal = (message: string, fields: Readonly<Record<string, unknown>>): never => {
   logger.fatal(message, fields);
   process.exit(1);

@@ -7,8 +7,8 @@ import {
   freePorts,
   Member,
   ourCommand,
-  ownMemory,
-  temporaryFolder,
+  anonymousMemoryBytes,
+  temporaryDir,
   unframe,
   until,
   waitForStorageVersion,
@@ -36,7 +36,7 @@ class Client {
   }
 
   /** Sends a request; its stream, of which nothing is read yet. */
-  ask(path: string, message: Uint8Array): http2.ClientHttp2Stream {
+  sendRequest(path: string, message: Uint8Array): http2.ClientHttp2Stream {
     const stream = this.#session.request({
       ":method": "POST",
       ":path": path,
@@ -62,7 +62,7 @@ const bodyOf = (stream: http2.ClientHttp2Stream): Promise<Buffer> =>
   });
 
 /** How many bytes a stream brings from now on to its end; nothing of them is kept. */
-const bytesOf = (stream: http2.ClientHttp2Stream): Promise<number> =>
+const countBytes = (stream: http2.ClientHttp2Stream): Promise<number> =>
   new Promise((resolve, reject) => {
     let bytes = 0;
     stream.on("data", (chunk: Buffer) => (bytes += chunk.length));
@@ -72,36 +72,36 @@ const bytesOf = (stream: http2.ClientHttp2Stream): Promise<number> =>
 
 const put = async (client: Client, key: string, value: Uint8Array): Promise<void> => {
   const body = await bodyOf(
-    client.ask("/etcdserverpb.KV/Put", Buffer.concat([field(1, Buffer.from(key)), field(2, value)])),
+    client.sendRequest("/etcdserverpb.KV/Put", Buffer.concat([field(1, Buffer.from(key)), field(2, value)])),
   );
   assert.equal(unframe(body).length, 1, `put ${key}`);
 };
 
 test("memory stays bounded with 50 clients that do not read their responses", async (t) => {
-  const folder = await temporaryFolder();
-  t.after(folder.remove);
+  const dir = await temporaryDir();
+  t.after(dir.remove);
   const [clientPort = 0, peerPort = 0] = await freePorts(2);
-  const dataDir = `${folder.path}/data`;
+  const dataDir = `${dir.path}/data`;
   const member = await Member.start({ command: ourCommand(), dataDir, clientPort, peerPort });
   t.after(() => member.kill());
   await waitForStorageVersion(clientPort);
   const other = new Client(clientPort);
   t.after(() => other.close());
   for (let i = 0; i < keys; i++) await put(other, `big/${i}`, Buffer.alloc(valueBytes, `${i} `));
-  const before = ownMemory(member.pid);
+  const before = anonymousMemoryBytes(member.pid);
   const slow = Array.from({ length: readers }, () => new Client(clientPort));
   t.after(() => slow.forEach((client) => client.close()));
   const range = Buffer.concat([field(1, Buffer.from("big/")), field(2, Buffer.from("big0"))]);
-  const streams = slow.map((client) => client.ask("/etcdserverpb.KV/Range", range));
-  const grown = (): number => ownMemory(member.pid) - before;
+  const streams = slow.map((client) => client.sendRequest("/etcdserverpb.KV/Range", range));
+  const memoryGrowth = (): number => anonymousMemoryBytes(member.pid) - before;
   // Not one after another: who reads nothing for half a minute is sent away.
   for (let i = 0; i < 10; i++)
     await Promise.all(Array.from({ length: 30 }, (_, n) => put(other, "small", Buffer.from(`${i} ${n}`))));
   await until(
-    () => grown() < growthMax,
-    () => `less than ${grown() >> 20} MiB of memory`,
+    () => memoryGrowth() < growthMax,
+    () => `less than ${memoryGrowth() >> 20} MiB of memory`,
   );
   // They read on, all of them: whose turn comes first is the server's choice. Each gets all of it.
-  for (const bytes of await Promise.all(streams.map(bytesOf)))
+  for (const bytes of await Promise.all(streams.map(countBytes)))
     assert.ok(bytes > keys * valueBytes, `received ${bytes} bytes`);
 });

@@ -19,10 +19,10 @@ const lineOfPut = async ({ member }: PairMember): Promise<Line> => {
   return JSON.parse(await member.waitForLog('"response type":"/etcdserverpb.KV/Put"')) as Line;
 };
 
-const odd = base64("\x00\xff\t\n'\"\\ \xc3\xa9\xc2\x85\xe2\x82\x7f~");
+const oddBytes = base64("\x00\xff\t\n'\"\\ \xc3\xa9\xc2\x85\xe2\x82\x7f~");
 const op = {
-  put: { request_put: { key, value: odd, lease: 0, prev_kv: true } },
-  range: { request_range: { key: odd, range_end: base64("\x00"), limit: 3 } },
+  put: { request_put: { key, value: oddBytes, lease: 0, prev_kv: true } },
+  range: { request_range: { key: oddBytes, range_end: base64("\x00"), limit: 3 } },
   nothing: {},
 };
 /** Method and request; the calls of KV last. */
@@ -31,12 +31,12 @@ const calls: readonly (readonly [string, JsonObject])[] = [
   ["Lease/LeaseGrant", { TTL: 60 }],
   ["Lease/LeaseRevoke", { ID: 77 }],
   ["KV/Put", { key, value: base64("hello") }],
-  ["KV/Put", { key: odd, value: base64("x"), prev_kv: true }],
+  ["KV/Put", { key: oddBytes, value: base64("x"), prev_kv: true }],
   ["KV/Put", { key: base64("none"), ignore_value: true, ignore_lease: true }],
   ["KV/Put", { key, lease: -5 }],
   ["KV/Put", {}],
   ["KV/Range", { key }],
-  ["KV/Range", { key: odd, range_end: base64("\x00"), limit: 5, sort_order: "DESCEND", sort_target: "MOD" }],
+  ["KV/Range", { key: oddBytes, range_end: base64("\x00"), limit: 5, sort_order: "DESCEND", sort_target: "MOD" }],
   ["KV/Range", { key: base64("\x00"), range_end: base64("\x00"), count_only: true, serializable: true }],
   ["KV/Range", { key, revision: 1000, keys_only: true, min_mod_revision: -3, max_create_revision: 9 }],
   ["KV/Range", { key, sort_order: 9 }],
@@ -46,9 +46,9 @@ const calls: readonly (readonly [string, JsonObject])[] = [
     "KV/Txn",
     {
       compare: [
-        { target: "VALUE", key, value: base64("hello"), result: "NOT_EQUAL", range_end: odd },
+        { target: "VALUE", key, value: base64("hello"), result: "NOT_EQUAL", range_end: oddBytes },
         { target: "VALUE", key, value: "" },
-        { target: "VERSION", key: odd, version: 0 },
+        { target: "VERSION", key: oddBytes, version: 0 },
         { target: "LEASE", key, lease: -1, result: "LESS" },
         { target: "MOD", key, mod_revision: 5, result: "GREATER", range_end: base64("l") },
       ],
@@ -66,7 +66,7 @@ const calls: readonly (readonly [string, JsonObject])[] = [
 ];
 
 /** Makes all calls, one after another; the lines about them. */
-const linesOf = async ({ member }: PairMember): Promise<readonly Line[]> => {
+const statsLines = async ({ member }: PairMember): Promise<readonly Line[]> => {
   const client = new GrpcClient(member.port);
   const from = member.log.length;
   for (const [method, request] of calls) {
@@ -103,7 +103,7 @@ for (const [name, flags, level] of [
     if (cache.kind !== "ready") return;
     const pair = await startPair(cache.binaries.etcd, ourCommand(), flags);
     try {
-      const [etcd, ours] = [await linesOf(pair.etcd), await linesOf(pair.ours)];
+      const [etcd, ours] = [await statsLines(pair.etcd), await statsLines(pair.ours)];
       assert.deepEqual(ours.map(comparable), etcd.map(comparable));
       assert.ok(ours.length >= calls.length && ours.every((line) => line["level"] === level));
       for (const line of ours) {

@@ -18,21 +18,21 @@ import {
   GrpcClient,
   GrpcStream,
   Member,
-  optionsAlike,
+  optionsWithFixedIds,
   ourCommand,
   rpcTypes,
-  temporaryFolder,
+  temporaryDir,
   until,
   type JsonObject,
 } from "../support/index.js";
 import type { HardState, SnapshotMark } from "../../src/proto/index.js";
 
-let folder: Awaited<ReturnType<typeof temporaryFolder>>;
+let dir: Awaited<ReturnType<typeof temporaryDir>>;
 const running = new Set<Member>();
 
 /** Members with the same URLs to the outside have the same ID: one is the other's double. */
 const launch = async (name: string): Promise<Member> => {
-  const member = Member.launch(await optionsAlike(ourCommand(), join(folder.path, name)));
+  const member = Member.launch(await optionsWithFixedIds(ourCommand(), join(dir.path, name)));
   running.add(member);
   return member;
 };
@@ -55,11 +55,11 @@ const historyOf = async ({ port }: Member): Promise<JsonObject[]> => {
   const everything = { key: base64("\0"), range_end: base64("\0"), start_revision: "2", prev_kv: true };
   send({ create_request: everything });
   const events: JsonObject[] = [];
-  for (let noticed = false; !noticed;) {
+  for (let gotProgress = false; !gotProgress;) {
     for (const message of await stream.next(() => send({ progress_request: {} }))) {
       const { plain } = decodeMessage("etcdserverpb.WatchResponse", message);
       events.push(...((plain["events"] ?? []) as JsonObject[]));
-      noticed ||= plain["watch_id"] === "-1";
+      gotProgress ||= plain["watch_id"] === "-1";
     }
   }
   stream.close();
@@ -98,12 +98,12 @@ const markOf = (file: string): SnapshotMark => {
 
 /** Writes into a stopped member's log what Raft writes when a snapshot has come. */
 const writeMark = async (name: string, mark: SnapshotMark): Promise<void> => {
-  let told: () => void = () => {};
-  const durable = new Promise<void>((resolve) => (told = resolve));
-  const dir = join(folder.path, name, "member", "wal");
+  let resolveDurable: () => void = () => {};
+  const durable = new Promise<void>((resolve) => (resolveDurable = resolve));
+  const walDir = join(dir.path, name, "member", "wal");
   const wal = await Wal.open({
-    dir,
-    onDurable: (token) => token === 1 && told(),
+    dir: walDir,
+    onDurable: (token) => token === 1 && resolveDurable(),
     onFatal: (error) => assert.fail(error),
   });
   let hardState: HardState = { term: 0, vote: 0n, commit: 0 };
@@ -119,12 +119,12 @@ const writeMark = async (name: string, mark: SnapshotMark): Promise<void> => {
 };
 
 before(async () => {
-  folder = await temporaryFolder();
+  dir = await temporaryDir();
 });
 
 after(async () => {
   await Promise.all([...running].map((member) => member.kill()));
-  await folder.remove();
+  await dir.remove();
 });
 
 test("an interrupted installation is repeated at every start until it completes", async () => {
@@ -144,17 +144,17 @@ test("an interrupted installation is repeated at every start until it completes"
   await callAt(target.port, "KV/Put", { key: base64("old"), value: base64("x") });
   await target.stop();
 
-  const snapDir = join(folder.path, "target", "member", "snap");
+  const snapDir = join(dir.path, "target", "member", "snap");
   mkdirSync(snapDir, { recursive: true });
-  const loose = join(folder.path, "loose.db");
-  writeFileSync(loose, bytes);
-  const mark = markOf(loose);
+  const stagedFile = join(dir.path, "loose.db");
+  writeFileSync(stagedFile, bytes);
+  const mark = markOf(stagedFile);
   await writeMark("target", mark);
 
-  const refused = await launch("target");
-  await refused.waitForLog("do not belong together");
-  assert.equal((await refused.exited).code, 1);
-  renameSync(loose, snapshotPath(snapDir, mark.index));
+  const rejected = await launch("target");
+  await rejected.waitForLog("do not belong together");
+  assert.equal((await rejected.exited).code, 1);
+  renameSync(stagedFile, snapshotPath(snapDir, mark.index));
   for (let n = 0; n < 2; n++) {
     const killed = await launch("target");
     await killed.waitForLog("repeating the installation of a snapshot that was cut short");
@@ -170,12 +170,12 @@ test("an interrupted installation is repeated at every start until it completes"
   await until(() => !existsSync(snapshotPath(snapDir, mark.index)), "the file's removal");
   const after = await hashKv(installed);
   await installed.kill();
-  const again = await start("target");
+  const restarted = await start("target");
   // HashKV is of what has been applied; a linearizable read waits for the rest of the log.
-  assert.equal((await callAt(again.port, "KV/Range", { key: base64("new") }))["count"], "1");
-  assert.equal(await hashKv(again), after);
-  const later = await historyOf(again);
+  assert.equal((await callAt(restarted.port, "KV/Range", { key: base64("new") }))["count"], "1");
+  assert.equal(await hashKv(restarted), after);
+  const later = await historyOf(restarted);
   assert.deepEqual(later.slice(0, -1), history);
   assert.equal((later.at(-1)!["kv"] as JsonObject)["key"], base64("new"));
-  assert.ok(!again.log.some((line) => line.includes("repeating the installation")));
+  assert.ok(!restarted.log.some((line) => line.includes("repeating the installation")));
 });

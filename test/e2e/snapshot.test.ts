@@ -26,7 +26,7 @@ import {
   GrpcClient,
   Member,
   ourCommand,
-  temporaryFolder,
+  temporaryDir,
   type EtcdBinaries,
   type JsonObject,
 } from "../support/index.js";
@@ -42,7 +42,7 @@ const jobs = new JobPool({ logger: silentLogger, fatal: (message) => assert.fail
 after(() => jobs.close());
 
 let pair: Awaited<ReturnType<typeof startPair>>;
-let folder: Awaited<ReturnType<typeof temporaryFolder>>;
+let dir: Awaited<ReturnType<typeof temporaryDir>>;
 
 /** One connection a member: a client a call would take most of the test's time. */
 const clients = new Map<number, GrpcClient>();
@@ -91,7 +91,7 @@ const openSnapshot = (path: string): BoltFile => BoltFile.open(path, statSync(pa
 const hashKv = (port: number): Promise<JsonObject> => call(port, "Maintenance/HashKV", {});
 
 /** Restores the file for a real etcd, which must then say and hold the same as our member. */
-const comparedAfterRestore = async (file: string, hash: unknown): Promise<void> => {
+const checkRestoredEtcd = async (file: string, hash: unknown): Promise<void> => {
   const { port } = pair.ours.member;
   const dataDir = `${file}.restored`;
   const [clientPort = 0, peerPort = 0] = await freePorts(2);
@@ -117,7 +117,7 @@ const comparedAfterRestore = async (file: string, hash: unknown): Promise<void> 
 
 before(async () => {
   if (skip !== false) return;
-  folder = await temporaryFolder();
+  dir = await temporaryDir();
   pair = await startPair(binaries.etcd, ourCommand());
   await Promise.all([fill(pair.etcd.member.port), fill(pair.ours.member.port)]);
 });
@@ -126,31 +126,31 @@ after(async () => {
   if (skip !== false) return;
   for (const client of clients.values()) client.close();
   await pair.stop();
-  await folder.remove();
+  await dir.remove();
 });
 
 describe("etcd's tools and ours", { skip }, () => {
   test("a real etcd restored from our snapshot has the same data", async () => {
     const { port } = pair.ours.member;
-    const file = join(folder.path, "ours.db");
-    const said = await etcdctl(port, "snapshot", "save", file);
-    assert.equal(said, `Snapshot saved at ${file}\nServer version 3.7.0\n`);
+    const file = join(dir.path, "ours.db");
+    const output = await etcdctl(port, "snapshot", "save", file);
+    assert.equal(output, `Snapshot saved at ${file}\nServer version 3.7.0\n`);
     const status = await statusOf(file);
     const { header, hash } = await hashKv(port);
     assert.equal(String(status.revision), (header as JsonObject)["revision"]);
     assert.equal(status.version, "3.7.0");
 
-    await comparedAfterRestore(file, hash);
+    await checkRestoredEtcd(file, hash);
   });
 
   test("our bbolt reader finds the same buckets and keys in etcd's snapshot as in ours", async () => {
-    const file = join(folder.path, "theirs.db");
+    const file = join(dir.path, "theirs.db");
     await etcdctl(pair.etcd.member.port, "snapshot", "save", file);
     const bolt = openSnapshot(file);
     assert.deepEqual(checkBolt(bolt), []);
     const names = [...bolt.buckets()].map(({ name }) => Buffer.from(name).toString());
     assert.deepEqual(names, "alarm auth authRoles authUsers cluster key lease members members_removed meta".split(" "));
-    const ours = join(folder.path, "ours again.db");
+    const ours = join(dir.path, "ours again.db");
     await etcdctl(pair.ours.member.port, "snapshot", "save", ours);
     const mine = openSnapshot(ours);
     assert.deepEqual(checkBolt(mine), []);
@@ -170,11 +170,11 @@ describe("etcd's tools and ours", { skip }, () => {
     const { port } = pair.etcd.member;
     await call(port, "Lease/LeaseGrant", { ID: "77", TTL: "600" });
     await call(port, "KV/Put", { key: base64("leased"), value: base64("x"), lease: "77" });
-    const file = join(folder.path, "received.db");
+    const file = join(dir.path, "received.db");
     await etcdctl(port, "snapshot", "save", file);
     // A member sends the database alone.
     truncateSync(file, statSync(file).size - 32);
-    const answer = await hashKv(port);
+    const response = await hashKv(port);
     const bolt = BoltFile.open(file);
     const meta = new Map(
       [...bolt.entries(bolt.bucket("meta")!)].map(({ key, value }) => [Buffer.from(key).toString(), value]),
@@ -187,7 +187,7 @@ describe("etcd's tools and ours", { skip }, () => {
 
     const backend = LmdbBackend.open({
       ...lmdbBackendDefaults,
-      dbPath: join(folder.path, "installed"),
+      dbPath: join(dir.path, "installed"),
       onFatal: (error) => assert.fail(error),
       startRebuild: jobs.startRebuild,
     });
@@ -199,8 +199,8 @@ describe("etcd's tools and ours", { skip }, () => {
     await backend.finishInstall(fresh, () => {});
     const reopened = await MvccStore.open({ ...mvcc, backend });
     for (const { hash, currentRevision } of [before, await reopened.hashKv(0)]) {
-      assert.equal(String(hash), String(answer["hash"]));
-      assert.equal(String(currentRevision), (answer["header"] as JsonObject)["revision"]);
+      assert.equal(String(hash), String(response["hash"]));
+      assert.equal(String(currentRevision), (response["header"] as JsonObject)["revision"]);
     }
     assert.deepEqual(
       leases.keysOf(77, 0).map((key) => Buffer.from(key).toString()),
@@ -211,7 +211,7 @@ describe("etcd's tools and ours", { skip }, () => {
   });
 
   test("a truncated file is rejected by etcdutl and by our reader", async () => {
-    const file = join(folder.path, "short.db");
+    const file = join(dir.path, "short.db");
     await etcdctl(pair.ours.member.port, "snapshot", "save", file);
     truncateSync(file, statSync(file).size - 32 - 4096);
     assert.notEqual((await runProgram(binaries.etcdutl, ["snapshot", "status", file])).code, 0);
@@ -223,16 +223,16 @@ describe("etcd's tools and ours", { skip }, () => {
     const { header } = await hashKv(port);
     const revision = Number((header as JsonObject)["revision"]);
     await call(port, "KV/Compact", { revision: String(revision - 900), physical: true });
-    const file = join(folder.path, "compacted.db");
+    const file = join(dir.path, "compacted.db");
     await etcdctl(port, "snapshot", "save", file);
     const bolt = openSnapshot(file);
     assert.deepEqual(checkBolt(bolt), []);
     const keys = [...bolt.entries(bolt.bucket("meta")!)].map(({ key }) => Buffer.from(key).toString());
     assert.ok(keys.includes("finishedCompactRev") && keys.includes("scheduledCompactRev"));
     bolt.close();
-    const answer = await hashKv(port);
-    assert.equal(answer["compact_revision"], String(revision - 900));
-    await comparedAfterRestore(file, answer["hash"]);
+    const response = await hashKv(port);
+    assert.equal(response["compact_revision"], String(revision - 900));
+    await checkRestoredEtcd(file, response["hash"]);
   });
 });
 
@@ -281,7 +281,7 @@ describe("clients that do not read", { skip }, () => {
     streams.push(stream);
     return stream;
   };
-  const answered = (stream: http2.ClientHttp2Stream): Promise<http2.IncomingHttpHeaders> =>
+  const responseHeaders = (stream: http2.ClientHttp2Stream): Promise<http2.IncomingHttpHeaders> =>
     new Promise((resolve) => stream.once("response", resolve));
 
   before(() => {
@@ -290,23 +290,23 @@ describe("clients that do not read", { skip }, () => {
   after(() => session?.destroy());
 
   test("hold a bounded number of snapshots and do not block puts", async () => {
-    for (let i = 0; i < 4; i++) await answered(open());
-    const refused = await answered(open());
-    assert.equal(refused["grpc-message"], "etcdserver: too many requests");
+    for (let i = 0; i < 4; i++) await responseHeaders(open());
+    const rejected = await responseHeaders(open());
+    assert.equal(rejected["grpc-message"], "etcdserver: too many requests");
     await Promise.all(
       Array.from({ length: 50 }, (_, i) => put(pair.ours.member.port, `during ${i}`, Buffer.alloc(100))),
     );
   });
 
   test("release their snapshots when they cancel or finish reading", async () => {
-    const [gone, ...rest] = streams.slice(0, 4);
-    const closed = new Promise((resolve) => gone!.once("close", resolve));
-    gone!.close(http2.constants.NGHTTP2_CANCEL);
+    const [canceled, ...rest] = streams.slice(0, 4);
+    const closed = new Promise((resolve) => canceled!.once("close", resolve));
+    canceled!.close(http2.constants.NGHTTP2_CANCEL);
     await closed;
     // The thread hears of it a moment later; one that did not would send the client away after a minute.
     const deadline = Date.now() + 30_000;
     let next = open();
-    while ((await answered(next))["grpc-message"] === "etcdserver: too many requests") {
+    while ((await responseHeaders(next))["grpc-message"] === "etcdserver: too many requests") {
       assert.ok(Date.now() < deadline, "the canceled stream's slot was not released");
       next = open();
     }
@@ -325,6 +325,6 @@ describe("clients that do not read", { skip }, () => {
       ["0", "0", "0", "0"],
     );
     // A put's answer comes after what the cancel and the ends have led to on main.
-    await etcdctl(pair.ours.member.port, "snapshot", "save", join(folder.path, "later.db"));
+    await etcdctl(pair.ours.member.port, "snapshot", "save", join(dir.path, "later.db"));
   });
 });

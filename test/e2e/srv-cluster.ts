@@ -4,19 +4,19 @@
  */
 import assert from "node:assert/strict";
 import { join } from "node:path";
-import { callAt, freePorts, Member, ourCommand, serveDns, temporaryFolder, type JsonObject } from "../support/index.js";
+import { callAt, freePorts, Member, ourCommand, serveDns, temporaryDir, type JsonObject } from "../support/index.js";
 
 const domain = "cluster.test";
 const [, , etcd] = process.argv;
-const foreign = etcd === undefined ? ourCommand() : [etcd];
+const thirdCommand = etcd === undefined ? ourCommand() : [etcd];
 const names = ["a", "b", "c"];
 const ports = await freePorts(2 * names.length + 1);
 const peerPorts = ports.slice(0, names.length);
-const folder = await temporaryFolder();
+const dir = await temporaryDir();
 
 const launch = (command: readonly string[], name: string, { domain: where = domain, peerPort = 0 }): Member => {
   const clientPort = ports[names.length + Math.max(0, names.indexOf(name))]!;
-  const dataDir = join(folder.path, `${name}-${where}-${command.join("-").replaceAll("/", "-")}`);
+  const dataDir = join(dir.path, `${name}-${where}-${command.join("-").replaceAll("/", "-")}`);
   const client = `http://127.0.0.1:${clientPort}`;
   const flags = [
     `--name=${name}`,
@@ -40,20 +40,20 @@ const dns = await serveDns(
 );
 
 /** What a member says that cannot start. */
-const refusal = async (command: readonly string[], name: string, where: string): Promise<string> => {
+const failedStartLog = async (command: readonly string[], name: string, where: string): Promise<string> => {
   const member = launch(command, name, { domain: where, peerPort: ports.at(-1)! });
   assert.equal((await member.exited).code, 1);
   return member.log.join("\n");
 };
-for (const command of [ourCommand(), foreign]) {
-  assert.match(await refusal(command, "a", "nowhere.test"), /error querying DNS SRV records for _etcd-server/);
+for (const command of [ourCommand(), thirdCommand]) {
+  assert.match(await failedStartLog(command, "a", "nowhere.test"), /error querying DNS SRV records for _etcd-server/);
   assert.match(
-    await refusal(command, "stranger", domain),
+    await failedStartLog(command, "stranger", domain),
     /cannot find local etcd member \\?"stranger\\?" in SRV records/,
   );
 }
 
-const commands = [ourCommand(), ourCommand(), foreign];
+const commands = [ourCommand(), ourCommand(), thirdCommand];
 // The resolver's search list completes the short domain.
 const members = names.map((name, i) =>
   launch(commands[i]!, name, { peerPort: peerPorts[i]!, domain: i === 0 ? domain : "cluster" }),
@@ -68,4 +68,4 @@ for (const { port } of members) {
 }
 await Promise.all(members.map((member) => member.kill()));
 dns.close();
-await folder.remove();
+await dir.remove();

@@ -8,18 +8,18 @@ import {
   callAt,
   HttpClient,
   Member,
-  optionsAlike,
+  optionsWithFixedIds,
   ourCommand,
-  StandingDisk,
-  temporaryFolder,
+  FreezableDisk,
+  temporaryDir,
   until,
 } from "../support/index.js";
 
 test("/health and /readyz fail while the backend cannot commit, and recover with it", async (t) => {
-  const directory = await temporaryFolder();
+  const directory = await temporaryDir();
   const mount = join(directory.path, "disk");
   await mkdir(mount);
-  const disk = StandingDisk.mount(mount, `${mount}.image`, 400);
+  const disk = FreezableDisk.mount(mount, `${mount}.image`, 400);
   let member: Member | null = null;
   t.after(async () => {
     if (typeof disk !== "string") disk.unmount();
@@ -28,7 +28,7 @@ test("/health and /readyz fail while the backend cannot commit, and recover with
   });
   if (typeof disk === "string") return t.skip(disk);
   const flags = [`--wal-dir=${join(directory.path, "wal")}`];
-  member = await Member.start(await optionsAlike(ourCommand(), join(mount, "data"), flags));
+  member = await Member.start(await optionsWithFixedIds(ourCommand(), join(mount, "data"), flags));
   const client = new HttpClient(member.port);
   t.after(() => client.close());
   const get = async (path: string): Promise<string> => {
@@ -38,7 +38,7 @@ test("/health and /readyz fail while the backend cannot commit, and recover with
   const isHealthy = async (): Promise<boolean> => (await get("/health")) === '200 {"health":"true","reason":""}';
   await until(isHealthy, "the member is healthy");
 
-  disk.stand();
+  disk.freeze();
   await callAt(member.port, "KV/Put", { key: base64("key") });
   await member.waitForLog("backend commits are not completing");
   await until(async () => !(await isHealthy()), "/health fails");
@@ -47,7 +47,7 @@ test("/health and /readyz fail while the backend cannot commit, and recover with
   assert.match(await get("/health?exclude=storage_progress"), /^200 /);
   assert.equal(await get("/livez"), "200 ok");
 
-  disk.goOn();
+  disk.thaw();
   await until(isHealthy, "the member is healthy again");
   assert.equal(await get("/readyz"), "200 ok");
 });

@@ -11,7 +11,7 @@ import {
   ourCommand,
   packageRoot,
   readMetric,
-  steady,
+  stableLeaderFlags,
   test,
   until,
   type ClusterMember,
@@ -20,27 +20,28 @@ import { runProgram } from "./pair.js";
 
 const etcdctl = join(packageRoot, "dist", "bin", "etcdctl");
 const ours = ourCommand();
-const cluster = await Cluster.start([ours], steady);
+const cluster = await Cluster.start([ours], stableLeaderFlags);
 after(() => cluster.stop());
 await cluster.add(ours);
 const [first, second] = cluster.members as [ClusterMember, ClusterMember];
 
-async function ctl(at: ClusterMember, ...args: string[]): Promise<string> {
-  const { stdout, stderr } = await runProgram(etcdctl, [`--endpoints=127.0.0.1:${at.clientPort}`, ...args]);
+async function ctl(member: ClusterMember, ...args: string[]): Promise<string> {
+  const { stdout, stderr } = await runProgram(etcdctl, [`--endpoints=127.0.0.1:${member.clientPort}`, ...args]);
   return stdout + stderr;
 }
-const put = (at: ClusterMember, key: string): Promise<unknown> => at.call("KV/Put", { key: base64(key) });
+const put = (member: ClusterMember, key: string): Promise<unknown> => member.call("KV/Put", { key: base64(key) });
 
 test("a quota and a rate set through one member are enforced on all, also after a restart", async () => {
   assert.equal(await ctl(first, "quota", "set", "a/", "--keys=3"), "Quota of a/ set: 3 keys, unlimited bytes\n");
   assert.equal(await ctl(first, "rate", "set", "slow/", "1"), "Rate of slow/ set\n");
-  for (const [i, at] of [first, second, first].entries()) await put(at, `a/${i}`);
-  for (const at of [first, second]) await assert.rejects(put(at, "a/3"), /begin with "a\/" have a quota of 3 keys/);
+  for (const [i, member] of [first, second, first].entries()) await put(member, `a/${i}`);
+  for (const member of [first, second])
+    await assert.rejects(put(member, "a/3"), /begin with "a\/" have a quota of 3 keys/);
   await second.member!.kill();
   await second.relaunch().ready();
-  for (const at of [first, second]) {
-    assert.equal(await ctl(at, "quota", "list"), '"a/", 3 of 3 keys, 9 bytes\n');
-    assert.equal(await ctl(at, "rate", "list"), 'prefix, "slow/", 1 a second\n');
+  for (const member of [first, second]) {
+    assert.equal(await ctl(member, "quota", "list"), '"a/", 3 of 3 keys, 9 bytes\n');
+    assert.equal(await ctl(member, "rate", "list"), 'prefix, "slow/", 1 a second\n');
   }
   const delayed = 'etcd_rate_limited_requests_total\\{limit="prefix slow/",outcome="delayed"\\}';
   await until(async () => {

@@ -3,12 +3,12 @@ import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { connect, type ConnectionOptions } from "node:tls";
-import { Authority } from "../../src/platform/tls/authority.test-support.js";
+import { CertificateAuthority } from "../../src/platform/tls/authority.test-support.js";
 import {
   base64,
   Cluster,
   ourCommand,
-  temporaryFolder,
+  temporaryDir,
   testWithBoth,
   until,
   type ClusterMember,
@@ -16,12 +16,12 @@ import {
 
 testWithBoth("a cluster with mutual TLS replicates, grows, and rejects untrusted peers", async (t, { etcd }) => {
   const other = [etcd];
-  const folder = await temporaryFolder();
-  t.after(() => folder.remove());
-  const authority = new Authority(folder.path);
+  const dir = await temporaryDir();
+  t.after(() => dir.remove());
+  const authority = new CertificateAuthority(dir.path);
   const own = authority.issue("member");
   const revoked = authority.issue("revoked", { commonName: "member" });
-  const crlFile = join(folder.path, "revoked.crl");
+  const crlFile = join(dir.path, "revoked.crl");
   await writeFile(crlFile, authority.revoke(revoked));
   const flags = [
     `--peer-cert-file=${own.certFile}`,
@@ -35,7 +35,7 @@ testWithBoth("a cluster with mutual TLS replicates, grows, and rejects untrusted
   t.after(() => cluster.stop());
 
   const put = async (member: ClusterMember, key: string): Promise<string> => {
-    const { header } = await member.ask("KV/Put", { key: base64(key), value: base64("value") });
+    const { header } = await member.callWithRetry("KV/Put", { key: base64(key), value: base64("value") });
     return String((header as { revision?: unknown }).revision);
   };
   let revision = "";
@@ -54,7 +54,7 @@ testWithBoth("a cluster with mutual TLS replicates, grows, and rejects untrusted
 
   const ours = cluster.members[0]!;
   const port = Number(new URL(ours.peerUrl).port);
-  const ask = (options: ConnectionOptions): Promise<string> =>
+  const getVersion = (options: ConnectionOptions): Promise<string> =>
     new Promise((resolve) => {
       let text = "";
       const socket = connect({ host: "127.0.0.1", port, ca: authority.certificate, ...options });
@@ -63,8 +63,8 @@ testWithBoth("a cluster with mutual TLS replicates, grows, and rejects untrusted
       socket.write("GET /version HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n");
     });
   const pair = ({ certificate, key }: typeof own): ConnectionOptions => ({ cert: certificate, key });
-  assert.match(await ask(pair(own)), /^HTTP\/1\.1 200/);
-  const second = new Authority(join(folder.path, "second"), "second");
+  assert.match(await getVersion(pair(own)), /^HTTP\/1\.1 200/);
+  const second = new CertificateAuthority(join(dir.path, "second"), "second");
   const stranger = second.issue("member");
   const rejections: readonly [ConnectionOptions, string][] = [
     [{}, "tls: client didn't provide a certificate"],
@@ -76,16 +76,16 @@ testWithBoth("a cluster with mutual TLS replicates, grows, and rejects untrusted
   for (const [options, why] of rejections) {
     // A busy machine may take longer than a handshake may: then the log has another reason.
     await until(async () => {
-      assert.equal(await ask(options), "", why);
+      assert.equal(await getVersion(options), "", why);
       return ours.member!.log.some((line) => line.includes(why));
     }, why);
   }
 
   // Lists and authorities are read anew when they change.
   const late = authority.issue("late", { commonName: "member" });
-  assert.match(await ask(pair(late)), /^HTTP/);
+  assert.match(await getVersion(pair(late)), /^HTTP/);
   await writeFile(crlFile, authority.revoke(revoked, late));
-  await until(async () => (await ask(pair(late))) === "", "the new CRL is used");
+  await until(async () => (await getVersion(pair(late))) === "", "the new CRL is used");
   await writeFile(authority.certFile, `${authority.certificate}\n${second.certificate}`);
-  await until(async () => (await ask(pair(stranger))) !== "", "the new CA is trusted");
+  await until(async () => (await getVersion(pair(stranger))) !== "", "the new CA is trusted");
 });

@@ -5,10 +5,10 @@
 import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
 import { closeSync } from "node:fs";
-import { tlsDialConfig, TlsSockets, type TlsRules } from "../../src/platform/native/index.js";
-import { Authority } from "../../src/platform/tls/authority.test-support.js";
-import { anonymousDialRules } from "../../src/platform/tls/index.js";
-import { serveDns, temporaryFolder } from "../support/index.js";
+import { tlsDialConfig, TlsSockets, type NativeTlsConfig } from "../../src/platform/native/index.js";
+import { CertificateAuthority } from "../../src/platform/tls/authority.test-support.js";
+import { anonymousDialConfig } from "../../src/platform/tls/index.js";
+import { serveDns, temporaryDir } from "../support/index.js";
 
 let isDown = false;
 const dns = await serveDns(
@@ -20,18 +20,18 @@ const dns = await serveDns(
   },
   53,
 );
-const directory = await temporaryFolder();
-const authority = new Authority(directory.path);
+const directory = await temporaryDir();
+const authority = new CertificateAuthority(directory.path);
 
-function rulesFor(...hosts: readonly string[]): TlsRules {
+function tlsConfigFor(...hosts: readonly string[]): NativeTlsConfig {
   const { certificate, key } = authority.issue("member", { hosts });
   const [own, ownKey, trustedCas] = [certificate, key, authority.certificate].map((text) => Buffer.from(text));
-  return { ...anonymousDialRules(), certificate: own!, key: ownKey!, trustedCas: trustedCas! };
+  return { ...anonymousDialConfig(), certificate: own!, key: ownKey!, trustedCas: trustedCas! };
 }
 
 const events = new EventEmitter();
-const sockets: TlsSockets = new TlsSockets(rulesFor("127.0.0.1"), () => {
-  const { accepted, rejected } = sockets.take();
+const sockets: TlsSockets = new TlsSockets(tlsConfigFor("127.0.0.1"), () => {
+  const { accepted, rejected } = sockets.takeEvents();
   for (const { fd } of accepted) closeSync(fd);
   if (accepted.length + rejected.length > 0) events.emit("verdict", rejected[0]?.error ?? "accepted");
 });
@@ -39,7 +39,7 @@ const port = Number(sockets.listen("127.0.0.1", 0, true).split(":")[1]);
 
 async function verdict(localAddress: string, ...names: readonly string[]): Promise<string> {
   const destination = { host: "127.0.0.1", port, path: null, serverName: "127.0.0.1", localAddress };
-  const { fd } = sockets.dial(destination, tlsDialConfig(rulesFor(...names)));
+  const { fd } = sockets.dial(destination, tlsDialConfig(tlsConfigFor(...names)));
   const [result] = (await once(events, "verdict")) as [string];
   closeSync(fd);
   return result;

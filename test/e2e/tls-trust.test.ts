@@ -6,27 +6,27 @@ import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { connect } from "node:tls";
 import { fetchText, GrpcClient, type TlsOptions } from "../../src/client/index.js";
-import { Authority, type Pair } from "../../src/platform/tls/authority.test-support.js";
+import { CertificateAuthority, type KeyPair } from "../../src/platform/tls/authority.test-support.js";
 import { pem } from "../../src/platform/tls/x509.test-support.js";
 import { encodeCertificate, keyOf, type KeyType } from "../fuzz/certificates/certificate.js";
 import { draft } from "../fuzz/certificates/scenario.js";
-import { freePorts, Member, ourCommand, packageRoot, runWithOwnDns, temporaryFolder, until } from "../support/index.js";
+import { freePorts, Member, ourCommand, packageRoot, runWithOwnDns, temporaryDir, until } from "../support/index.js";
 import { programEnv, runProgram, type ProgramResult } from "./pair.js";
 
 async function directoryFor(t: TestContext): Promise<string> {
-  const directory = await temporaryFolder();
+  const directory = await temporaryDir();
   t.after(directory.remove);
   return directory.path;
 }
 
 async function startMember(
   t: TestContext,
-  { certFile, keyFile }: Pick<Pair, "certFile" | "keyFile">,
+  { certFile, keyFile }: Pick<KeyPair, "certFile" | "keyFile">,
   flags: readonly string[] = [],
   env: NodeJS.ProcessEnv = {},
 ): Promise<{ member: Member; url: string; socketUrl: string }> {
   const [clientPort = 0, peerPort = 0] = await freePorts(2);
-  const directory = await temporaryFolder();
+  const directory = await temporaryDir();
   const [url, socketUrl] = [`https://127.0.0.1:${clientPort}`, `unixs://${join(directory.path, "socket")}`];
   const urls = [`--listen-client-urls=${url},${socketUrl}`, `--advertise-client-urls=${url}`];
   const member = await Member.start({
@@ -46,7 +46,9 @@ const etcdctl = (args: readonly string[], env: NodeJS.ProcessEnv = {}): Promise<
 
 test("SSL_CERT_FILE and SSL_CERT_DIR select the CAs of --client-cert-auth and of etcdctl", async (t) => {
   const directory = await directoryFor(t);
-  const [inFile, inDirectory, other] = ["a", "b", "c"].map((name) => new Authority(join(directory, name), name));
+  const [inFile, inDirectory, other] = ["a", "b", "c"].map(
+    (name) => new CertificateAuthority(join(directory, name), name),
+  );
   const store = join(directory, "store");
   mkdirSync(store);
   writeFileSync(join(store, "any-name"), inDirectory!.certificate);
@@ -54,7 +56,7 @@ test("SSL_CERT_FILE and SSL_CERT_DIR select the CAs of --client-cert-auth and of
   const env = { SSL_CERT_FILE: inFile!.certFile, SSL_CERT_DIR: `${join(directory, "missing")}:${store}` };
   const { member, url } = await startMember(t, inDirectory!.issue("server"), ["--client-cert-auth"], env);
 
-  const as = ({ certificate, key }: Pair): TlsOptions => ({ ca: inDirectory!.certificate, cert: certificate, key });
+  const as = ({ certificate, key }: KeyPair): TlsOptions => ({ ca: inDirectory!.certificate, cert: certificate, key });
   for (const trusted of [inFile!, inDirectory!])
     assert.match(await fetchText(`${url}/version`, as(trusted.issue("client"))), /etcdserver/);
   await assert.rejects(fetchText(`${url}/version`, as(other!.issue("client"))), /unknown certificate authority/);
@@ -73,7 +75,7 @@ test("SSL_CERT_FILE and SSL_CERT_DIR select the CAs of --client-cert-auth and of
 
 test("all of our clients verify the server, over TCP and Unix sockets", async (t) => {
   const directory = await directoryFor(t);
-  const [authority, other] = [new Authority(directory), new Authority(directory, "other")];
+  const [authority, other] = [new CertificateAuthority(directory), new CertificateAuthority(directory, "other")];
   const server = authority.issue("server");
   const { url, socketUrl } = await startMember(t, server);
   // The server's own certificate is pinned, which OpenSSL would not accept.
@@ -98,7 +100,7 @@ test("all of our clients verify the server, over TCP and Unix sockets", async (t
 });
 
 test("etcdctl and the proxy report the key of another certificate in one line", async (t) => {
-  const authority = new Authority(await directoryFor(t));
+  const authority = new CertificateAuthority(await directoryFor(t));
   const mismatched = [
     `--cert=${authority.issue("a", { commonName: "" }).certFile}`,
     `--key=${authority.issue("b").keyFile}`,

@@ -8,7 +8,7 @@ import { connect as connectPlainly } from "node:net";
 import { join } from "node:path";
 import { after, before, describe } from "node:test";
 import { connect, type ConnectionOptions } from "node:tls";
-import { Authority, type Pair } from "../../src/platform/tls/authority.test-support.js";
+import { CertificateAuthority, type KeyPair } from "../../src/platform/tls/authority.test-support.js";
 import {
   base64,
   decodeMessage,
@@ -18,7 +18,7 @@ import {
   freePorts,
   Member,
   ourCommand,
-  temporaryFolder,
+  temporaryDir,
   test,
   unframe,
   until,
@@ -26,25 +26,25 @@ import {
 import { runOwnEtcdctl } from "./own-etcdctl.js";
 import { runProgram, type ProgramResult } from "./pair.js";
 
-interface Answer {
+interface HttpResult {
   readonly status: number | undefined;
   readonly body: string;
 }
 
 describe("client TLS", () => {
-  let folder: Awaited<ReturnType<typeof temporaryFolder>>;
-  let authority: Authority;
-  let server: Pair;
-  let client: Pair;
-  let revoked: Pair;
+  let dir: Awaited<ReturnType<typeof temporaryDir>>;
+  let authority: CertificateAuthority;
+  let server: KeyPair;
+  let client: KeyPair;
+  let revoked: KeyPair;
   let crlFile = "";
   /** Options of a member that knows its clients by their certificates. */
-  let secure: readonly string[];
+  let secureFlags: readonly string[];
   let member: Member;
   let port = 0;
   let metricsPort = 0;
 
-  const tlsOptions = (pair: Pair | null, options: ConnectionOptions = {}): ConnectionOptions => ({
+  const tlsOptions = (pair: KeyPair | null, options: ConnectionOptions = {}): ConnectionOptions => ({
     host: "127.0.0.1",
     port,
     ca: authority.certificate,
@@ -52,19 +52,19 @@ describe("client TLS", () => {
     ...options,
   });
 
-  const ask = (path: string, options: ConnectionOptions, body = ""): Promise<Answer> =>
+  const sendHttps = (path: string, options: ConnectionOptions, body = ""): Promise<HttpResult> =>
     new Promise((resolve, reject) => {
-      const asked = request({ ...options, path, method: body === "" ? "GET" : "POST", agent: false }, (answer) => {
+      const outgoing = request({ ...options, path, method: body === "" ? "GET" : "POST", agent: false }, (response) => {
         let text = "";
-        answer.on("data", (chunk: Buffer) => (text += chunk.toString()));
-        answer.on("end", () => resolve({ status: answer.statusCode, body: text }));
+        response.on("data", (chunk: Buffer) => (text += chunk.toString()));
+        response.on("end", () => resolve({ status: response.statusCode, body: text }));
       });
-      asked.on("error", reject).end(body);
+      outgoing.on("error", reject).end(body);
     });
 
   /** Whether the server talks to whoever connects so. */
   const isServed = (options: ConnectionOptions): Promise<boolean> =>
-    ask("/version", options).then(
+    sendHttps("/version", options).then(
       ({ status }) => status === 200,
       () => false,
     );
@@ -80,14 +80,14 @@ describe("client TLS", () => {
       runProgram(etcdctl, [`--endpoints=https://127.0.0.1:${port}`, ...certificates(), ...args]);
 
   before(async () => {
-    folder = await temporaryFolder();
-    authority = new Authority(join(folder.path, "pki"));
+    dir = await temporaryDir();
+    authority = new CertificateAuthority(join(dir.path, "pki"));
     server = authority.issue("server");
     client = authority.issue("client", { hosts: [] });
     revoked = authority.issue("revoked");
-    crlFile = join(folder.path, "revoked.crl");
+    crlFile = join(dir.path, "revoked.crl");
     await writeFile(crlFile, authority.revoke(revoked));
-    secure = [
+    secureFlags = [
       `--cert-file=${server.certFile}`,
       `--key-file=${server.keyFile}`,
       `--trusted-ca-file=${authority.certFile}`,
@@ -98,14 +98,14 @@ describe("client TLS", () => {
     [port, metricsPort] = [clientPort, other];
     member = await Member.start({
       command: ourCommand(),
-      dataDir: join(folder.path, "data"),
+      dataDir: join(dir.path, "data"),
       clientPort,
       peerPort,
       flags: [
         `--listen-client-urls=https://127.0.0.1:${clientPort}`,
         `--advertise-client-urls=https://127.0.0.1:${clientPort}`,
         `--listen-metrics-urls=https://127.0.0.1:${metricsPort}`,
-        ...secure,
+        ...secureFlags,
         "--host-whitelist=elsewhere",
       ],
     });
@@ -113,7 +113,7 @@ describe("client TLS", () => {
 
   after(async () => {
     await member?.kill();
-    await folder.remove();
+    await dir.remove();
   });
 
   etcdTest("etcdctl puts, gets and watches", async (_, { etcdctl }) => {
@@ -141,13 +141,13 @@ describe("client TLS", () => {
 
   test("serves HTTP on the gRPC port, for any Host header", async () => {
     const own = tlsOptions(client);
-    assert.equal((await ask("/health", own)).body, '{"health":"true","reason":""}');
+    assert.equal((await sendHttps("/health", own)).body, '{"health":"true","reason":""}');
     const key = Buffer.from("json").toString("base64");
-    assert.equal((await ask("/v3/kv/put", own, JSON.stringify({ key, value: key }))).status, 200);
-    const { body } = await ask("/v3/kv/range", own, JSON.stringify({ key }));
+    assert.equal((await sendHttps("/v3/kv/put", own, JSON.stringify({ key, value: key }))).status, 200);
+    const { body } = await sendHttps("/v3/kv/range", own, JSON.stringify({ key }));
     assert.match(body, new RegExp(`"value":"${key}"`));
-    assert.equal((await ask("/version", { ...own, ALPNProtocols: ["http/1.1"] })).status, 200);
-    const metrics = await ask("/metrics", { ...own, port: metricsPort });
+    assert.equal((await sendHttps("/version", { ...own, ALPNProtocols: ["http/1.1"] })).status, 200);
+    const metrics = await sendHttps("/metrics", { ...own, port: metricsPort });
     assert.match(
       metrics.body,
       new RegExp(`etcd_tls_certificate_expiration_timestamp_seconds{file="${server.certFile}"}`),
@@ -155,29 +155,29 @@ describe("client TLS", () => {
   });
 
   /** A request by HTTP/2; `onText` is told of the answer as it comes, and ends it by true. */
-  const askHttp2 = (
+  const sendHttp2 = (
     session: ClientHttp2Session,
     headers: OutgoingHttpHeaders,
     body: string | Uint8Array = "",
     onText: (text: string) => boolean = () => false,
-  ): Promise<Answer & { readonly bytes: Buffer }> =>
+  ): Promise<HttpResult & { readonly bytes: Buffer }> =>
     new Promise((resolve, reject) => {
-      const asked = session.request({ ":method": body === "" ? "GET" : "POST", ...headers });
+      const stream = session.request({ ":method": body === "" ? "GET" : "POST", ...headers });
       const chunks: Buffer[] = [];
       let status = 0;
       const done = (): void => {
         const bytes = Buffer.concat(chunks);
         resolve({ status, body: bytes.toString(), bytes });
       };
-      asked.on("response", (fields) => (status = fields[":status"] ?? 0));
-      asked.on("data", (chunk: Buffer) => {
+      stream.on("response", (fields) => (status = fields[":status"] ?? 0));
+      stream.on("data", (chunk: Buffer) => {
         chunks.push(chunk);
         if (!onText(Buffer.concat(chunks).toString())) return;
         done();
-        asked.close();
+        stream.close();
       });
-      asked.on("end", done).on("error", reject);
-      if (body !== "") asked.end(body);
+      stream.on("end", done).on("error", reject);
+      if (body !== "") stream.end(body);
     });
 
   test("a client that offers both HTTP versions gets HTTP/2, for gRPC and all other requests", async () => {
@@ -185,21 +185,21 @@ describe("client TLS", () => {
     const session = connectHttp2(`https://127.0.0.1:${port}`, own);
     const failed = new Promise<never>((_, reject) => session.on("error", reject));
     const run = async (): Promise<void> => {
-      assert.equal((await askHttp2(session, { ":path": "/health" })).body, '{"health":"true","reason":""}');
-      assert.equal((await askHttp2(session, { ":path": "/nothing" })).status, 404);
+      assert.equal((await sendHttp2(session, { ":path": "/health" })).body, '{"health":"true","reason":""}');
+      assert.equal((await sendHttp2(session, { ":path": "/nothing" })).status, 404);
       const json = { "content-type": "application/json" };
       const [key, value] = [base64("both"), base64("x".repeat(1_000_000))];
-      const put = await askHttp2(session, { ":path": "/v3/kv/put", ...json }, JSON.stringify({ key, value }));
+      const put = await sendHttp2(session, { ":path": "/v3/kv/put", ...json }, JSON.stringify({ key, value }));
       assert.equal(put.status, 200, put.body);
       const type = { "content-type": "application/grpc", te: "trailers" };
       const range = frame(encodeMessage("etcdserverpb.RangeRequest", { key }));
-      const { bytes } = await askHttp2(session, { ":path": "/etcdserverpb.KV/Range", ...type }, range);
+      const { bytes } = await sendHttp2(session, { ":path": "/etcdserverpb.KV/Range", ...type }, range);
       const { plain } = decodeMessage("etcdserverpb.RangeResponse", unframe(bytes)[0]!);
       assert.equal(plain["count"], "1");
-      const got = await askHttp2(session, { ":path": "/v3/kv/range", ...json }, JSON.stringify({ key }));
+      const got = await sendHttp2(session, { ":path": "/v3/kv/range", ...json }, JSON.stringify({ key }));
       assert.equal((JSON.parse(got.body) as { kvs: { value: string }[] }).kvs[0]!.value, value);
       const watched = JSON.stringify({ create_request: { key, start_revision: "1" } });
-      const watch = await askHttp2(session, { ":path": "/v3/watch", ...json }, watched, (text) =>
+      const watch = await sendHttp2(session, { ":path": "/v3/watch", ...json }, watched, (text) =>
         text.includes("events"),
       );
       assert.match(watch.body, /"created":true/);
@@ -207,7 +207,7 @@ describe("client TLS", () => {
     await Promise.race([run(), failed]);
     session.destroy();
     const metrics = connectHttp2(`https://127.0.0.1:${metricsPort}`, own);
-    assert.equal((await askHttp2(metrics, { ":path": "/health" })).status, 200);
+    assert.equal((await sendHttp2(metrics, { ":path": "/health" })).status, 200);
     metrics.destroy();
   });
 
@@ -224,7 +224,7 @@ describe("client TLS", () => {
   test("accepts client certificates with P-521 keys or the CA flag", async () => {
     for (const options of [{ curve: "P-521" }, { isCa: true }, { curve: "P-521", isCa: true }] as const)
       assert.ok(await isServed(tlsOptions(authority.issue("other", options))), JSON.stringify(options));
-    const stranger = new Authority(join(folder.path, "signer"), "signer").issue("stranger", { isCa: true });
+    const stranger = new CertificateAuthority(join(dir.path, "signer"), "signer").issue("stranger", { isCa: true });
     assert.ok(!(await isServed(tlsOptions(stranger))));
   });
 
@@ -244,7 +244,7 @@ describe("client TLS", () => {
     ],
     [
       "a certificate from another CA",
-      () => tlsOptions(new Authority(join(folder.path, "other"), "other").issue("stranger")),
+      () => tlsOptions(new CertificateAuthority(join(dir.path, "other"), "other").issue("stranger")),
       /certificate signed by unknown authority/,
     ],
     ["a revoked certificate", () => tlsOptions(revoked), /transport: certificate serial [0-9a-f]+ revoked/],
@@ -254,11 +254,11 @@ describe("client TLS", () => {
       const isLogged = (text: string): boolean =>
         text.includes("rejected connection on client endpoint") && line.test(text);
       // A busy machine may take longer than a handshake may: then the log has another reason.
-      const isRefused = async (): Promise<boolean> => {
+      const isRejected = async (): Promise<boolean> => {
         assert.ok(!(await isServed(options())));
         return member.log.some(isLogged);
       };
-      await until(isRefused, `a line with ${line}`);
+      await until(isRejected, `a line with ${line}`);
     });
   }
 
@@ -269,18 +269,18 @@ describe("client TLS", () => {
       `--listen-client-urls=https://127.0.0.1:${clientPort}`,
       `--advertise-client-urls=https://127.0.0.1:${clientPort}`,
       `--listen-client-http-urls=https://127.0.0.1:${httpPort}`,
-      ...secure,
+      ...secureFlags,
     ];
-    const dataDir = join(folder.path, "grpc-alone");
+    const dataDir = join(dir.path, "grpc-alone");
     const other = await Member.start({ command: ourCommand(), dataDir, clientPort, peerPort, flags });
     t.after(() => other.kill());
-    const isRefused = async (): Promise<boolean> => {
+    const isRejected = async (): Promise<boolean> => {
       const socket = connect(tlsOptions(revoked, { port: clientPort, ALPNProtocols: ["h2"] }));
       socket.on("error", () => {}).on("secureConnect", () => socket.end());
       await new Promise((resolve) => socket.resume().once("close", resolve));
       return other.log.some((line) => /certificate serial [0-9a-f]+ revoked/.test(line));
     };
-    await until(isRefused, "the reason is logged");
+    await until(isRejected, "the reason is logged");
   });
 
   test("plaintext is rejected, and the reason is logged", async () => {
@@ -317,7 +317,7 @@ describe("client TLS", () => {
       assert.equal((await ctl(...line.split(" "))).code, 0, line);
     assert.equal((await ctl("put", "app", "1")).stdout, "OK\n");
     assert.match((await ctl("put", "other", "1")).stderr, /permission denied/);
-    const { status, body } = await ask("/v3/kv/range", tlsOptions(client), "{}");
+    const { status, body } = await sendHttps("/v3/kv/range", tlsOptions(client), "{}");
     assert.equal(status, 400);
     assert.match(body, /^CommonName of client sending a request against gateway will be ignored/);
     const root = authority.issue("root");
@@ -334,13 +334,13 @@ describe("client TLS", () => {
         });
         socket.on("error", reject);
       });
-    const former = await serialOf();
+    const previous = await serialOf();
     // The new certificate is there before its key: what does not fit is not used.
     const key = server.key;
     authority.issue("server");
     await member.waitForLog("reloaded TLS files");
     const now = await serialOf();
-    assert.notEqual(now, former);
+    assert.notEqual(now, previous);
     await writeFile(server.keyFile, key);
     await member.waitForLog("failed to reload TLS files");
     assert.equal(await serialOf(), now);
@@ -352,7 +352,7 @@ describe("client TLS", () => {
     assert.ok(await isServed(tlsOptions(late)));
     await writeFile(crlFile, authority.revoke(revoked, late));
     await until(async () => !(await isServed(tlsOptions(late))), "the new CRL is used");
-    const second = new Authority(join(folder.path, "second"), "second");
+    const second = new CertificateAuthority(join(dir.path, "second"), "second");
     const guest = tlsOptions(second.issue("guest"));
     assert.ok(!(await isServed(guest)));
     await writeFile(authority.certFile, `${authority.certificate}\n${second.certificate}`);

@@ -3,14 +3,14 @@ import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { join } from "node:path";
 import { test } from "node:test";
-import { base64, callAt, Member, optionsAlike, ourCommand, temporaryFolder } from "../support/index.js";
+import { base64, callAt, Member, optionsWithFixedIds, ourCommand, temporaryDir } from "../support/index.js";
 
 for (const [type, mountOptions] of [
   ["tmpfs", "size=0,mode=700"],
   ["ramfs", "mode=700"],
 ] as const) {
   test(`a member on ${type} (${mountOptions}) accepts writes, defragments and restarts`, async (t) => {
-    const directory = await temporaryFolder();
+    const directory = await temporaryDir();
     let member: Member | undefined;
     t.after(async () => {
       await member?.kill();
@@ -19,7 +19,7 @@ for (const [type, mountOptions] of [
     });
     if (spawnSync("mount", ["-t", type, "-o", mountOptions, "none", directory.path]).status !== 0)
       return t.skip(`cannot mount a ${type}`);
-    const options = await optionsAlike(ourCommand(), join(directory.path, "data"));
+    const options = await optionsWithFixedIds(ourCommand(), join(directory.path, "data"));
     member = await Member.start(options);
     await callAt(member.port, "KV/Put", { key: base64("a") });
     await callAt(member.port, "Maintenance/Defragment", {});

@@ -40,7 +40,7 @@ async function differences(cases: readonly Case[], expected: readonly (string | 
   const found = [];
   try {
     for (const [i, { name, files }] of cases.entries()) {
-      const verdicts = await ours.of(files);
+      const verdicts = await ours.evaluate(files);
       const isExplained = (error: string): boolean =>
         stricter.some(([when, cause]) => when.test(name) && error.includes(cause));
       const wrong = roles.filter((role, k) => {

@@ -9,14 +9,14 @@ const numbers = [
   "0.0e99", "0e-9999999999", "1e9999999999", "100000000000000000000e-19", "123456789012345678.9e1", "01", "1.", ".5",
   "+1", "1e", "1e+", "--1", "0x10", "1_0", "NaN", "Infinity",
 ] as const; // prettier-ignore
-const texts = [
+const stringValues = [
   "", "a", "YQ==", "YQ", "YWI=", "YWJj", "_-8=", "+/8=", "-/8=", "YQ=", "Y", "YR==", "Y Q=", "Y\\nQ==", "YQ==\\r\\n", "====",
   "\\u0059Q==", "\\ud83d\\ude00", "\\ud83d", "\\ude00abcdef", "\\ud800\\u0041", "\\u00e9", "\\/", "\\b\\f\\n\\r\\t\\\"\\\\", "é", "\u{1f600}",
   "NONE", "ASCEND", "PUT", "EQUAL", "NOSPACE", "BOGUS", "true", "null", "\\u0000", " 1", "1 ", "\\u00a01", "1\\u0085", "\\ufeff1",
 ] as const; // prettier-ignore
 
 /** A value that may or may not fit. */
-function someScalar(prng: Prng): string {
+function randomScalar(prng: Prng): string {
   switch (prng.below(6)) {
     case 0:
       return prng.pick(["true", "false", "null"]);
@@ -27,11 +27,11 @@ function someScalar(prng: Prng): string {
     case 3:
       return prng.pick(["{}", "[]", "[1]", '{"a":[{}]}', '["x",{"y":null}]']);
     default:
-      return `"${prng.pick(texts)}"`;
+      return `"${prng.pick(stringValues)}"`;
   }
 }
 
-function fitting(prng: Prng, field: FieldDescriptor): string {
+function validValue(prng: Prng, field: FieldDescriptor): string {
   switch (field.type) {
     case "bool":
       return prng.pick(["true", "false"]);
@@ -48,33 +48,33 @@ function fitting(prng: Prng, field: FieldDescriptor): string {
   }
 }
 
-function someValue(prng: Prng, field: FieldDescriptor, depth: number): string {
-  if (prng.oneIn(10)) return someScalar(prng);
-  if (field.message) return someJson(prng, field.message, depth - 1);
-  return fitting(prng, field);
+function randomValue(prng: Prng, field: FieldDescriptor, depth: number): string {
+  if (prng.oneIn(10)) return randomScalar(prng);
+  if (field.message) return randomJson(prng, field.message, depth - 1);
+  return validValue(prng, field);
 }
 
 const space = (prng: Prng): string => (prng.oneIn(5) ? prng.pick([" ", "\n", "\t", "\r\n", "  "]) : "");
 
 /** A JSON object for the message. */
-export function someJson(prng: Prng, descriptor: MessageDescriptor, depth = 4): string {
+export function randomJson(prng: Prng, descriptor: MessageDescriptor, depth = 4): string {
   const members: string[] = [];
   const count = depth > 0 ? prng.below(5) : 0;
   for (let i = 0; i < count; i++) {
     if (descriptor.fields.length === 0 || prng.oneIn(12)) {
-      members.push(`"${prng.pick(["x", "Key", "é", "[a.b]", "\\u006b", "@type"])}":${someScalar(prng)}`);
+      members.push(`"${prng.pick(["x", "Key", "é", "[a.b]", "\\u006b", "@type"])}":${randomScalar(prng)}`);
       continue;
     }
     const field = prng.pick(descriptor.fields);
     const name = prng.oneIn(2) ? field.name : field.jsonName;
-    const one = (): string => space(prng) + someValue(prng, field, depth);
+    const one = (): string => space(prng) + randomValue(prng, field, depth);
     const list = (): string => `[${Array.from({ length: prng.below(4) }, one).join(",")}]`;
     members.push(`${space(prng)}"${name}"${space(prng)}:${field.repeated && !prng.oneIn(15) ? list() : one()}`);
   }
   return `{${members.join(`${space(prng)},`)}${space(prng)}}`;
 }
 
-const breakers = [
+const breakingFragments = [
   "",
   "{",
   "}",
@@ -101,6 +101,6 @@ export function brokenJson(prng: Prng, text: string): Buffer {
   const bytes = Buffer.from(text);
   const at = prng.below(bytes.length + 1);
   if (prng.oneIn(3)) return bytes.subarray(0, at);
-  const piece = Buffer.from(prng.pick(breakers), prng.oneIn(2) ? "latin1" : "utf8");
-  return Buffer.concat([bytes.subarray(0, at), piece, bytes.subarray(at + prng.below(3))]);
+  const fragment = Buffer.from(prng.pick(breakingFragments), prng.oneIn(2) ? "latin1" : "utf8");
+  return Buffer.concat([bytes.subarray(0, at), fragment, bytes.subarray(at + prng.below(3))]);
 }

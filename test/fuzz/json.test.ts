@@ -4,9 +4,9 @@ import { after, test } from "node:test";
 import { decodeJson, encodeJson } from "../../src/api/http/index.js";
 import { methods, type MessageDescriptor } from "../../src/proto/index.js";
 import { chooseSeed, Prng } from "../support/index.js";
-import { brokenJson, someJson } from "./json-cases.js";
+import { brokenJson, randomJson } from "./json-cases.js";
 import { Oracle, plainSpaces } from "./oracle.js";
-import { someMessage } from "./proto-cases.js";
+import { randomMessage } from "./proto-cases.js";
 
 const oracle = await Oracle.start();
 after(() => oracle?.stop());
@@ -17,7 +17,7 @@ const served = methods.filter(({ service }) => service.startsWith("etcdserverpb.
 const requests = served.map(({ request }) => request);
 const responses = served.map(({ response }) => response);
 
-function ours(descriptor: MessageDescriptor, body: Buffer): string {
+function decodeOurs(descriptor: MessageDescriptor, body: Buffer): string {
   try {
     return Buffer.from(decodeJson(descriptor, body)).toString("hex");
   } catch (error) {
@@ -32,17 +32,17 @@ test("request bodies decode to the same messages and errors as in Go", needsGo, 
   const prng = new Prng(seed);
   let accepted = 0;
   for (let round = 0; round < rounds; round += 100) {
-    const asked = Array.from({ length: 100 }, async (_, i) => {
+    const comparisons = Array.from({ length: 100 }, async (_, i) => {
       const descriptor = prng.pick(requests);
-      const text = someJson(prng, descriptor);
+      const text = randomJson(prng, descriptor);
       const body = prng.oneIn(3) ? brokenJson(prng, text) : Buffer.from(text);
-      const verdict = await oracle!.ask("j", descriptor.name, body);
-      const wanted = verdict.accepted ? verdict.bytes.toString("hex") : verdict.text;
-      const shown = `SEED=${seed} round ${round + i}: ${descriptor.name} ${JSON.stringify(body.toString("latin1"))}`;
-      assert.equal(ours(descriptor, body), wanted, shown);
+      const verdict = await oracle!.query("j", descriptor.name, body);
+      const expected = verdict.accepted ? verdict.bytes.toString("hex") : verdict.text;
+      const context = `SEED=${seed} round ${round + i}: ${descriptor.name} ${JSON.stringify(body.toString("latin1"))}`;
+      assert.equal(decodeOurs(descriptor, body), expected, context);
       if (verdict.accepted) accepted++;
     });
-    await Promise.all(asked);
+    await Promise.all(comparisons);
   }
   assert.ok(accepted > rounds / 4 && accepted < rounds, `${accepted} of ${rounds} accepted`);
 });
@@ -52,21 +52,21 @@ test("responses encode to the same JSON as in Go", needsGo, async (t) => {
   t.diagnostic(`SEED=${seed}`);
   const prng = new Prng(seed);
   for (let round = 0; round < rounds; round += 100) {
-    const asked = Array.from({ length: 100 }, async (_, i) => {
+    const comparisons = Array.from({ length: 100 }, async (_, i) => {
       const descriptor = prng.pick(responses);
       // As our server writes it: what Go writes for any message that it can read.
-      const message = await oracle!.ask("p", descriptor.name, someMessage(prng, descriptor));
+      const message = await oracle!.query("p", descriptor.name, randomMessage(prng, descriptor));
       if (!message.accepted) return;
-      const verdict = await oracle!.ask("e", descriptor.name, message.bytes);
+      const verdict = await oracle!.query("e", descriptor.name, message.bytes);
       if (!verdict.accepted) return;
-      const wanted = plainSpaces(verdict.bytes.toString());
-      const separator = wanted.includes('", "') || !wanted.includes('","') ? ", " : ",";
+      const expected = plainSpaces(verdict.bytes.toString());
+      const separator = expected.includes('", "') || !expected.includes('","') ? ", " : ",";
       const json = plainSpaces(Buffer.from(encodeJson(descriptor, message.bytes, separator)).toString());
-      const shown = `SEED=${seed} round ${round + i}: ${descriptor.name} ${message.bytes.toString("hex").slice(0, 400)}`;
-      assert.deepEqual(JSON.parse(json), JSON.parse(wanted), shown);
-      assert.equal(compact(json), compact(wanted), shown);
+      const context = `SEED=${seed} round ${round + i}: ${descriptor.name} ${message.bytes.toString("hex").slice(0, 400)}`;
+      assert.deepEqual(JSON.parse(json), JSON.parse(expected), context);
+      assert.equal(compact(json), compact(expected), context);
     });
-    await Promise.all(asked);
+    await Promise.all(comparisons);
   }
 });
 

@@ -28,13 +28,13 @@ export class Oracle {
 
   private constructor(program: string) {
     this.#child = spawn(program, { stdio: ["pipe", "pipe", "inherit"] });
-    this.#child.stdout!.on("data", (chunk: Buffer) => this.#take(chunk));
+    this.#child.stdout!.on("data", (chunk: Buffer) => this.#handleOutput(chunk));
     this.#child.on("exit", (code) => {
       for (const { reject } of this.#waiting.splice(0)) reject(new Error(`the oracle exited with code ${code}`));
     });
   }
 
-  ask(operation: Operation, name: string, data: Uint8Array): Promise<Verdict> {
+  query(operation: Operation, name: string, data: Uint8Array): Promise<Verdict> {
     const head = Buffer.alloc(6);
     head.writeUInt32LE(2 + name.length + data.length, 0);
     head.write(operation, 4, "latin1");
@@ -47,7 +47,7 @@ export class Oracle {
     this.#child.stdin!.end();
   }
 
-  #take(chunk: Buffer): void {
+  #handleOutput(chunk: Buffer): void {
     this.#pending = Buffer.concat([this.#pending, chunk]);
     let at = 0;
     while (this.#pending.length - at >= 4) {

@@ -2,7 +2,7 @@
 import { type FieldDescriptor, type MessageDescriptor, writeVarint, writeVarint64 } from "../../src/proto/index.js";
 import type { Prng } from "../support/index.js";
 
-const interesting = [
+const boundaryValues = [
   0n,
   1n,
   2n,
@@ -33,8 +33,8 @@ function delimited(bytes: Buffer): Buffer {
 }
 
 /** A varint, now and then longer than need be or without end. */
-function someVarint(prng: Prng): Buffer {
-  const value = prng.oneIn(3) ? BigInt(prng.u32()) << BigInt(prng.below(33)) : prng.pick(interesting);
+function randomVarint(prng: Prng): Buffer {
+  const value = prng.oneIn(3) ? BigInt(prng.u32()) << BigInt(prng.below(33)) : prng.pick(boundaryValues);
   const bytes = varint(value);
   if (!prng.oneIn(12)) return bytes;
   const padding = prng.between(1, 10);
@@ -42,43 +42,43 @@ function someVarint(prng: Prng): Buffer {
   return Buffer.concat([bytes, Buffer.alloc(padding, 0x80), Buffer.from([prng.pick([0, 0, 1, 2])])]);
 }
 
-function someText(prng: Prng): Buffer {
+function randomString(prng: Prng): Buffer {
   if (prng.oneIn(6)) return prng.bytes(prng.below(6));
   return Buffer.from(prng.pick(["", "a", "foo", "ключ", "\u{1f600}", "\ud7ff\ue000", "x".repeat(200)]));
 }
 
-function someField(prng: Prng, field: FieldDescriptor, depth: number): Buffer {
-  if (prng.oneIn(25)) return someUnknown(prng, field.number, 2);
+function randomField(prng: Prng, field: FieldDescriptor, depth: number): Buffer {
+  if (prng.oneIn(25)) return randomUnknownField(prng, field.number, 2);
   switch (field.type) {
     case "message":
-      return Buffer.concat([tag(field.number, 2), delimited(someMessage(prng, field.message!, depth - 1))]);
+      return Buffer.concat([tag(field.number, 2), delimited(randomMessage(prng, field.message!, depth - 1))]);
     case "bytes":
     case "string":
-      return Buffer.concat([tag(field.number, 2), delimited(someText(prng))]);
+      return Buffer.concat([tag(field.number, 2), delimited(randomString(prng))]);
     default:
       if (field.repeated && prng.oneIn(2)) {
-        const values = Array.from({ length: prng.below(4) }, () => someVarint(prng));
+        const values = Array.from({ length: prng.below(4) }, () => randomVarint(prng));
         return Buffer.concat([tag(field.number, 2), delimited(Buffer.concat(values))]);
       }
-      return Buffer.concat([tag(field.number, 0), someVarint(prng)]);
+      return Buffer.concat([tag(field.number, 0), randomVarint(prng)]);
   }
 }
 
 /** A field of any wire type, groups included. */
-function someUnknown(prng: Prng, number: number, depth: number): Buffer {
+function randomUnknownField(prng: Prng, number: number, depth: number): Buffer {
   const type = prng.pick([0, 1, 2, 3, 3, 5, 4, 6]);
   switch (type) {
     case 0:
-      return Buffer.concat([tag(number, 0), someVarint(prng)]);
+      return Buffer.concat([tag(number, 0), randomVarint(prng)]);
     case 1:
       return Buffer.concat([tag(number, 1), prng.bytes(8)]);
     case 2:
       return Buffer.concat([tag(number, 2), delimited(prng.bytes(prng.below(5)))]);
     case 3: {
       const inner = Array.from({ length: prng.below(3) }, () =>
-        depth > 0 ? someUnknown(prng, someNumber(prng), depth - 1) : Buffer.alloc(0),
+        depth > 0 ? randomUnknownField(prng, randomFieldNumber(prng), depth - 1) : Buffer.alloc(0),
       );
-      const end = prng.oneIn(10) ? someNumber(prng) : number;
+      const end = prng.oneIn(10) ? randomFieldNumber(prng) : number;
       return Buffer.concat([tag(number, 3), ...inner, tag(end, 4)]);
     }
     case 5:
@@ -88,25 +88,25 @@ function someUnknown(prng: Prng, number: number, depth: number): Buffer {
   }
 }
 
-function someNumber(prng: Prng): number {
+function randomFieldNumber(prng: Prng): number {
   return prng.pick([1, 2, 3, 14, 15, 16, 99, 2047, 2048, 19_000, 2 ** 29 - 1, 2 ** 29, 2 ** 28, 2 ** 31 - 1, 2 ** 31]);
 }
 
 /** Bytes of a message that is mostly sound. */
-export function someMessage(prng: Prng, descriptor: MessageDescriptor, depth = 5): Buffer {
+export function randomMessage(prng: Prng, descriptor: MessageDescriptor, depth = 5): Buffer {
   const parts: Buffer[] = [];
   const count = depth > 0 ? prng.below(5) : 0;
   for (let i = 0; i < count && descriptor.fields.length > 0; i++) {
-    if (prng.oneIn(15)) parts.push(someUnknown(prng, someNumber(prng), 3));
+    if (prng.oneIn(15)) parts.push(randomUnknownField(prng, randomFieldNumber(prng), 3));
     const field = prng.pick(descriptor.fields);
-    parts.push(someField(prng, field, depth));
-    if (prng.oneIn(8)) parts.push(someField(prng, field, depth));
+    parts.push(randomField(prng, field, depth));
+    if (prng.oneIn(8)) parts.push(randomField(prng, field, depth));
   }
   return Buffer.concat(parts);
 }
 
 /** The same with a few bytes changed, cut or added. */
-export function damaged(prng: Prng, bytes: Buffer): Buffer {
+export function corrupted(prng: Prng, bytes: Buffer): Buffer {
   let changed = Buffer.from(bytes);
   for (let times = prng.between(1, 3); times > 0; times--) {
     const at = prng.below(changed.length + 1);

@@ -7,7 +7,7 @@ import { after, test } from "node:test";
 import * as proto from "../../src/proto/index.js";
 import { chooseSeed, Prng } from "../support/index.js";
 import { Oracle } from "./oracle.js";
-import { damaged, nestedGroups, nestedMessages, someMessage } from "./proto-cases.js";
+import { corrupted, nestedGroups, nestedMessages, randomMessage } from "./proto-cases.js";
 
 const oracle = await Oracle.start();
 after(() => oracle?.stop());
@@ -34,23 +34,25 @@ const codecs: readonly Codec[] = Object.keys(exported)
   })
   .filter(({ name }) => packages.test(name));
 /** Deep and branching messages come up more often than flat ones. */
-const favourites = codecs.filter(({ name }) => /Txn|Internal|raftpb.Message|RangeRequest|PutRequest|Watch/.test(name));
+const preferredCodecs = codecs.filter(({ name }) =>
+  /Txn|Internal|raftpb.Message|RangeRequest|PutRequest|Watch/.test(name),
+);
 
-async function judge(codec: Codec, bytes: Buffer, label: string): Promise<boolean> {
-  const verdict = await oracle!.ask("p", codec.name, bytes);
+async function compareWithGo(codec: Codec, bytes: Buffer, label: string): Promise<boolean> {
+  const verdict = await oracle!.query("p", codec.name, bytes);
   const text = proto.validate(codec.descriptor, bytes);
-  const shown = `${label}: ${codec.name} ${bytes.toString("hex").slice(0, 400)}`;
+  const context = `${label}: ${codec.name} ${bytes.toString("hex").slice(0, 400)}`;
   if (!verdict.accepted) {
-    assert.equal(text, verdict.text, shown);
-    assert.throws(() => codec.decode(bytes), proto.ProtoError, shown);
+    assert.equal(text, verdict.text, context);
+    assert.throws(() => codec.decode(bytes), proto.ProtoError, context);
     return false;
   }
-  assert.equal(text, undefined, shown);
+  assert.equal(text, undefined, context);
   const message = codec.decode(new Uint8Array(bytes));
   const written = codec.encode(message);
   // Saturated numbers are written as what they were saturated to; then what Go has written must read the same.
-  if (!verdict.bytes.equals(written)) assert.deepEqual(codec.decode(new Uint8Array(verdict.bytes)), message, shown);
-  assert.deepEqual(codec.decode(written), message, shown);
+  if (!verdict.bytes.equals(written)) assert.deepEqual(codec.decode(new Uint8Array(verdict.bytes)), message, context);
+  assert.deepEqual(codec.decode(written), message, context);
   return true;
 }
 
@@ -61,13 +63,13 @@ test("random messages are accepted, rejected and decoded as in Go", needsGo, asy
   const prng = new Prng(seed);
   let accepted = 0;
   for (let round = 0; round < rounds; round += 100) {
-    const asked = Array.from({ length: 100 }, (_, i) => {
-      const codec = prng.oneIn(2) ? prng.pick(favourites) : prng.pick(codecs);
-      const sound = someMessage(prng, codec.descriptor);
-      const bytes = prng.oneIn(3) ? damaged(prng, sound) : sound;
-      return judge(codec, bytes, `SEED=${seed} round ${round + i}`);
+    const comparisons = Array.from({ length: 100 }, (_, i) => {
+      const codec = prng.oneIn(2) ? prng.pick(preferredCodecs) : prng.pick(codecs);
+      const generated = randomMessage(prng, codec.descriptor);
+      const bytes = prng.oneIn(3) ? corrupted(prng, generated) : generated;
+      return compareWithGo(codec, bytes, `SEED=${seed} round ${round + i}`);
     });
-    for (const one of await Promise.all(asked)) if (one) accepted++;
+    for (const one of await Promise.all(comparisons)) if (one) accepted++;
   }
   assert.ok(accepted > rounds / 4 && accepted < rounds, `${accepted} of ${rounds} accepted`);
 });
@@ -76,15 +78,15 @@ test("nesting depth limits match Go's", needsGo, async () => {
   const txn = codecs.find(({ name }) => name === "etcdserverpb.TxnRequest")!;
   const put = codecs.find(({ name }) => name === "etcdserverpb.PutRequest")!;
   for (const levels of [9_998, 9_999, 10_000, 10_001]) {
-    const verdict = await oracle!.ask("p", txn.name, nestedMessages(levels, [4, 2]));
+    const verdict = await oracle!.query("p", txn.name, nestedMessages(levels, [4, 2]));
     const ours = proto.validate(txn.descriptor, nestedMessages(levels, [4, 2]));
     assert.equal(ours, verdict.accepted ? undefined : verdict.text, `${levels} messages`);
     const groups = nestedGroups(levels, 99);
-    const groupVerdict = await oracle!.ask("p", put.name, groups);
+    const groupVerdict = await oracle!.query("p", put.name, groups);
     assert.equal(proto.validate(put.descriptor, groups), groupVerdict.accepted ? undefined : groupVerdict.text);
   }
   for (const levels of [10_002, 20_000]) {
-    const verdict = await oracle!.ask("p", put.name, nestedGroups(levels, 99));
+    const verdict = await oracle!.query("p", put.name, nestedGroups(levels, 99));
     assert.equal(verdict.accepted, false);
     assert.equal(proto.validate(put.descriptor, nestedGroups(levels, 99)), verdict.accepted ? undefined : verdict.text);
   }
@@ -98,40 +100,44 @@ test("the in-place request readers agree with the decoders", async (t) => {
   const part = (bytes: Uint8Array, start: number, end: number): string =>
     Buffer.from(bytes).toString("hex", start, end);
   for (let round = 0; round < rounds; round++) {
-    const sound = someMessage(prng, [proto.PutRequestDescriptor, proto.RangeRequestDescriptor][round % 2]!);
-    const message = prng.oneIn(3) ? damaged(prng, sound) : sound;
+    const generated = randomMessage(prng, [proto.PutRequestDescriptor, proto.RangeRequestDescriptor][round % 2]!);
+    const message = prng.oneIn(3) ? corrupted(prng, generated) : generated;
     const bytes = Buffer.concat([Buffer.alloc(2), message, Buffer.alloc(2)]);
     const [start, end] = [2, 2 + message.length];
-    const shown = `SEED=${seed} round ${round}: ${message.toString("hex")}`;
-    assert.equal(parses(put, bytes, start, end), !proto.validate(proto.PutRequestDescriptor, bytes, start, end), shown);
+    const context = `SEED=${seed} round ${round}: ${message.toString("hex")}`;
+    assert.equal(
+      parses(put, bytes, start, end),
+      !proto.validate(proto.PutRequestDescriptor, bytes, start, end),
+      context,
+    );
     if (parses(put, bytes, start, end)) {
-      const wanted = proto.decodePutRequest(bytes, start, end);
-      assert.equal(part(bytes, put.keyStart, put.keyEnd), hex(wanted.key), shown);
-      assert.equal(part(bytes, put.valueStart, put.valueEnd), hex(wanted.value), shown);
+      const expected = proto.decodePutRequest(bytes, start, end);
+      assert.equal(part(bytes, put.keyStart, put.keyEnd), hex(expected.key), context);
+      assert.equal(part(bytes, put.valueStart, put.valueEnd), hex(expected.value), context);
       const { leaseLow, leaseHigh, prevKv, ignoreValue, ignoreLease } = put;
       const lease = BigInt.asIntN(64, (BigInt(leaseHigh) << 32n) | BigInt(leaseLow));
-      assert.deepEqual({ lease, prevKv, ignoreValue, ignoreLease }, rest(wanted, ["key", "value"]), shown);
+      assert.deepEqual({ lease, prevKv, ignoreValue, ignoreLease }, omit(expected, ["key", "value"]), context);
     }
     assert.equal(
       parses(range, bytes, start, end),
       !proto.validate(proto.RangeRequestDescriptor, bytes, start, end),
-      shown,
+      context,
     );
     if (parses(range, bytes, start, end)) {
-      const wanted = proto.decodeRangeRequest(bytes, start, end);
-      assert.equal(part(bytes, range.keyStart, range.keyEnd), hex(wanted.key), shown);
-      assert.equal(part(bytes, range.endStart, range.endEnd), hex(wanted.rangeEnd), shown);
-      for (const [name, value] of Object.entries(rest(wanted, ["key", "rangeEnd"]))) {
-        assert.equal(range[name as "limit"], value, `${shown} ${name}`);
+      const expected = proto.decodeRangeRequest(bytes, start, end);
+      assert.equal(part(bytes, range.keyStart, range.keyEnd), hex(expected.key), context);
+      assert.equal(part(bytes, range.endStart, range.endEnd), hex(expected.rangeEnd), context);
+      for (const [name, value] of Object.entries(omit(expected, ["key", "rangeEnd"]))) {
+        assert.equal(range[name as "limit"], value, `${context} ${name}`);
       }
     }
     const isDelete = parses(deleteRange, bytes, start, end);
-    assert.equal(isDelete, !proto.validate(proto.DeleteRangeRequestDescriptor, bytes, start, end), shown);
+    assert.equal(isDelete, !proto.validate(proto.DeleteRangeRequestDescriptor, bytes, start, end), context);
     if (isDelete) {
-      const wanted = proto.decodeDeleteRangeRequest(bytes, start, end);
-      assert.equal(part(bytes, deleteRange.keyStart, deleteRange.keyEnd), hex(wanted.key), shown);
-      assert.equal(part(bytes, deleteRange.endStart, deleteRange.endEnd), hex(wanted.rangeEnd), shown);
-      assert.equal(deleteRange.prevKv, wanted.prevKv, shown);
+      const expected = proto.decodeDeleteRangeRequest(bytes, start, end);
+      assert.equal(part(bytes, deleteRange.keyStart, deleteRange.keyEnd), hex(expected.key), context);
+      assert.equal(part(bytes, deleteRange.endStart, deleteRange.endEnd), hex(expected.rangeEnd), context);
+      assert.equal(deleteRange.prevKv, expected.prevKv, context);
     }
   }
 });
@@ -155,6 +161,6 @@ function hex(bytes: Uint8Array): string {
   return Buffer.from(bytes).toString("hex");
 }
 
-function rest(message: object, without: readonly string[]): Record<string, unknown> {
+function omit(message: object, without: readonly string[]): Record<string, unknown> {
   return Object.fromEntries(Object.entries(message).filter(([name]) => !without.includes(name)));
 }

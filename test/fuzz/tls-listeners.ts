@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { Duplex } from "node:stream";
 import { connect, type ConnectionOptions } from "node:tls";
 import * as proto from "../../src/proto/index.js";
-import { Authority, type Pair } from "../../src/platform/tls/authority.test-support.js";
+import { CertificateAuthority, type KeyPair } from "../../src/platform/tls/authority.test-support.js";
 import {
   FrameFlag,
   FrameKind,
@@ -19,21 +19,21 @@ import {
   hpackField,
   Member,
   ourCommand,
-  ownMemory,
+  anonymousMemoryBytes,
   Prng,
   rawFrame,
   requestBlock,
   setting,
   socketCount,
-  temporaryFolder,
+  temporaryDir,
   until,
 } from "../support/index.js";
-import { damaged, someMessage } from "./proto-cases.js";
+import { corrupted, randomMessage } from "./proto-cases.js";
 
 /** Attacks at once. */
-const lanes = 16;
+const concurrency = 16;
 /** Between two looks whether the member still answers. */
-const attacksBetweenLooks = 200;
+const attacksBetweenChecks = 200;
 /** Of the member's own memory, between the first part of a long run and its end. */
 const growthBytesMax = 100 * 2 ** 20;
 
@@ -56,7 +56,7 @@ const calls: readonly (readonly [string, proto.MessageDescriptor])[] = [
 ];
 
 const preface = Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
-const texts = [
+const http1Requests = [
   "GET /version HTTP/1.1\r\nHost: a\r\n\r\n",
   "GET /metrics HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n",
   'POST /v3/kv/range HTTP/1.1\r\nHost: a\r\nContent-Length: 14\r\n\r\n{"key":"YQ=="}',
@@ -67,14 +67,14 @@ const texts = [
 ] as const;
 
 /** A connection on which what is written arrives otherwise. */
-class DamagingWire extends Duplex {
+class CorruptingStream extends Duplex {
   readonly #socket: Socket;
-  readonly #damage: (bytes: Buffer) => Buffer;
+  readonly #corrupt: (bytes: Buffer) => Buffer;
 
-  constructor(socket: Socket, damage: (bytes: Buffer) => Buffer) {
+  constructor(socket: Socket, corrupt: (bytes: Buffer) => Buffer) {
     super();
     this.#socket = socket;
-    this.#damage = damage;
+    this.#corrupt = corrupt;
     socket.on("data", (chunk: Buffer) => this.push(chunk));
     socket.on("end", () => this.push(null));
     socket.on("close", () => this.destroy());
@@ -83,7 +83,7 @@ class DamagingWire extends Duplex {
   override _read(): void {}
 
   override _write(chunk: Buffer, _: BufferEncoding, done: () => void): void {
-    this.#socket.write(this.#damage(chunk), () => done());
+    this.#socket.write(this.#corrupt(chunk), () => done());
   }
 
   override _final(done: () => void): void {
@@ -97,7 +97,7 @@ class DamagingWire extends Duplex {
 }
 
 /** Frames of HTTP/2: sound requests, plain ones among them, and such as no client would send. */
-function someFrames(prng: Prng): Buffer {
+function randomHttp2Frames(prng: Prng): Buffer {
   const parts = [
     preface,
     rawFrame(FrameKind.Settings, 0, 0, prng.oneIn(4) ? setting(prng.below(8), prng.u32()) : undefined),
@@ -108,26 +108,26 @@ function someFrames(prng: Prng): Buffer {
       continue;
     }
     const [call, descriptor] = prng.pick(calls);
-    const isPlain = prng.oneIn(3);
+    const isJson = prng.oneIn(3);
     const json = [hpackField(":path", "/v3/kv/range"), hpackField("content-type", "application/json")];
-    const block = isPlain ? Buffer.concat([Buffer.of(0x83, 0x87), ...json]) : requestBlock(`/etcdserverpb.${call}`);
-    const message = someMessage(prng, descriptor);
-    const body = isPlain ? Buffer.from('{"key":"YQ=="}') : frame(prng.oneIn(3) ? damaged(prng, message) : message);
+    const block = isJson ? Buffer.concat([Buffer.of(0x83, 0x87), ...json]) : requestBlock(`/etcdserverpb.${call}`);
+    const message = randomMessage(prng, descriptor);
+    const body = isJson ? Buffer.from('{"key":"YQ=="}') : frame(prng.oneIn(3) ? corrupted(prng, message) : message);
     parts.push(rawFrame(FrameKind.Headers, FrameFlag.EndHeaders, stream, block));
     parts.push(rawFrame(FrameKind.Data, prng.oneIn(5) ? 0 : FrameFlag.EndStream, stream, body));
     stream += 2;
   }
   const bytes = Buffer.concat(parts);
-  return prng.oneIn(3) ? damaged(prng, bytes) : bytes;
+  return prng.oneIn(3) ? corrupted(prng, bytes) : bytes;
 }
 
-function someText(prng: Prng): Buffer {
-  const bytes = Buffer.from(Array.from({ length: prng.between(1, 3) }, () => prng.pick(texts)).join(""));
-  return prng.oneIn(2) ? damaged(prng, bytes) : bytes;
+function randomHttp1Requests(prng: Prng): Buffer {
+  const bytes = Buffer.from(Array.from({ length: prng.between(1, 3) }, () => prng.pick(http1Requests)).join(""));
+  return prng.oneIn(2) ? corrupted(prng, bytes) : bytes;
 }
 
 /** Records whose heads are those of TLS, more or less. */
-function someRecords(prng: Prng): Buffer {
+function randomTlsRecords(prng: Prng): Buffer {
   const record = (): Buffer => {
     const body = prng.bytes(prng.below(prng.oneIn(10) ? 20_000 : 200));
     const head = Buffer.from([prng.oneIn(3) ? prng.below(256) : prng.between(20, 24), 3, prng.below(5), 0, 0]);
@@ -142,8 +142,8 @@ export class TlsFuzz {
   readonly #seed: number;
   readonly #member: Member;
   readonly #ports: Readonly<Record<Listener, number>>;
-  readonly #authority: Authority;
-  readonly #client: Pair;
+  readonly #authority: CertificateAuthority;
+  readonly #client: KeyPair;
   readonly #remove: () => Promise<void>;
   attacks = 0;
 
@@ -151,7 +151,7 @@ export class TlsFuzz {
     seed: number,
     member: Member,
     ports: Readonly<Record<Listener, number>>,
-    pki: { readonly authority: Authority; readonly client: Pair },
+    pki: { readonly authority: CertificateAuthority; readonly client: KeyPair },
     remove: () => Promise<void>,
   ) {
     this.#seed = seed;
@@ -163,20 +163,20 @@ export class TlsFuzz {
   }
 
   static async start(seed: number): Promise<TlsFuzz> {
-    const folder = await temporaryFolder();
-    const authority = new Authority(join(folder.path, "pki"));
+    const dir = await temporaryDir();
+    const authority = new CertificateAuthority(join(dir.path, "pki"));
     const [own, client] = [authority.issue("member"), authority.issue("client")];
     const [clientPort = 0, peer = 0, metrics = 0] = await freePorts(3);
     const peerUrl = `https://127.0.0.1:${peer}`;
-    const files = (side: string): string[] => [
-      `--${side}cert-file=${own.certFile}`,
-      `--${side}key-file=${own.keyFile}`,
-      `--${side}trusted-ca-file=${authority.certFile}`,
-      `--${side}client-cert-auth`,
+    const files = (prefix: string): string[] => [
+      `--${prefix}cert-file=${own.certFile}`,
+      `--${prefix}key-file=${own.keyFile}`,
+      `--${prefix}trusted-ca-file=${authority.certFile}`,
+      `--${prefix}client-cert-auth`,
     ];
     const member = await Member.start({
       command: ourCommand(),
-      dataDir: join(folder.path, "data"),
+      dataDir: join(dir.path, "data"),
       clientPort,
       peerPort: peer,
       advertisePeerUrl: peerUrl,
@@ -188,27 +188,27 @@ export class TlsFuzz {
         ...files("peer-"),
       ],
     });
-    return new TlsFuzz(seed, member, { client: clientPort, peer, metrics }, { authority, client }, folder.remove);
+    return new TlsFuzz(seed, member, { client: clientPort, peer, metrics }, { authority, client }, dir.remove);
   }
 
   /** Attacks until `isOver`; throws when the member falls silent, ends, or holds on to what is gone. */
   async run(isOver: () => boolean): Promise<void> {
-    await this.#look();
+    await this.#checkListeners();
     const { pid } = this.#member;
     const sockets = socketCount(pid);
     let memory = Number.POSITIVE_INFINITY;
     while (!isOver()) {
-      const last = this.attacks + attacksBetweenLooks;
+      const last = this.attacks + attacksBetweenChecks;
       const attack = async (): Promise<void> => {
         while (this.attacks < last) await this.#attack(new Prng(this.#seed * 1_000_003 + this.attacks++));
       };
-      await Promise.all(Array.from({ length: lanes }, attack));
-      await this.#look();
+      await Promise.all(Array.from({ length: concurrency }, attack));
+      await this.#checkListeners();
       // By then all code has run, and what is kept for the next connections is there.
-      if (this.attacks === 25 * attacksBetweenLooks) memory = ownMemory(pid);
+      if (this.attacks === 25 * attacksBetweenChecks) memory = anonymousMemoryBytes(pid);
     }
     await until(() => socketCount(pid) <= sockets, "the member's sockets are closed");
-    const grown = ownMemory(pid) - memory;
+    const grown = anonymousMemoryBytes(pid) - memory;
     if (grown > growthBytesMax) throw new Error(`SEED=${this.#seed}: the member's memory grew by ${grown} bytes`);
   }
 
@@ -218,17 +218,17 @@ export class TlsFuzz {
   }
 
   /** Asks each listener in order. */
-  async #look(): Promise<void> {
+  async #checkListeners(): Promise<void> {
     for (const listener of listeners) {
       const options = { ...this.#options(listener), path: paths[listener], agent: false, timeout: hangMs };
       const status = await new Promise<number | string>((resolve) => {
-        const asked = request(options, (answer) => {
-          answer.resume();
-          answer.on("end", () => resolve(answer.statusCode ?? 0));
+        const outgoing = request(options, (response) => {
+          response.resume();
+          response.on("end", () => resolve(response.statusCode ?? 0));
         });
-        asked.on("error", (error) => resolve(error.message));
-        asked.on("timeout", () => asked.destroy(new Error("no response")));
-        asked.end();
+        outgoing.on("error", (error) => resolve(error.message));
+        outgoing.on("timeout", () => outgoing.destroy(new Error("no response")));
+        outgoing.end();
       });
       if (status === 200) continue;
       const log = this.#member.log.slice(-10).join("\n");
@@ -247,21 +247,21 @@ export class TlsFuzz {
     socket.on("error", () => {});
     const kind = prng.weighted({ records: 2, handshake: 5, frames: 5, text: 3 });
     if (kind === "records") {
-      socket.write(prng.oneIn(4) ? someText(prng) : someRecords(prng));
+      socket.write(prng.oneIn(4) ? randomHttp1Requests(prng) : randomTlsRecords(prng));
       socket.resume();
     } else {
-      const isDamaged = kind === "handshake";
-      const damage = (bytes: Buffer): Buffer => (isDamaged && prng.oneIn(2) ? damaged(prng, bytes) : bytes);
+      const isCorrupted = kind === "handshake";
+      const corrupt = (bytes: Buffer): Buffer => (isCorrupted && prng.oneIn(2) ? corrupted(prng, bytes) : bytes);
       const speaksHttp2 = kind === "frames" || prng.oneIn(2);
       const client = connect({
         ...this.#options(listener),
-        socket: new DamagingWire(socket, damage),
+        socket: new CorruptingStream(socket, corrupt),
         ALPNProtocols: speaksHttp2 ? (prng.oneIn(2) ? ["h2"] : ["h2", "http/1.1"]) : ["http/1.1"],
         maxVersion: prng.oneIn(3) ? "TLSv1.2" : "TLSv1.3",
       });
       client.on("error", () => {});
       client.resume();
-      client.write(speaksHttp2 ? someFrames(prng) : someText(prng));
+      client.write(speaksHttp2 ? randomHttp2Frames(prng) : randomHttp1Requests(prng));
       if (prng.oneIn(4)) client.end();
     }
     // Many answers have no end: then the client is the one who goes.

@@ -4,7 +4,7 @@ import { after, before, test } from "node:test";
 import { join } from "node:path";
 import { KvValidator } from "../../src/api/grpc/index.js";
 import { encodeTxnRequest, type RequestOpInit, type TxnRequestInit } from "../../src/proto/index.js";
-import { chooseSeed, etcdBinaries, freePorts, GrpcClient, Member, Prng, temporaryFolder } from "../support/index.js";
+import { chooseSeed, etcdBinaries, freePorts, GrpcClient, Member, Prng, temporaryDir } from "../support/index.js";
 import { plainSpaces } from "./oracle.js";
 
 const cache = await etcdBinaries();
@@ -13,18 +13,18 @@ const rounds = 2000;
 /** Small, so that budgets are met often. */
 const txnOpsMax = 8;
 
-let folder: Awaited<ReturnType<typeof temporaryFolder>>;
+let dir: Awaited<ReturnType<typeof temporaryDir>>;
 let etcd: Member;
 let client: GrpcClient;
 
 before(async () => {
   if (cache.kind !== "ready") return;
-  folder = await temporaryFolder();
+  dir = await temporaryDir();
   const [clientPort, peerPort] = (await freePorts(2)) as [number, number];
   const flags = [`--max-txn-ops=${txnOpsMax}`];
   etcd = await Member.start({
     command: [cache.binaries.etcd],
-    dataDir: join(folder.path, "d"),
+    dataDir: join(dir.path, "d"),
     clientPort,
     peerPort,
     flags,
@@ -36,15 +36,15 @@ after(async () => {
   if (cache.kind !== "ready") return;
   client.close();
   await etcd.stop();
-  await folder.remove();
+  await dir.remove();
 });
 
-function someKey(prng: Prng): Uint8Array {
+function randomKey(prng: Prng): Uint8Array {
   return Buffer.from(prng.oneIn(40) ? "" : prng.pick(["a", "b", "c", "d", "e", "ab", "b\0"]));
 }
 
-function someOp(prng: Prng, depth: number): RequestOpInit {
-  const key = someKey(prng);
+function randomOp(prng: Prng, depth: number): RequestOpInit {
+  const key = randomKey(prng);
   switch (prng.below(depth > 0 ? 9 : 7)) {
     case 0:
     case 1:
@@ -53,7 +53,10 @@ function someOp(prng: Prng, depth: number): RequestOpInit {
     case 3:
     case 4:
       return {
-        request: { case: "requestDeleteRange", value: { key, rangeEnd: prng.pick([someKey(prng), Buffer.from([0])]) } },
+        request: {
+          case: "requestDeleteRange",
+          value: { key, rangeEnd: prng.pick([randomKey(prng), Buffer.from([0])]) },
+        },
       };
     case 5:
       return {
@@ -66,18 +69,18 @@ function someOp(prng: Prng, depth: number): RequestOpInit {
       if (prng.oneIn(5)) return { request: { case: "requestPut", value: { key, lease: 5n, ignoreLease: true } } };
       return { request: { case: "requestPut", value: { key, lease: prng.oneIn(9) ? 5n : 0n } } };
     default:
-      return { request: { case: "requestTxn", value: someTxn(prng, depth - 1) } };
+      return { request: { case: "requestTxn", value: randomTxn(prng, depth - 1) } };
   }
 }
 
-function someTxn(prng: Prng, depth: number): TxnRequestInit {
-  const ops = (): RequestOpInit[] => Array.from({ length: prng.below(4) }, () => someOp(prng, depth));
-  const compare = Array.from({ length: prng.below(3) }, () => ({ key: someKey(prng) }));
+function randomTxn(prng: Prng, depth: number): TxnRequestInit {
+  const ops = (): RequestOpInit[] => Array.from({ length: prng.below(4) }, () => randomOp(prng, depth));
+  const compare = Array.from({ length: prng.below(3) }, () => ({ key: randomKey(prng) }));
   return { compare, success: ops(), failure: ops() };
 }
 
 /** Errors that only applying a txn can find. */
-const later = /^etcdserver: (requested lease not found|key not found)$/;
+const applyTimeErrors = /^etcdserver: (requested lease not found|key not found)$/;
 
 test("random txns get the same validation error as in etcd, or none", needsEtcd, async (t) => {
   const seed = chooseSeed();
@@ -86,12 +89,13 @@ test("random txns get the same validation error as in etcd, or none", needsEtcd,
   const validator = new KvValidator({ txnOpsMax });
   const seen = new Map<string, number>();
   for (let round = 0; round < rounds; round++) {
-    const message = encodeTxnRequest(someTxn(prng, 3));
+    const message = encodeTxnRequest(randomTxn(prng, 3));
     const reply = await client.unary("/etcdserverpb.KV/Txn", message);
     const ours = validator.checkTxn(message, 0, message.length)?.message ?? "";
-    const shown = `SEED=${seed} round ${round}: ${Buffer.from(message).toString("hex")}`;
+    const context = `SEED=${seed} round ${round}: ${Buffer.from(message).toString("hex")}`;
     const theirs = plainSpaces(reply.message);
-    if (ours !== theirs) assert.ok(ours === "" && later.test(theirs), `${shown}: ours "${ours}", etcd's "${theirs}"`);
+    if (ours !== theirs)
+      assert.ok(ours === "" && applyTimeErrors.test(theirs), `${context}: ours "${ours}", etcd's "${theirs}"`);
     seen.set(theirs, (seen.get(theirs) ?? 0) + 1);
   }
   t.diagnostic(JSON.stringify(Object.fromEntries(seen)));

@@ -156,11 +156,11 @@ function forward(grpc: GrpcClient, bytes: Uint8Array, length: number): void {
     if (reader.kind !== CallKind.Call) continue;
     const token = reader.metadata(MetadataTag.Token);
     const message = copyOf(reader.bytes, reader.messageStart, reader.messageEnd);
-    void answer(grpc, reader.callId, servedPaths[reader.method]!, message, token);
+    void forwardCall(grpc, reader.callId, servedPaths[reader.method]!, message, token);
   }
 }
 
-async function answer(
+async function forwardCall(
   grpc: GrpcClient,
   callId: number,
   path: string,

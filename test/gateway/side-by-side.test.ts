@@ -16,7 +16,7 @@ import {
   hangMs,
   HttpClient,
   Member,
-  temporaryFolder,
+  temporaryDir,
   type HttpReply,
   type HttpRequest,
 } from "../support/index.js";
@@ -34,7 +34,7 @@ const state: ServerState = {
   storageVersion: "3.7.0",
 };
 
-let folder: Awaited<ReturnType<typeof temporaryFolder>>;
+let dir: Awaited<ReturnType<typeof temporaryDir>>;
 let etcd: Member;
 let probePort: number;
 let main: FakeMain;
@@ -48,18 +48,18 @@ let clients: {
 
 before(async () => {
   if (cache.kind !== "ready") return;
-  folder = await temporaryFolder();
+  dir = await temporaryDir();
   const [clientPort, peerPort, metricsPort] = (await freePorts(3)) as [number, number, number];
   probePort = metricsPort;
   etcd = await Member.start({
     command: [cache.binaries.etcd],
-    dataDir: join(folder.path, "etcd"),
+    dataDir: join(dir.path, "etcd"),
     clientPort,
     peerPort,
     flags: [`--listen-metrics-urls=http://127.0.0.1:${probePort}`],
   });
   const avoidsUws = process.env["HTTP_SERVER"] === "node";
-  main = await FakeMain.start({ socketPath: join(folder.path, "http.sock"), etcdPort: clientPort, state, avoidsUws });
+  main = await FakeMain.start({ socketPath: join(dir.path, "http.sock"), etcdPort: clientPort, state, avoidsUws });
   const [theirs, ours, ownPort] = [clientPort, main.port, main.httpPort].map((port) => new HttpClient(port));
   const [theirProbes, ourProbes] = [new HttpClient(probePort), new HttpClient(main.metricsPort)];
   clients = { theirs: theirs!, ours: ours!, ownPort: ownPort!, theirProbes, ourProbes };
@@ -72,7 +72,7 @@ after(async () => {
   for (const client of Object.values(clients)) client.close();
   await main.stop();
   await etcd.stop();
-  await folder.remove();
+  await dir.remove();
 });
 
 function post(path: string, body: unknown, headers: Record<string, string> = {}): HttpRequest {
@@ -85,17 +85,17 @@ function plain(method: string, path: string, headers: Record<string, string> = {
 }
 
 /** Of transport, or told by one server alone. */
-const headersAside = new Set(["date", "content-length", "transfer-encoding", "connection", "uwebsockets"]);
+const ignoredHeaders = new Set(["date", "content-length", "transfer-encoding", "connection", "uwebsockets"]);
 
 /** Go's no-break spaces and spaces after commas come and go with the build, by intention. */
-function level(text: string): string {
+function normalizeSpaces(text: string): string {
   return text.replaceAll("\u00a0", " ").replace(/, (?=["{[\d])/g, ",");
 }
 
 /** What must be alike. Numbers that move by themselves are levelled. */
-function essence(reply: HttpReply): object {
-  const headers = Object.entries(reply.headers).filter(([name]) => !headersAside.has(name));
-  const body = level(reply.body.toString("utf8")).replace(
+function comparable(reply: HttpReply): object {
+  const headers = Object.entries(reply.headers).filter(([name]) => !ignoredHeaders.has(name));
+  const body = normalizeSpaces(reply.body.toString("utf8")).replace(
     /"(dbSize|dbSizeInUse|raftIndex|raftAppliedIndex)":"[0-9]+"/g,
     '"$1":"n"',
   );
@@ -103,9 +103,9 @@ function essence(reply: HttpReply): object {
 }
 
 async function compare(request: HttpRequest, label = `${request.method} ${request.path}`): Promise<void> {
-  const theirs = essence(await clients.theirs.send(request));
-  assert.deepEqual(essence(await clients.ours.send(request)), theirs, label);
-  assert.deepEqual(essence(await clients.ownPort.send(request)), theirs, `${label}, HTTP-only port`);
+  const theirs = comparable(await clients.theirs.send(request));
+  assert.deepEqual(comparable(await clients.ours.send(request)), theirs, label);
+  assert.deepEqual(comparable(await clients.ownPort.send(request)), theirs, `${label}, HTTP-only port`);
 }
 
 const key = { key: "YQ==" };
@@ -276,7 +276,7 @@ test("an unimplemented RPC returns 501", needsEtcd, async () => {
 
 /** Lines that say "ok" come in any order from etcd. */
 function sortedLines(reply: HttpReply): object {
-  const { body, ...rest } = essence(reply) as { body: string };
+  const { body, ...rest } = comparable(reply) as { body: string };
   return { ...rest, body: body.split("\n").toSorted() };
 }
 
@@ -327,21 +327,24 @@ test("health checks match etcd's, on the client port and on the --listen-metrics
 });
 
 /** All that comes back for `text` until the server closes the connection. */
-function raw(port: number, text: string): Promise<{ status: string; body: string }> {
+function sendRaw(port: number, text: string): Promise<{ status: string; body: string }> {
   return new Promise((resolve, reject) => {
     const socket = connect(port, "127.0.0.1", () => socket.write(text));
-    let answer = "";
+    let response = "";
     socket.setTimeout(hangMs, () => socket.destroy(new Error(`${JSON.stringify(text)}: not closed`)));
-    socket.on("data", (chunk) => (answer += chunk.toString()));
+    socket.on("data", (chunk) => (response += chunk.toString()));
     socket.on("error", reject);
     socket.on("close", () => {
-      const [head = "", ...body] = answer.split("\r\n\r\n");
-      resolve({ status: head.slice("HTTP/1.x ".length).split("\r\n")[0]!, body: level(body.join("\r\n\r\n")) });
+      const [head = "", ...body] = response.split("\r\n\r\n");
+      resolve({
+        status: head.slice("HTTP/1.x ".length).split("\r\n")[0]!,
+        body: normalizeSpaces(body.join("\r\n\r\n")),
+      });
     });
   });
 }
 
-const oldRequests = [
+const http10Requests = [
   "GET /health HTTP/1.0\r\n\r\n",
   "OPTIONS / HTTP/1.0\r\n\r\n",
   "GET /readyz?verbose&exclude=serializable_read&exclude=linearizable_read&exclude=non_learner HTTP/1.0\r\n\r\n",
@@ -350,24 +353,24 @@ const oldRequests = [
 ];
 
 test("HTTP/1.0 requests get etcd's response, and the connection is closed", needsEtcd, async () => {
-  for (const text of oldRequests) {
-    const theirs = await raw(etcd.port, text);
-    assert.deepEqual(await raw(main.port, text), theirs, text);
-    assert.deepEqual(await raw(main.httpPort, text), theirs, text);
+  for (const text of http10Requests) {
+    const theirs = await sendRaw(etcd.port, text);
+    assert.deepEqual(await sendRaw(main.port, text), theirs, text);
+    assert.deepEqual(await sendRaw(main.httpPort, text), theirs, text);
   }
-  const probe = oldRequests[0]!;
-  assert.deepEqual(await raw(main.metricsPort, probe), await raw(probePort, probe));
+  const probe = http10Requests[0]!;
+  assert.deepEqual(await sendRaw(main.metricsPort, probe), await sendRaw(probePort, probe));
 });
 
 /** What main tells the worker, and what apply has written before. */
-function tell(told: ServerState, alarms: readonly number[]): void {
+function publishState(serverState: ServerState, alarms: readonly number[]): void {
   main.alarmBoard.write(alarms);
-  main.http.setState(told);
+  main.http.setState(serverState);
 }
 
 test("/readyz names the checks that fail", needsEtcd, async (t) => {
-  t.after(() => tell(state, []));
-  tell({ ...state, isLearner: true }, [2]);
+  t.after(() => publishState(state, []));
+  publishState({ ...state, isLearner: true }, [2]);
   const failing =
     "[-]data_corruption failed: alarm activated: CORRUPT\n[+]serializable_read ok\n[+]linearizable_read ok\n" +
     "[-]non_learner failed: not supported for learner\n\n";
@@ -381,9 +384,9 @@ test("/readyz names the checks that fail", needsEtcd, async (t) => {
 });
 
 test("/health and /version reflect the state that the main thread publishes", needsEtcd, async (t) => {
-  t.after(() => tell(state, []));
+  t.after(() => publishState(state, []));
   // The state and the requests take different ways to the worker, so the first answers may still show the old one.
-  const shows = async (path: string, wanted: [number, string]): Promise<void> => {
+  const expectEventually = async (path: string, wanted: [number, string]): Promise<void> => {
     let seen: [number, string] = [0, ""];
     for (let tries = 0; tries < 1000 && seen[1] !== wanted[1]; tries++) {
       const reply = await clients.ours.send(plain("GET", path));
@@ -391,21 +394,21 @@ test("/health and /version reflect the state that the main thread publishes", ne
     }
     assert.deepEqual(seen, wanted);
   };
-  tell({ ...state, hasLeader: false }, [1]);
-  await shows("/health", [503, '{"health":"false","reason":"ALARM NOSPACE"}\n']);
-  await shows("/health?exclude=NOSPACE", [503, '{"health":"false","reason":"RAFT NO LEADER"}\n']);
-  await shows("/health?exclude=NOSPACE&serializable=true", [200, '{"health":"true","reason":""}']);
-  tell(state, [1, 2]);
+  publishState({ ...state, hasLeader: false }, [1]);
+  await expectEventually("/health", [503, '{"health":"false","reason":"ALARM NOSPACE"}\n']);
+  await expectEventually("/health?exclude=NOSPACE", [503, '{"health":"false","reason":"RAFT NO LEADER"}\n']);
+  await expectEventually("/health?exclude=NOSPACE&serializable=true", [200, '{"health":"true","reason":""}']);
+  publishState(state, [1, 2]);
   const { status, body } = await clients.ours.send(plain("GET", "/health?exclude=NOSPACE"));
   assert.deepEqual(
     [status, body.toString()],
     [503, '{"health":"false","reason":"ALARM CORRUPT"}\n'],
     "an alarm shows immediately",
   );
-  tell({ ...state, alarms: [31] }, []);
-  await shows("/health", [503, '{"health":"false","reason":"ALARM UNKNOWN"}\n']);
-  tell({ ...state, clusterVersion: undefined, storageVersion: undefined }, []);
-  await shows("/version", [200, '{"etcdserver":"3.7.5","etcdcluster":"not_decided","storage":"unknown"}']);
+  publishState({ ...state, alarms: [31] }, []);
+  await expectEventually("/health", [503, '{"health":"false","reason":"ALARM UNKNOWN"}\n']);
+  publishState({ ...state, clusterVersion: undefined, storageVersion: undefined }, []);
+  await expectEventually("/version", [200, '{"etcdserver":"3.7.5","etcdcluster":"not_decided","storage":"unknown"}']);
 });
 
 test("/metrics has etcd's headers and the metrics of all threads", needsEtcd, async () => {
@@ -425,25 +428,25 @@ test("serves responses larger than any buffer", needsEtcd, async () => {
   const value = Buffer.alloc(1_400_000, 7).toString("base64");
   for (let i = 0; i < 5; i++) await clients.theirs.send(post("/v3/kv/put", { key: base64(`big${i}`), value }));
   const body = JSON.stringify({ key: base64("big"), range_end: base64("bih") });
-  const ask = async (port: number): Promise<string> => {
+  const responseHash = async (port: number): Promise<string> => {
     const reply = await fetch(`http://127.0.0.1:${port}/v3/kv/range`, { method: "POST", body });
     return createHash("sha256")
-      .update(level(await reply.text()))
+      .update(normalizeSpaces(await reply.text()))
       .digest("hex");
   };
-  const theirs = await ask(etcd.port);
-  assert.equal(await ask(main.port), theirs);
-  assert.equal(await ask(main.httpPort), theirs);
+  const theirs = await responseHash(etcd.port);
+  assert.equal(await responseHash(main.port), theirs);
+  assert.equal(await responseHash(main.httpPort), theirs);
 });
 
 test("serves many concurrent requests over many connections", needsEtcd, async () => {
   const many = Array.from({ length: 40 }, () => new HttpClient(main.port));
-  const answers = many.map(async (client) => {
+  const runs = many.map(async (client) => {
     for (let i = 0; i < 25; i++) {
       const reply = await client.send(post("/v3/kv/range", key));
       assert.equal(reply.status, 200);
     }
     client.close();
   });
-  await Promise.all(answers);
+  await Promise.all(runs);
 });

@@ -23,7 +23,13 @@ import { describeProgress } from "./describe.js";
 import { type ConfState, emptyConfState, type HardState } from "../../src/proto/index.js";
 
 /** What may become of a message between honest members. */
-const harmless: ReadonlySet<StepResult> = new Set(["ok", "unknownPeer", "noLeader", "notMember", "leaderTransfer"]);
+const expectedResults: ReadonlySet<StepResult> = new Set([
+  "ok",
+  "unknownPeer",
+  "noLeader",
+  "notMember",
+  "leaderTransfer",
+]);
 
 /** What a member's disk holds. */
 interface Disk {
@@ -60,17 +66,21 @@ export class ClusterMember {
   history: Applied[];
   /** Reads by context: what was already applied anywhere when they were asked for. */
   readonly reads = new Map<string, number>();
-  readonly answered = new Set<string>();
-  readonly #make: (member: ClusterMember) => RawNode;
+  readonly completedReads = new Set<string>();
+  readonly #createNode: (member: ClusterMember) => RawNode;
 
-  constructor(id: bigint, start: { state: Applied; log: readonly number[] }, make: (m: ClusterMember) => RawNode) {
+  constructor(
+    id: bigint,
+    start: { state: Applied; log: readonly number[] },
+    createNode: (m: ClusterMember) => RawNode,
+  ) {
     const { state, log } = start;
     this.id = id;
     this.disk = { hardState: null, prevIndex: state.index, prevTerm: state.term, entries: logOf(log) };
     if (log.length > 0) this.disk.hardState = { term: log.at(-1)!, vote: none, commit: 0 };
     this.history = [state];
-    this.#make = make;
-    this.node = make(this);
+    this.#createNode = createNode;
+    this.node = createNode(this);
   }
 
   get state(): Applied {
@@ -91,7 +101,7 @@ export class ClusterMember {
   }
 
   restart(): void {
-    this.node = this.#make(this);
+    this.node = this.#createNode(this);
     this.up = true;
   }
 
@@ -107,7 +117,7 @@ export class ClusterMember {
     this.node.compact(index);
     this.disk.prevTerm = this.history[0]!.term;
     this.disk.prevIndex = index;
-    this.disk.entries = cut(this.disk.entries, index + 1, Number.POSITIVE_INFINITY);
+    this.disk.entries = sliceBatches(this.disk.entries, index + 1, Number.POSITIVE_INFINITY);
   }
 }
 
@@ -116,13 +126,13 @@ export class Cluster {
   network: Message[] = [];
   readonly prng: Prng;
   /** Which messages are lost. */
-  loses: (m: Message) => boolean = () => false;
+  shouldDrop: (m: Message) => boolean = () => false;
   /** Every entry that was applied anywhere, by index. */
   readonly applied = new Map<number, string>();
   readonly #leaders = new Map<number, bigint>();
   readonly #options: ClusterOptions;
   appliedMax = 0;
-  readsAnswered = 0;
+  readsCompleted = 0;
   snapshotsInstalled = 0;
 
   constructor(options: ClusterOptions) {
@@ -137,12 +147,12 @@ export class Cluster {
     const { voters, learners = [] } = this.#options;
     const state = { index: 0, term: 0, confState: { ...emptyConfState, voters, learners } };
     const log = this.#options.logs?.get(id) ?? [];
-    const member = new ClusterMember(id, { state, log }, (m) => this.#make(m));
+    const member = new ClusterMember(id, { state, log }, (m) => this.#createNode(m));
     this.members.push(member);
     return member;
   }
 
-  #make(member: ClusterMember): RawNode {
+  #createNode(member: ClusterMember): RawNode {
     const { hardState, prevIndex, prevTerm, entries } = member.disk;
     const { index: applied, confState } = member.state;
     return new RawNode({
@@ -193,15 +203,15 @@ export class Cluster {
     if (ready.apply !== null) member.applies.push(ready.apply);
     for (const { index, context } of ready.readStates) {
       const key = Buffer.from(context).toString();
-      const asked = member.reads.get(key);
-      assert.ok(asked !== undefined, "response to a read that was not requested");
+      const indexMin = member.reads.get(key);
+      assert.ok(indexMin !== undefined, "response to a read that was not requested");
       assert.ok(
-        index >= asked,
-        `stale read: ${index}, but ${asked} was already applied when it was requested (thesis §6.4)`,
+        index >= indexMin,
+        `stale read: ${index}, but ${indexMin} was already applied when it was requested (thesis §6.4)`,
       );
       // A request or its answer may have been delivered twice.
-      member.answered.add(key);
-      this.readsAnswered += 1;
+      member.completedReads.add(key);
+      this.readsCompleted += 1;
     }
   }
 
@@ -214,12 +224,12 @@ export class Cluster {
   }
 
   send(m: Message): void {
-    if (this.loses(m)) this.#reportSnapshot(m, false);
+    if (this.shouldDrop(m)) this.#reportSnapshot(m, false);
     else this.network.push(m);
   }
 
   /** Loses the message at a position of the network. */
-  lose(position: number): void {
+  drop(position: number): void {
     const [m] = this.network.splice(position, 1);
     this.#reportSnapshot(m!, false);
   }
@@ -229,7 +239,7 @@ export class Cluster {
     const [m] = this.network.splice(position, 1);
     const member = this.members.find((each) => each.id === m!.to);
     const up = member !== undefined && member.up;
-    if (up) this.#expectTaken(member.node.step(m!));
+    if (up) this.#checkStepResult(member.node.step(m!));
     this.#reportSnapshot(m!, up);
   }
 
@@ -240,8 +250,8 @@ export class Cluster {
     if (sender.up) sender.node.reportSnapshot(m.to, delivered);
   }
 
-  #expectTaken(result: StepResult): void {
-    assert.ok(harmless.has(result), `step: ${result}`);
+  #checkStepResult(result: StepResult): void {
+    assert.ok(expectedResults.has(result), `step: ${result}`);
   }
 
   processAppend(member: ClusterMember): void {
@@ -255,7 +265,7 @@ export class Cluster {
       this.snapshotsInstalled += 1;
     }
     if (m.entries.length > 0) {
-      disk.entries = [...cut(disk.entries, 0, m.entries[0]!.firstIndex - 1), ...m.entries];
+      disk.entries = [...sliceBatches(disk.entries, 0, m.entries[0]!.firstIndex - 1), ...m.entries];
     }
     this.#respond(member, m.responses);
   }
@@ -300,7 +310,7 @@ export class Cluster {
   #respond(member: ClusterMember, responses: readonly Message[]): void {
     for (const m of responses) {
       const local = m.from === localAppendThread || m.from === localApplyThread || m.to === member.id;
-      if (local) this.#expectTaken(member.node.stepStorageResponse(m));
+      if (local) this.#checkStepResult(member.node.stepStorageResponse(m));
       else this.send(m);
     }
   }
@@ -381,7 +391,7 @@ function logOf(terms: readonly number[]): EntryBatch[] {
   return terms.map((term, i) => proposal([`${term}/${i + 1}`]).at(term, i + 1));
 }
 
-function cut(batches: readonly EntryBatch[], first: number, last: number): EntryBatch[] {
+function sliceBatches(batches: readonly EntryBatch[], first: number, last: number): EntryBatch[] {
   return batches
     .filter((batch) => batch.lastIndex >= first && batch.firstIndex <= last)
     .map((batch) => batch.slice(Math.max(first, batch.firstIndex), Math.min(last, batch.lastIndex)));

@@ -95,11 +95,11 @@ export class Interaction {
       case "deliver-msgs":
         return this.#deliverCommand(directive, numbers);
       case "process-ready":
-        return this.#each(numbers, "handling Ready", (member) => this.#processReady(member));
+        return this.#forEachMember(numbers, "handling Ready", (member) => this.#processReady(member));
       case "process-append-thread":
-        return this.#each(numbers, "processing append thread", (member) => this.#processAppend(member));
+        return this.#forEachMember(numbers, "processing append thread", (member) => this.#processAppend(member));
       case "process-apply-thread":
-        return this.#each(numbers, "processing apply thread", (member) => this.#processApply(member));
+        return this.#forEachMember(numbers, "processing apply thread", (member) => this.#processApply(member));
       case "raft-log":
         return raftLog(first());
       case "raft-state":
@@ -182,7 +182,7 @@ export class Interaction {
   }
 
   /** Runs `work` for the numbered members; with several, each under its own heading. */
-  #each(numbers: readonly number[], heading: string, work: (member: Member) => string[]): string[] {
+  #forEachMember(numbers: readonly number[], heading: string, work: (member: Member) => string[]): string[] {
     if (numbers.length === 1) return work(this.#members[numbers[0]! - 1]!);
     return numbers.flatMap((n) => [`> ${n} ${heading}`, ...indented(work(this.#members[n - 1]!))]);
   }
@@ -249,35 +249,39 @@ export class Interaction {
   /** Works everything off, in rounds, until nothing is left to do. */
   #stabilize(members: readonly Member[]): string[] {
     const lines: string[] = [];
-    const round = (heading: string, has: (member: Member) => boolean, work: (member: Member) => string[]): boolean => {
+    const round = (
+      heading: string,
+      hasWork: (member: Member) => boolean,
+      work: (member: Member) => string[],
+    ): boolean => {
       let any = false;
       for (const member of members) {
-        if (!has(member)) continue;
+        if (!hasWork(member)) continue;
         any = true;
         lines.push(`> ${member.id} ${heading}`, ...indented(work(member)));
       }
       return any;
     };
-    const whole = (queue: (member: Member) => readonly Message[], one: (member: Member) => string[]) => {
+    const drain = (queue: (member: Member) => readonly Message[], processOne: (member: Member) => string[]) => {
       return (member: Member): string[] => {
         const all: string[] = [];
-        while (queue(member).length > 0) all.push(...one(member));
+        while (queue(member).length > 0) all.push(...processOne(member));
         return all;
       };
     };
     for (let busy = true; busy;) {
-      const arrives = (member: Member): boolean => this.#inFlight.some((m) => m.to === member.id);
+      const hasIncoming = (member: Member): boolean => this.#inFlight.some((m) => m.to === member.id);
       const results = [
         round(
           "handling Ready",
           (member) => member.node.hasReady(),
           (member) => this.#processReady(member),
         ),
-        round("receiving messages", arrives, (member) => this.#deliver({ id: member.id, drop: false }, null)),
+        round("receiving messages", hasIncoming, (member) => this.#deliver({ id: member.id, drop: false }, null)),
         round(
           "processing append thread",
           (member) => member.appends.length > 0,
-          whole(
+          drain(
             (member) => member.appends,
             (member) => this.#processAppend(member),
           ),
@@ -285,7 +289,7 @@ export class Interaction {
         round(
           "processing apply thread",
           (member) => member.applies.length > 0,
-          whole(
+          drain(
             (member) => member.applies,
             (member) => this.#processApply(member),
           ),

@@ -8,7 +8,7 @@ import { encodeConfChangeV2, parseChanges } from "./conf-change-text.js";
 
 const quiet = { preVote: false, checkQuorum: false };
 
-function three(config = {}, learners: readonly bigint[] = []): Cluster {
+function threeMembers(config = {}, learners: readonly bigint[] = []): Cluster {
   const cluster = new Cluster({ voters: [1n, 2n, 3n], learners, config: { ...quiet, ...config } });
   cluster.elect(1n);
   assert.equal(cluster.leader?.id, 1n);
@@ -22,42 +22,42 @@ function tick(cluster: Cluster, count: number): void {
   }
 }
 
-function change(cluster: Cluster, id: bigint, text: string, transition: ConfChangeTransition = 0): void {
+function proposeChange(cluster: Cluster, id: bigint, text: string, transition: ConfChangeTransition = 0): void {
   const data = encodeConfChangeV2({ transition, changes: parseChanges(text) });
   assert.equal(cluster.node(id).proposeConfChange(EntryType.ConfChangeV2, data), "ok");
 }
 
 test("a learner ignores MsgTimeoutNow (§3.10, §4.2.1)", () => {
-  const cluster = three({}, [4n]);
+  const cluster = threeMembers({}, [4n]);
   const { term } = cluster.node(4n);
   cluster.node(4n).step(message({ type: MessageType.TimeoutNow, to: 4n, from: 1n, term }));
   assert.deepEqual([cluster.node(4n).role, cluster.node(4n).term], [Role.Follower, term]);
 });
 
 test("a new leader rejects config changes until its log is applied, since the log may contain one (§4.1)", () => {
-  const cluster = three();
+  const cluster = threeMembers();
   // Leader 1 leaves a change that only 2 has.
-  cluster.loses = (m) => m.to === 3n || m.type === MessageType.AppResp;
-  change(cluster, 1n, "v4");
+  cluster.shouldDrop = (m) => m.to === 3n || m.type === MessageType.AppResp;
+  proposeChange(cluster, 1n, "v4");
   cluster.settle();
-  cluster.loses = (m) => m.from === 1n || m.to === 1n || m.type === MessageType.AppResp;
+  cluster.shouldDrop = (m) => m.from === 1n || m.to === 1n || m.type === MessageType.AppResp;
   cluster.elect(2n);
   assert.equal(cluster.node(2n).role, Role.Leader);
   const last = cluster.node(2n).lastIndex;
-  change(cluster, 2n, "v5");
-  cluster.loses = (m) => m.from === 1n || m.to === 1n;
+  proposeChange(cluster, 2n, "v5");
+  cluster.shouldDrop = (m) => m.from === 1n || m.to === 1n;
   tick(cluster, 3);
   assert.deepEqual(cluster.node(2n).confState.voters, [1n, 2n, 3n, 4n], "adding 5 was rejected");
   assert.equal(cluster.node(2n).lastIndex, last + 1, "an empty entry replaces the rejected change");
-  change(cluster, 2n, "v5");
+  proposeChange(cluster, 2n, "v5");
   cluster.settle();
   tick(cluster, 1);
   assert.deepEqual(cluster.node(2n).lastIndex, last + 2);
 });
 
 test("a new leader exits a joint configuration entered by the previous leader (§4.3)", () => {
-  const cluster = three();
-  change(cluster, 1n, "r3", ConfChangeTransition.JointImplicit);
+  const cluster = threeMembers();
+  proposeChange(cluster, 1n, "r3", ConfChangeTransition.JointImplicit);
   for (let i = 0; cluster.node(2n).confState.votersOutgoing.length === 0; i++) {
     assert.ok(i < 100);
     const before = cluster.network.length;
@@ -73,7 +73,7 @@ test("a new leader exits a joint configuration entered by the previous leader (�
   assert.equal(cluster.node(1n).confState.votersOutgoing.length, 0, "the leader has not applied the change");
   cluster.member(1n).crash(cluster.prng);
   cluster.member(1n).restart();
-  cluster.loses = (m) => m.from === 3n || m.to === 3n;
+  cluster.shouldDrop = (m) => m.from === 3n || m.to === 3n;
   cluster.elect(2n);
   tick(cluster, 3);
   assert.equal(cluster.leader?.id, 2n);
@@ -83,9 +83,9 @@ test("a new leader exits a joint configuration entered by the previous leader (�
 
 test("leaving a joint configuration is proposed only once, however many entries are applied first (§4.3)", () => {
   // The limit lets one entry be applied at a time, so each is a chance to propose the end again.
-  const cluster = three({ maxApplyingSize: 1 });
+  const cluster = threeMembers({ maxApplyingSize: 1 });
   const first = cluster.node(1n).lastIndex + 1;
-  change(cluster, 1n, "r3", ConfChangeTransition.JointImplicit);
+  proposeChange(cluster, 1n, "r3", ConfChangeTransition.JointImplicit);
   const values = ["a", "b", "c", "d", "e"];
   for (const value of values) assert.equal(cluster.propose(1n, value), "ok");
   cluster.settle();
@@ -97,7 +97,7 @@ test("leaving a joint configuration is proposed only once, however many entries 
 });
 
 test("a pre-vote rejected with a higher term adopts that term, with no leader (§9.6)", () => {
-  const cluster = three({ preVote: true });
+  const cluster = threeMembers({ preVote: true });
   const { node } = cluster.member(3n);
   node.campaign();
   assert.equal(node.role, Role.PreCandidate);
@@ -106,27 +106,27 @@ test("a pre-vote rejected with a higher term adopts that term, with no leader (�
 });
 
 test("a stale rejection does not change a follower's progress in the replicate or probe state (§5.3)", () => {
-  const cluster = three();
+  const cluster = threeMembers();
   for (const value of ["a", "b", "c"]) cluster.propose(1n, value);
   cluster.settle();
   const { node } = cluster.member(1n);
   const progress = node.status().progress.find(({ id }) => id === 2n)!;
   const { match, next } = progress;
-  const late = (index: number): void => {
+  const rejectStale = (index: number): void => {
     const fields = { to: 1n, from: 2n, term: node.term, index, reject: true, rejectHint: 0 };
     assert.equal(node.step(message({ type: MessageType.AppResp, ...fields })), "ok");
   };
-  late(match);
+  rejectStale(match);
   assert.deepEqual([progress.state, progress.match, progress.next], [ProgressState.Replicate, match, next]);
   node.reportUnreachable(2n);
   assert.equal(progress.state, ProgressState.Probe);
-  late(match - 1);
+  rejectStale(match - 1);
   assert.deepEqual([progress.match, progress.next], [match, match + 1]);
 });
 
 test("a leader drops forwarded proposals during a leadership transfer instead of queuing them (§3.10)", () => {
-  const cluster = three();
-  cluster.loses = (m) => m.type === MessageType.TimeoutNow;
+  const cluster = threeMembers();
+  cluster.shouldDrop = (m) => m.type === MessageType.TimeoutNow;
   cluster.node(1n).transferLeader(3n);
   cluster.settle();
   const last = cluster.node(1n).lastIndex;
@@ -137,9 +137,9 @@ test("a leader drops forwarded proposals during a leadership transfer instead of
 });
 
 test("aborts a leadership transfer when the transferee is removed (§3.10)", () => {
-  const cluster = three();
-  cluster.loses = (m) => m.to === 3n || m.from === 3n;
-  change(cluster, 1n, "r3");
+  const cluster = threeMembers();
+  cluster.shouldDrop = (m) => m.to === 3n || m.from === 3n;
+  proposeChange(cluster, 1n, "r3");
   cluster.node(1n).transferLeader(3n);
   cluster.settle();
   assert.deepEqual(cluster.node(1n).confState.voters, [1n, 2n]);
@@ -148,14 +148,14 @@ test("aborts a leadership transfer when the transferee is removed (§3.10)", () 
 });
 
 test("rejects an acknowledgment of an index beyond the leader's log (§5.3)", () => {
-  const cluster = three();
+  const cluster = threeMembers();
   const { node } = cluster.member(1n);
   const fields = { to: 1n, from: 2n, term: node.term, index: node.lastIndex + 1 };
   assert.equal(node.step(message({ type: MessageType.AppResp, ...fields })), "invalidMessage");
 });
 
 test("does not campaign while a snapshot is waiting to be installed (§7)", () => {
-  const cluster = three();
+  const cluster = threeMembers();
   const { node } = cluster.member(2n);
   const snapshot = { index: 50, term: 1, confState: node.confState, data: new Uint8Array(0) };
   assert.equal(node.step(message({ type: MessageType.Snap, to: 2n, from: 1n, term: node.term, snapshot })), "ok");
@@ -167,10 +167,10 @@ test("does not campaign while a snapshot is waiting to be installed (§7)", () =
 });
 
 test("sends a snapshot only to a recently active follower, and retries only after a heartbeat response (§7)", () => {
-  const cluster = three({ checkQuorum: true });
+  const cluster = threeMembers({ checkQuorum: true });
   const leader = cluster.member(1n);
   const sent: MessageType[] = [];
-  cluster.loses = (m) => {
+  cluster.shouldDrop = (m) => {
     if (m.to === 3n) sent.push(m.type);
     return m.to === 3n || m.from === 3n;
   };
@@ -184,16 +184,16 @@ test("sends a snapshot only to a recently active follower, and retries only afte
   cluster.settle();
   assert.ok(!sent.includes(MessageType.Snap), "the follower is inactive");
 
-  const answer = message({ type: MessageType.HeartbeatResp, to: 1n, from: 3n, term: leader.node.term });
+  const response = message({ type: MessageType.HeartbeatResp, to: 1n, from: 3n, term: leader.node.term });
   const snapshots = (): number => sent.filter((type) => type === MessageType.Snap).length;
-  leader.node.step(answer);
+  leader.node.step(response);
   // It is lost on its way, which the leader hears of at once.
   cluster.settle();
   assert.equal(snapshots(), 1);
   cluster.propose(1n, "e");
   cluster.settle();
   assert.equal(snapshots(), 1, "a proposal does not trigger another snapshot");
-  leader.node.step(answer);
+  leader.node.step(response);
   cluster.settle();
   assert.equal(snapshots(), 2);
 });
@@ -201,11 +201,11 @@ test("sends a snapshot only to a recently active follower, and retries only afte
 test("followers that learn of the leader's exit elect a new one without waiting for the election timeout", () => {
   const cluster = new Cluster({ voters: [1n, 2n, 3n], config: { preVote: true, checkQuorum: true } });
   cluster.elect(1n);
-  cluster.loses = (m) => m.from === 1n || m.to === 1n;
-  cluster.node(3n).leaderEnded();
+  cluster.shouldDrop = (m) => m.from === 1n || m.to === 1n;
+  cluster.node(3n).leaderExited();
   cluster.settle();
   assert.equal(cluster.node(3n).role, Role.Follower, "member 3 campaigns only after member 2");
-  cluster.node(2n).leaderEnded();
+  cluster.node(2n).leaderExited();
   cluster.settle();
   assert.equal(cluster.node(2n).role, Role.Leader);
 });
@@ -217,11 +217,11 @@ test("responds to an early pre-vote request as soon as the voter also learns of 
   ] as const) {
     const cluster = new Cluster({ voters: [1n, 2n, 3n], config: { preVote: true, checkQuorum: true } });
     cluster.elect(1n);
-    cluster.loses = (m) => m.from === 1n || m.to === 1n;
-    cluster.node(first).leaderEnded();
+    cluster.shouldDrop = (m) => m.from === 1n || m.to === 1n;
+    cluster.node(first).leaderExited();
     tick(cluster, 2);
     assert.equal(cluster.node(first).role, Role.PreCandidate, "the voter heard from the leader too recently");
-    cluster.node(second).leaderEnded();
+    cluster.node(second).leaderExited();
     cluster.settle();
     assert.equal(cluster.node(first).role, Role.Leader);
   }
@@ -237,30 +237,30 @@ test("does not respond to a deferred pre-vote request that is older than an elec
     [1n, 1n],
     "the campaign failed and the leader is unchanged",
   );
-  cluster.loses = (m) => m.from === 1n || m.to === 1n;
-  cluster.node(2n).leaderEnded();
+  cluster.shouldDrop = (m) => m.from === 1n || m.to === 1n;
+  cluster.node(2n).leaderExited();
   assert.equal(cluster.node(2n).role, Role.PreCandidate, "member 2 campaigns immediately");
 });
 
 test("when two followers campaign at the same time, only one continues, so the vote is not split", () => {
-  const config = { preVote: true, checkQuorum: true, takesTurns: true };
+  const config = { preVote: true, checkQuorum: true, staggerElections: true };
   const cluster = new Cluster({ voters: [1n, 2n, 3n], config });
   cluster.elect(1n);
   const { term } = cluster.node(1n);
-  cluster.loses = (m) => m.from === 1n || m.to === 1n;
+  cluster.shouldDrop = (m) => m.from === 1n || m.to === 1n;
   for (const id of [2n, 3n]) cluster.node(id).campaign();
   cluster.settle();
   assert.deepEqual([cluster.node(2n).role, cluster.node(2n).term], [Role.Leader, term + 1]);
 });
 
 test("followers of an unresponsive leader campaign in turn, so the vote is not split for any seed (§5.2)", () => {
-  const config = { preVote: true, checkQuorum: true, takesTurns: true };
+  const config = { preVote: true, checkQuorum: true, staggerElections: true };
   for (let seed = 1; seed <= 50; seed++) {
     const cluster = new Cluster({ voters: [1n, 2n, 3n], config, seed });
     cluster.elect(1n);
     cluster.settle();
     const { term } = cluster.node(1n);
-    cluster.loses = (m) => m.from === 1n || m.to === 1n;
+    cluster.shouldDrop = (m) => m.from === 1n || m.to === 1n;
     const others = [cluster.node(2n), cluster.node(3n)];
     // All ticks come before the messages of those before: who stands at the same tick is a rival.
     for (let ticks = 0; ticks < 50 && others.every(({ role }) => role !== Role.Leader); ticks++) {
@@ -276,7 +276,7 @@ test("a false report of the leader's exit does not disrupt the cluster", () => {
     const cluster = new Cluster({ voters: [1n, 2n, 3n], config: { preVote, checkQuorum: true } });
     cluster.elect(1n);
     const { term } = cluster.node(1n);
-    cluster.node(2n).leaderEnded();
+    cluster.node(2n).leaderExited();
     tick(cluster, 30);
     assert.deepEqual([cluster.leader?.id, cluster.node(1n).term, cluster.node(2n).lead], [1n, term, 1n]);
   }
@@ -285,8 +285,8 @@ test("a false report of the leader's exit does not disrupt the cluster", () => {
 test("a tick right after the leader's exit does not make both followers campaign and split the vote", () => {
   const cluster = new Cluster({ voters: [1n, 2n, 3n], config: { preVote: true, checkQuorum: true } });
   cluster.elect(1n);
-  cluster.loses = (m) => m.from === 1n || m.to === 1n;
-  for (const id of [2n, 3n]) cluster.node(id).leaderEnded();
+  cluster.shouldDrop = (m) => m.from === 1n || m.to === 1n;
+  for (const id of [2n, 3n]) cluster.node(id).leaderExited();
   // Before any message has arrived.
   cluster.tickAll();
   assert.deepEqual([cluster.node(2n).role, cluster.node(3n).role], [Role.PreCandidate, Role.Follower]);

@@ -22,7 +22,7 @@ const allTypes = Object.values(MessageType);
 /** What peers send each other; the rest is local. */
 const peerTypes = allTypes.filter((type) => ![0, 1, 10, 11, 12, 19, 20, 21, 22].includes(type));
 
-class Hostile {
+class MessageFuzzer {
   readonly #prng: Prng;
   readonly node: RawNode;
 
@@ -61,13 +61,13 @@ class Hostile {
     return items[this.#prng.below(items.length)]!;
   }
 
-  #chance(oneIn: number): boolean {
+  #oneIn(oneIn: number): boolean {
     return this.#prng.below(oneIn) === 0;
   }
 
   /** Mostly a number that could be meant, sometimes one that could not. */
-  #position(near: number): number {
-    if (this.#chance(200)) return this.#pick([-1, 0.5, Number.NaN, Infinity, 2 ** 53, 2 ** 52 - 1, 2 ** 52]);
+  #numberNear(near: number): number {
+    if (this.#oneIn(200)) return this.#pick([-1, 0.5, Number.NaN, Infinity, 2 ** 53, 2 ** 52 - 1, 2 ** 52]);
     return Math.max(0, near - 3 + this.#prng.below(7));
   }
 
@@ -77,13 +77,13 @@ class Hostile {
 
   #entries(index: number, term: number): EntryBatch[] {
     const batches: EntryBatch[] = [];
-    let next = this.#chance(6) ? this.#position(index) : index + 1;
+    let next = this.#oneIn(6) ? this.#numberNear(index) : index + 1;
     for (let i = this.#prng.below(4); i > 0; i--) {
       const count = 1 + this.#prng.below(3);
       const bytes = Uint8Array.from({ length: count * 3 }, () => this.#prng.below(256));
-      const entryTypes = Uint8Array.from({ length: count }, () => (this.#chance(4) ? this.#prng.below(4) : 0));
+      const entryTypes = Uint8Array.from({ length: count }, () => (this.#oneIn(4) ? this.#prng.below(4) : 0));
       const ends = Uint32Array.from({ length: count }, (_, at) => (at + 1) * 3);
-      const entryTerm = this.#chance(6) ? this.#position(term) : term;
+      const entryTerm = this.#oneIn(6) ? this.#numberNear(term) : term;
       batches.push(new EntryBatch({ term: entryTerm, firstIndex: next, types: entryTypes, ends, bytes }));
       next += count;
     }
@@ -91,48 +91,48 @@ class Hostile {
   }
 
   #snapshot(): Snapshot | null {
-    if (this.#chance(3)) return null;
+    if (this.#oneIn(3)) return null;
     const ids = (): bigint[] => Array.from({ length: this.#prng.below(4) }, () => BigInt(this.#prng.below(5)));
-    const confState = this.#chance(2)
+    const confState = this.#oneIn(2)
       ? { ...emptyConfState, voters: [1n, 2n, 3n] }
-      : { voters: ids(), learners: ids(), votersOutgoing: ids(), learnersNext: ids(), autoLeave: this.#chance(2) };
-    const index = this.#position(this.node.lastIndex + 2);
-    return { index, term: this.#position(this.node.term), confState, data: new Uint8Array(0) };
+      : { voters: ids(), learners: ids(), votersOutgoing: ids(), learnersNext: ids(), autoLeave: this.#oneIn(2) };
+    const index = this.#numberNear(this.node.lastIndex + 2);
+    return { index, term: this.#numberNear(this.node.term), confState, data: new Uint8Array(0) };
   }
 
   message(): Message {
     const { node } = this;
-    const index = this.#position(node.lastIndex);
-    const logTerm = this.#chance(3) ? this.#position(node.term) : node.termOf(Number.isInteger(index) ? index : 0);
+    const index = this.#numberNear(node.lastIndex);
+    const logTerm = this.#oneIn(3) ? this.#numberNear(node.term) : node.termOf(Number.isInteger(index) ? index : 0);
     const length = this.#pick([0, 7, 8, 16]);
-    const near = this.#chance(20) ? this.#position(2 ** 20) : this.#position(node.term);
+    const near = this.#oneIn(20) ? this.#numberNear(2 ** 20) : this.#numberNear(node.term);
     return message({
-      type: this.#chance(30)
+      type: this.#oneIn(30)
         ? (this.#prng.below(40) as MessageType)
-        : this.#pick(this.#chance(10) ? allTypes : peerTypes),
-      to: this.#chance(20) ? this.#id() : 1n,
+        : this.#pick(this.#oneIn(10) ? allTypes : peerTypes),
+      to: this.#oneIn(20) ? this.#id() : 1n,
       from: this.#id(),
-      term: this.#chance(2) ? node.term : this.#chance(8) ? 0 : near,
+      term: this.#oneIn(2) ? node.term : this.#oneIn(8) ? 0 : near,
       index,
       logTerm,
       entries: this.#entries(index, logTerm),
-      commit: this.#position(node.commitIndex),
+      commit: this.#numberNear(node.commitIndex),
       snapshot: this.#snapshot(),
-      reject: this.#chance(2),
-      rejectHint: this.#position(node.lastIndex),
-      context: this.#chance(3) ? null : Uint8Array.from({ length }, (_, at) => (at === 0 ? this.#prng.below(4) : 0)),
+      reject: this.#oneIn(2),
+      rejectHint: this.#numberNear(node.lastIndex),
+      context: this.#oneIn(3) ? null : Uint8Array.from({ length }, (_, at) => (at === 0 ? this.#prng.below(4) : 0)),
     });
   }
 
   /** What an honest host does between messages. */
   work(): void {
     const { node } = this;
-    if (this.#chance(2)) node.tick();
-    if (this.#chance(10)) node.campaign();
-    if (this.#chance(4)) node.readIndex(Uint8Array.of(1));
-    if (this.#chance(4))
+    if (this.#oneIn(2)) node.tick();
+    if (this.#oneIn(10)) node.campaign();
+    if (this.#oneIn(4)) node.readIndex(Uint8Array.of(1));
+    if (this.#oneIn(4))
       node.propose(EntryBatch.single({ term: 0, index: 0, type: 0 as EntryType, data: Uint8Array.of(1) }));
-    while (node.hasReady() && !this.#chance(4)) {
+    while (node.hasReady() && !this.#oneIn(4)) {
       const ready = node.ready();
       const responses = [...(ready.append?.responses ?? []), ...(ready.apply?.responses ?? [])];
       for (const m of responses) if (m.to === 1n) node.stepStorageResponse(m);
@@ -144,14 +144,14 @@ test(`${seeds} runs of ${messagesPerSeed} hostile messages trigger no assertion`
   const results = new Map<string, number>();
   const roles = new Set<number>();
   for (let seed = 1; seed <= seeds; seed++) {
-    const hostile = new Hostile(seed);
+    const fuzzer = new MessageFuzzer(seed);
     for (let i = 0; i < messagesPerSeed; i++) {
-      const m = hostile.message();
+      const m = fuzzer.message();
       try {
-        const result = hostile.node.step(m);
+        const result = fuzzer.node.step(m);
         results.set(result, (results.get(result) ?? 0) + 1);
-        roles.add(hostile.node.role);
-        hostile.work();
+        roles.add(fuzzer.node.role);
+        fuzzer.work();
       } catch (error) {
         const stack = error instanceof Error ? error.stack : String(error);
         assert.fail(`seed ${seed}, message ${i}, type ${m.type} term ${m.term}: ${stack}`);

@@ -12,7 +12,7 @@ import { emptyConfState } from "../../src/proto/index.js";
 
 const quiet = { preVote: false, checkQuorum: false };
 
-function three(config = {}): Cluster {
+function threeMembers(config = {}): Cluster {
   const cluster = new Cluster({ voters: [1n, 2n, 3n], config: { ...quiet, ...config } });
   cluster.elect(1n);
   assert.equal(cluster.leader?.id, 1n);
@@ -20,27 +20,27 @@ function three(config = {}): Cluster {
 }
 
 function isolate(cluster: Cluster, ...ids: bigint[]): void {
-  cluster.loses = (m) => ids.includes(m.to) !== ids.includes(m.from);
+  cluster.shouldDrop = (m) => ids.includes(m.to) !== ids.includes(m.from);
 }
 
-function change(cluster: Cluster, text: string, transition: ConfChangeTransition = 0): string {
+function proposeChange(cluster: Cluster, text: string, transition: ConfChangeTransition = 0): string {
   const data = encodeConfChangeV2({ transition, changes: parseChanges(text) });
   return cluster.node(1n).proposeConfChange(EntryType.ConfChangeV2, data);
 }
 
 /** From 1, 2, 3 to 1, 3, 4, 5, led by 1: both halves decide. */
-function joint(config = {}): Cluster {
-  const cluster = three(config);
+function jointCluster(config = {}): Cluster {
+  const cluster = threeMembers(config);
   cluster.add(4n);
   cluster.add(5n);
-  assert.equal(change(cluster, "r2 v4 v5", ConfChangeTransition.JointExplicit), "ok");
+  assert.equal(proposeChange(cluster, "r2 v4 v5", ConfChangeTransition.JointExplicit), "ok");
   cluster.settle();
   assert.deepEqual(cluster.node(5n).confState.votersOutgoing, [1n, 2n, 3n]);
   return cluster;
 }
 
 /** What member `id` answers to a message of another member. */
-function answersOf(cluster: Cluster, id: bigint, fields: Omit<Parameters<typeof message>[0], "to">): Message[] {
+function responsesOf(cluster: Cluster, id: bigint, fields: Omit<Parameters<typeof message>[0], "to">): Message[] {
   const member = cluster.member(id);
   assert.equal(member.node.step(message({ ...fields, to: id })), "ok");
   const { messages, append } = member.node.ready();
@@ -51,18 +51,18 @@ test("a follower's rejection hint skips all terms that the leader cannot have (�
   const logs = new Map([[2n, [1, 1, 3, 3, 3, 3, 3, 3]]]);
   const cluster = new Cluster({ voters: [1n, 2n, 3n], config: quiet, logs });
   const append = { type: MessageType.App, from: 1n, term: 4, index: 6, logTerm: 2 };
-  const [rejection] = answersOf(cluster, 2n, append);
+  const [rejection] = responsesOf(cluster, 2n, append);
   assert.equal(rejection?.type, MessageType.AppResp);
   assert.deepEqual([rejection.reject, rejection.index, rejection.rejectHint, rejection.logTerm], [true, 6, 2, 1]);
 });
 
 test("an append respects the size limit, and an oversized entry is sent alone", () => {
-  const cluster = three({ maxSizePerMessage: 60 });
+  const cluster = threeMembers({ maxSizePerMessage: 60 });
   isolate(cluster, 2n);
   for (const length of [20, 20, 20, 200, 20, 20, 20, 20]) cluster.propose(1n, "x".repeat(length));
   cluster.settle();
   const sizes: number[][] = [];
-  cluster.loses = (m) => {
+  cluster.shouldDrop = (m) => {
     const batches = m.to === 2n ? m.entries : [];
     if (batches.length > 0)
       sizes.push(batches.flatMap((b) => Array.from(b.ends, (end, i) => end - (i === 0 ? 0 : b.ends[i - 1]!))));
@@ -85,7 +85,7 @@ test("an append respects the size limit, and an oversized entry is sent alone", 
 });
 
 test("accepts an empty proposal over the uncommitted limit, so a joint configuration can always be left (§4.3)", () => {
-  const cluster = three({ maxUncommittedSize: 10 });
+  const cluster = threeMembers({ maxUncommittedSize: 10 });
   isolate(cluster, 1n);
   assert.equal(cluster.propose(1n, "0123456789abcdef"), "ok");
   assert.equal(cluster.propose(1n, "x"), "uncommittedLimit");
@@ -93,14 +93,14 @@ test("accepts an empty proposal over the uncommitted limit, so a joint configura
 });
 
 test("a config change rejected by the uncommitted limit does not block later ones (§4.1)", () => {
-  const cluster = three({ maxUncommittedSize: 10 });
+  const cluster = threeMembers({ maxUncommittedSize: 10 });
   isolate(cluster, 1n);
   assert.equal(cluster.propose(1n, "0123456789abcdef"), "ok");
-  assert.equal(change(cluster, "l4"), "uncommittedLimit");
-  cluster.loses = () => false;
+  assert.equal(proposeChange(cluster, "l4"), "uncommittedLimit");
+  cluster.shouldDrop = () => false;
   cluster.tickAll();
   cluster.settle();
-  assert.equal(change(cluster, "l5"), "ok");
+  assert.equal(proposeChange(cluster, "l5"), "ok");
   cluster.settle();
   assert.deepEqual(cluster.node(1n).confState.learners, [5n]);
 });
@@ -119,13 +119,13 @@ test("reads and the quorum check need both halves of a joint configuration (§4.
     [2n, 3n],
     [4n, 5n],
   ]) {
-    const cluster = joint({ checkQuorum: true });
+    const cluster = jointCluster({ checkQuorum: true });
     cluster.propose(1n, "a");
     cluster.settle();
     isolate(cluster, ...cut);
     cluster.read(cluster.member(1n), "needs both");
     cluster.settle();
-    assert.equal(cluster.readsAnswered, 0, `without ${String(cut)}`);
+    assert.equal(cluster.readsCompleted, 0, `without ${String(cut)}`);
     for (let i = 0; i < 20; i++) {
       cluster.node(1n).tick();
       cluster.settle();
@@ -135,7 +135,7 @@ test("reads and the quorum check need both halves of a joint configuration (§4.
 });
 
 test("each quorum check requires new responses from followers (§6.2)", () => {
-  const cluster = three({ checkQuorum: true });
+  const cluster = threeMembers({ checkQuorum: true });
   for (let i = 0; i < 25; i++) {
     cluster.node(1n).tick();
     cluster.settle();
@@ -150,7 +150,7 @@ test("a newly added member counts as active until the next quorum check (§6.2)"
   cluster.elect(1n);
   for (let i = 0; i < 9; i++) cluster.node(1n).tick();
   cluster.settle();
-  assert.equal(change(cluster, "v2"), "ok");
+  assert.equal(proposeChange(cluster, "v2"), "ok");
   cluster.settle();
   cluster.node(1n).tick();
   assert.equal(cluster.node(1n).role, Role.Leader, "the new member has had no time to respond");
@@ -161,37 +161,37 @@ test("a newly added member counts as active until the next quorum check (§6.2)"
 test("shrinking the configuration commits entries that now have a majority, without another response (§4.1)", () => {
   const cluster = new Cluster({ voters: [1n, 2n, 3n, 4n], config: quiet });
   cluster.elect(1n);
-  assert.equal(change(cluster, "r4"), "ok");
+  assert.equal(proposeChange(cluster, "r4"), "ok");
   const changed = cluster.node(1n).lastIndex;
   cluster.propose(1n, "a");
   // Of four members three have the change, and two what follows it.
-  cluster.loses = (m) => m.to === 4n || (m.type === MessageType.AppResp && m.from !== 2n && m.index > changed);
+  cluster.shouldDrop = (m) => m.to === 4n || (m.type === MessageType.AppResp && m.from !== 2n && m.index > changed);
   cluster.settle();
   assert.deepEqual(cluster.node(1n).confState.voters, [1n, 2n, 3n]);
   assert.equal(cluster.node(1n).commitIndex, changed + 1);
 });
 
 test("ignores a snapshot whose configuration does not include this member (§7)", () => {
-  const cluster = three();
+  const cluster = threeMembers();
   const { node } = cluster.member(3n);
   const { lastIndex, term } = node;
   const snapshot = { index: 9, term, confState: { ...emptyConfState, voters: [1n, 2n] }, data: new Uint8Array(0) };
-  const [answer] = answersOf(cluster, 3n, { type: MessageType.Snap, from: 1n, term, snapshot });
+  const [response] = responsesOf(cluster, 3n, { type: MessageType.Snap, from: 1n, term, snapshot });
   assert.deepEqual([node.lastIndex, node.confState.voters], [lastIndex, [1n, 2n, 3n]]);
-  assert.deepEqual([answer?.type, answer?.index], [MessageType.AppResp, node.commitIndex]);
+  assert.deepEqual([response?.type, response?.index], [MessageType.AppResp, node.commitIndex]);
 });
 
 test("rejects a pre-vote from an old term with the current term, so that a longer log can still win (§9.6)", () => {
-  const cluster = three();
+  const cluster = threeMembers();
   const { node } = cluster.member(3n);
   assert.equal(node.step(message({ type: MessageType.Heartbeat, to: 3n, from: 1n, term: 5 })), "ok");
   const fields = { type: MessageType.PreVote, from: 2n, term: 2, index: 50, logTerm: 1 };
-  const [answer] = answersOf(cluster, 3n, fields);
-  assert.deepEqual([answer?.type, answer?.reject, answer?.term], [MessageType.PreVoteResp, true, 5]);
+  const [response] = responsesOf(cluster, 3n, fields);
+  assert.deepEqual([response?.type, response?.reject, response?.term], [MessageType.PreVoteResp, true, 5]);
 });
 
 test("a leadership transfer that starts just before a quorum check still gets a full election timeout (§3.10)", () => {
-  const cluster = three();
+  const cluster = threeMembers();
   isolate(cluster, 3n);
   cluster.propose(1n, "3 lacks this");
   cluster.settle();

@@ -11,7 +11,7 @@ import { Cluster, proposal, termsOf } from "./cluster.js";
 const plain = { preVote: false, checkQuorum: false };
 
 /** Three members whose first leads, with its first entry committed everywhere. */
-function three(config = {}): Cluster {
+function threeMembers(config = {}): Cluster {
   const cluster = new Cluster({ voters: [1n, 2n, 3n], config });
   cluster.elect(1n);
   assert.equal(cluster.leader?.id, 1n);
@@ -19,7 +19,7 @@ function three(config = {}): Cluster {
 }
 
 /** Takes what `id` wants to send now, its disk being fast. */
-function sent(cluster: Cluster, id: bigint): Message[] {
+function drainMessages(cluster: Cluster, id: bigint): Message[] {
   const member = cluster.member(id);
   const before = cluster.network;
   cluster.network = [];
@@ -57,7 +57,7 @@ test("a member in any role becomes a follower when it sees a higher term (§5.1)
 });
 
 test("ignores messages from older terms (§5.1)", () => {
-  const cluster = three(plain);
+  const cluster = threeMembers(plain);
   cluster.elect(2n);
   const before = cluster.node(1n).status();
   assert.equal(before.hardState.term, 2);
@@ -69,11 +69,11 @@ test("ignores messages from older terms (§5.1)", () => {
 });
 
 test("a leader sends heartbeats once per heartbeat interval (§5.2)", () => {
-  const cluster = three({ heartbeatTicks: 3, electionTicks: 20 });
+  const cluster = threeMembers({ heartbeatTicks: 3, electionTicks: 20 });
   const counts: number[] = [];
   for (let i = 0; i < 6; i++) {
     cluster.node(1n).tick();
-    counts.push(sent(cluster, 1n).filter((m) => m.type === MessageType.Heartbeat).length);
+    counts.push(drainMessages(cluster, 1n).filter((m) => m.type === MessageType.Heartbeat).length);
   }
   assert.deepEqual(counts, [0, 0, 2, 0, 0, 2]);
 });
@@ -95,7 +95,7 @@ test("a follower without a leader campaigns after a random timeout of [T, 2T-1] 
 test("a candidate starts a new term, votes for itself and requests votes from all peers (§5.2)", () => {
   const cluster = new Cluster({ voters: [1n, 2n, 3n], config: plain });
   cluster.node(1n).campaign();
-  const votes = sent(cluster, 1n);
+  const votes = drainMessages(cluster, 1n);
   assert.deepEqual(
     votes.map((m) => [m.type, m.to, m.term]),
     [
@@ -110,19 +110,19 @@ test("grants one vote per term, first come first served, even across a crash (§
   const cluster = new Cluster({ voters: [1n, 2n, 3n], config: plain });
   cluster.node(1n).step(from2({ type: MessageType.Vote, term: 1 }));
   assert.deepEqual(
-    sent(cluster, 1n).map((m) => [m.to, m.reject]),
+    drainMessages(cluster, 1n).map((m) => [m.to, m.reject]),
     [[2n, false]],
   );
   cluster.member(1n).crash(cluster.prng);
   cluster.member(1n).restart();
   cluster.node(1n).step(message({ type: MessageType.Vote, to: 1n, from: 3n, term: 1 }));
   assert.deepEqual(
-    sent(cluster, 1n).map((m) => [m.to, m.reject]),
+    drainMessages(cluster, 1n).map((m) => [m.to, m.reject]),
     [[3n, true]],
   );
   cluster.node(1n).step(from2({ type: MessageType.Vote, term: 1 }));
   assert.deepEqual(
-    sent(cluster, 1n).map((m) => [m.to, m.reject]),
+    drainMessages(cluster, 1n).map((m) => [m.to, m.reject]),
     [[2n, false]],
     "the same vote again",
   );
@@ -141,7 +141,7 @@ test("does not send a vote before it is persisted (§5.1)", () => {
 test("winning an election requires a majority (§5.2)", () => {
   const cluster = new Cluster({ voters: [1n, 2n, 3n, 4n, 5n], config: plain });
   cluster.node(1n).campaign();
-  sent(cluster, 1n);
+  drainMessages(cluster, 1n);
   cluster.node(1n).step(from2({ type: MessageType.VoteResp, term: 1 }));
   cluster.node(1n).step(from2({ type: MessageType.VoteResp, term: 1 }));
   assert.equal(cluster.node(1n).role, Role.Candidate, "duplicate responses count as one vote");
@@ -159,15 +159,15 @@ test("a candidate yields to the leader of its term (§5.2)", () => {
 });
 
 test("an entry is committed once a majority has it, and followers learn the commit index (§5.3)", () => {
-  const cluster = three();
-  cluster.loses = (m) => m.to === 3n || m.from === 3n;
+  const cluster = threeMembers();
+  cluster.shouldDrop = (m) => m.to === 3n || m.from === 3n;
   cluster.propose(1n, "a", "b");
   cluster.settle();
   assert.deepEqual(
     [1n, 2n, 3n].map((id) => cluster.node(id).commitIndex),
     [3, 3, 1],
   );
-  cluster.loses = (m) => m.to !== 1n;
+  cluster.shouldDrop = (m) => m.to !== 1n;
   cluster.propose(1n, "c");
   cluster.settle();
   assert.equal(cluster.node(1n).commitIndex, 3, "no follower has the entry");
@@ -186,8 +186,8 @@ test("accepts an append only if the preceding entry matches (§5.3)", () => {
   for (const [index, logTerm, reject] of cases) {
     const cluster = new Cluster({ voters: [1n, 2n, 3n], logs, config: plain });
     cluster.node(1n).step(from2({ type: MessageType.App, term: 3, index, logTerm }));
-    const [answer] = sent(cluster, 1n);
-    assert.deepEqual([answer!.reject, answer!.index], [reject, index], `append after ${index}`);
+    const [response] = drainMessages(cluster, 1n);
+    assert.deepEqual([response!.reject, response!.index], [reject, index], `append after ${index}`);
   }
 });
 
@@ -212,7 +212,7 @@ test("a leader repairs every follower log in figure 7 with few rejected appends 
     cluster.node(1n).step(from2({ type: MessageType.Heartbeat, term: 7 }));
     cluster.settle();
     let rejected = 0;
-    cluster.loses = (m) => {
+    cluster.shouldDrop = (m) => {
       if (m.type === MessageType.AppResp && m.reject) rejected += 1;
       return false;
     };
@@ -233,8 +233,8 @@ test("a follower's commit index advances only to the last entry that the append 
 });
 
 test("a stale append does not truncate later entries (figure 2)", () => {
-  const cluster = three();
-  cluster.loses = (m) => m.to === 3n;
+  const cluster = threeMembers();
+  cluster.shouldDrop = (m) => m.to === 3n;
   cluster.propose(1n, "a");
   cluster.settle();
   const { term } = cluster.node(1n);
@@ -266,7 +266,7 @@ test("votes only for a candidate whose log is at least as up to date (§5.4.1)",
     const cluster = new Cluster({ voters: [1n, 2n, 3n], logs, config: plain });
     cluster.node(1n).step(from2({ type: MessageType.Vote, term: 5, index, logTerm }));
     assert.deepEqual(
-      sent(cluster, 1n).map((m) => m.reject),
+      drainMessages(cluster, 1n).map((m) => m.reject),
       [!granted],
       `last entry ${index} of term ${logTerm}`,
     );
@@ -286,7 +286,7 @@ test("figure 8: an entry from an old term is committed only by an entry from the
   cluster.node(1n).step(from2({ type: MessageType.Heartbeat, term: 3 }));
   cluster.settle();
   // The entry of term 4 is lost on its way to all; only entries up to 2 get through.
-  cluster.loses = (m) => m.type === MessageType.App && m.entries.some((b) => b.term === 4);
+  cluster.shouldDrop = (m) => m.type === MessageType.App && m.entries.some((b) => b.term === 4);
   cluster.elect(1n);
   assert.deepEqual([cluster.node(1n).role, cluster.node(1n).term], [Role.Leader, 4]);
   for (const from of [2n, 3n]) {
@@ -302,14 +302,14 @@ test("figure 8: an entry from an old term is committed only by an entry from the
 });
 
 test("a new leader appends an empty entry in its own term (§8)", () => {
-  const cluster = three();
+  const cluster = threeMembers();
   assert.deepEqual(termsOf(cluster.node(2n)), [1]);
   assert.equal(cluster.applied.get(1), "1 0 ");
 });
 
 test("a follower that needs compacted entries receives a snapshot and continues from it (§7)", () => {
-  const cluster = three();
-  cluster.loses = (m) => m.to === 3n || m.from === 3n;
+  const cluster = threeMembers();
+  cluster.shouldDrop = (m) => m.to === 3n || m.from === 3n;
   for (let i = 0; i < 5; i++) {
     cluster.propose(1n, `${i}`);
     cluster.settle();
@@ -318,7 +318,7 @@ test("a follower that needs compacted entries receives a snapshot and continues 
   leader.history = leader.history.slice(-1);
   leader.compact();
   assert.equal(leader.node.firstIndex, 7);
-  cluster.loses = () => false;
+  cluster.shouldDrop = () => false;
   cluster.tickAll();
   cluster.settle();
   cluster.propose(1n, "after");
@@ -335,7 +335,7 @@ test("a snapshot that the log already covers only advances the commit index (§7
   assert.equal(cluster.node(1n).step(from2({ type: MessageType.Snap, term: 2, snapshot })), "ok");
   assert.deepEqual([cluster.node(1n).commitIndex, cluster.node(1n).lastIndex], [2, 3]);
   assert.deepEqual(
-    sent(cluster, 1n).map((m) => [m.type, m.index]),
+    drainMessages(cluster, 1n).map((m) => [m.type, m.index]),
     [[MessageType.AppResp, 2]],
   );
 });

@@ -46,7 +46,7 @@ function mayDeadlock(confState: ConfState, changes: readonly ConfChangeSingle[])
 }
 
 /** How a run behaves; drawn from its seed, so that runs differ in kind. */
-interface Temper {
+interface RunProfile {
   readonly lossOneIn: number;
   readonly crashOneIn: number;
   readonly partitionOneIn: number;
@@ -57,20 +57,20 @@ interface Temper {
 
 class Run {
   readonly cluster: Cluster;
-  readonly #changes: boolean;
-  readonly #temper: Temper;
+  readonly #changesMembership: boolean;
+  readonly #profile: RunProfile;
   #proposed = 0;
 
   constructor(seed: number) {
-    this.#changes = seed % 2 === 0;
+    this.#changesMembership = seed % 2 === 0;
     const config = { preVote: seed % 3 !== 0, checkQuorum: seed % 5 !== 0, stepDownOnRemoval: seed % 7 < 3 };
     const voters = seed % 4 === 1 ? [1n, 2n, 3n, 4n, 5n] : [1n, 2n, 3n];
     this.cluster = new Cluster({ voters, seed, config });
-    if (this.#changes) for (const id of [4n, 5n]) this.cluster.add(id);
-    this.#temper = this.#drawTemper();
+    if (this.#changesMembership) for (const id of [4n, 5n]) this.cluster.add(id);
+    this.#profile = this.#drawProfile();
   }
 
-  #drawTemper(): Temper {
+  #drawProfile(): RunProfile {
     const upTo = (bound: number): number => 1 + this.cluster.prng.below(bound);
     return {
       lossOneIn: 3 + upTo(60),
@@ -85,30 +85,30 @@ class Run {
     return items.length === 0 ? undefined : items[this.cluster.prng.below(items.length)];
   }
 
-  #chance(oneIn: number): boolean {
+  #oneIn(oneIn: number): boolean {
     return this.cluster.prng.below(oneIn) === 0;
   }
 
   step(): void {
     const { cluster } = this;
-    if (this.#chance(this.#temper.crashOneIn)) this.#crashOrRestart();
-    if (this.#chance(this.#temper.partitionOneIn)) this.#partition();
+    if (this.#oneIn(this.#profile.crashOneIn)) this.#crashOrRestart();
+    if (this.#oneIn(this.#profile.partitionOneIn)) this.#partition();
     const member = this.#pick(cluster.members.filter((m) => m.up));
     if (member === undefined) return;
-    const { weights } = this.#temper;
+    const { weights } = this.#profile;
     let drawn = cluster.prng.below(40);
     if ((drawn -= weights.tick) < 0) this.#tick(member);
     else if ((drawn -= weights.append) < 0) this.#append(member);
     else if ((drawn -= weights.apply) < 0) this.#apply(member);
     else if ((drawn -= weights.client) < 0) this.#proposeOrRead(member);
-    else if ((drawn -= weights.rare) < 0) this.#rare(member);
+    else if ((drawn -= weights.rare) < 0) this.#rareEvent(member);
     else if ((drawn -= weights.ready) < 0) this.#ready(member);
     else this.#network();
   }
 
   #tick(member: ClusterMember): void {
     // Clocks run at about the same speed.
-    if (this.#chance(2)) member.node.tick();
+    if (this.#oneIn(2)) member.node.tick();
     else this.cluster.tickAll();
   }
 
@@ -127,13 +127,13 @@ class Run {
   /** Cuts some links in one direction or both, or mends them all. What is on its way still arrives. */
   #partition(): void {
     const { cluster } = this;
-    if (this.#chance(3)) {
-      cluster.loses = () => false;
+    if (this.#oneIn(3)) {
+      cluster.shouldDrop = () => false;
       return;
     }
     const side = new Map(cluster.members.map(({ id }) => [id, cluster.prng.below(2)]));
-    const oneWay = this.#chance(4);
-    cluster.loses = (m) => {
+    const oneWay = this.#oneIn(4);
+    cluster.shouldDrop = (m) => {
       const from = side.get(m.from);
       const to = side.get(m.to);
       return oneWay ? from === 0 && to === 1 : from !== to;
@@ -144,21 +144,21 @@ class Run {
     const { network } = this.cluster;
     if (network.length === 0) return;
     // Mostly in order, sometimes not; sometimes lost, or delivered again later.
-    const position = this.#chance(this.#temper.reorderOneIn) ? this.cluster.prng.below(network.length) : 0;
-    if (this.#chance(this.#temper.lossOneIn)) this.cluster.lose(position);
-    else if (this.#chance(15)) network.push(network[position]!);
+    const position = this.#oneIn(this.#profile.reorderOneIn) ? this.cluster.prng.below(network.length) : 0;
+    if (this.#oneIn(this.#profile.lossOneIn)) this.cluster.drop(position);
+    else if (this.#oneIn(15)) network.push(network[position]!);
     else this.cluster.deliver(position);
   }
 
   #crashOrRestart(): void {
     const down = this.#pick(this.cluster.members.filter((m) => !m.up));
-    if (down !== undefined && !this.#chance(3)) down.restart();
+    if (down !== undefined && !this.#oneIn(3)) down.restart();
     else this.#pick(this.cluster.members.filter((m) => m.up))?.crash(this.cluster.prng);
   }
 
   #proposeOrRead(member: ClusterMember): void {
     this.#proposed += 1;
-    if (this.#chance(3)) this.cluster.read(member, `read ${this.#proposed}`);
+    if (this.#oneIn(3)) this.cluster.read(member, `read ${this.#proposed}`);
     else
       this.cluster.propose(
         member.id,
@@ -166,7 +166,7 @@ class Run {
       );
   }
 
-  #rare(member: ClusterMember): void {
+  #rareEvent(member: ClusterMember): void {
     const { cluster } = this;
     const other = this.#pick(cluster.members)!;
     switch (cluster.prng.below(12)) {
@@ -182,22 +182,22 @@ class Run {
         return;
       case 3:
         // Not true, but harmless.
-        member.node.reportSnapshot(other.id, this.#chance(2));
+        member.node.reportSnapshot(other.id, this.#oneIn(2));
         return;
       case 4:
         member.node.forgetLeader();
         return;
       case 5:
-        if (this.#chance(4)) member.node.campaign();
+        if (this.#oneIn(4)) member.node.campaign();
         return;
       default:
-        if (this.#changes && member.node.role === Role.Leader) this.#proposeConfChange(member);
+        if (this.#changesMembership && member.node.role === Role.Leader) this.#proposeConfChange(member);
     }
   }
 
   #proposeConfChange(member: ClusterMember): void {
     const { prng, members } = this.cluster;
-    const v1 = this.#chance(2);
+    const v1 = this.#oneIn(2);
     const changes = Array.from({ length: v1 ? 1 : prng.below(4) }, () => ({
       type: this.#pick(changeTypes)!,
       nodeId: this.#pick(members)!.id,
@@ -215,7 +215,7 @@ class Run {
   /** After the faults everyone is up and the network is whole: a leader is found, and all its members catch up. */
   heal(): void {
     const { cluster } = this;
-    cluster.loses = () => false;
+    cluster.shouldDrop = () => false;
     for (const member of cluster.members) if (!member.up) member.restart();
     const before = cluster.appliedMax;
     for (let round = 0; round < 400; round++) {
@@ -234,7 +234,7 @@ class Run {
       cluster.propose(leader.id, "healed");
       cluster.read(leader, `healed ${round}`);
       cluster.settle();
-      if (cluster.appliedMax > before && leader.answered.has(`healed ${round}`) && this.#caughtUp(leader)) return;
+      if (cluster.appliedMax > before && leader.completedReads.has(`healed ${round}`) && this.#caughtUp(leader)) return;
     }
     assert.fail(`the cluster did not recover:\n${cluster.describe()}`);
   }
@@ -257,7 +257,7 @@ test(`${seeds} random runs preserve Raft's safety properties (§5.2, §5.3, §5.
       run.heal();
       run.cluster.checkLogsMatch();
       totals.applied += run.cluster.appliedMax;
-      totals.reads += run.cluster.readsAnswered;
+      totals.reads += run.cluster.readsCompleted;
       totals.snapshots += run.cluster.snapshotsInstalled;
       totals.terms += Math.max(...run.cluster.members.map((m) => m.node.term));
     } catch (error) {

@@ -17,12 +17,12 @@ const data = path.join(packageRoot, "..", "shared", "raft-testdata");
 const skip = existsSync(data) ? false : `no transcripts in ${data}`;
 
 /** The transcripts of a folder. */
-function transcripts(folder: string): { name: string; directives: Directive[] }[] {
+function transcripts(dir: string): { name: string; directives: Directive[] }[] {
   if (skip !== false) return [];
-  return readdirSync(path.join(data, folder))
+  return readdirSync(path.join(data, dir))
     .sort()
     .map((name) => {
-      const file = path.join(data, folder, name);
+      const file = path.join(data, dir, name);
       return { name, directives: parseTranscript(name, readFileSync(file, "utf8")) };
     });
 }
@@ -30,7 +30,7 @@ function transcripts(folder: string): { name: string; directives: Directive[] }[
 const logLine = /^\s*(DEBUG|INFO|WARN|ERROR|FATAL) /;
 
 /** Output without log lines. A command without output prints "ok". */
-function withoutLog(text: string): string[] {
+function withoutLogLines(text: string): string[] {
   return text.split("\n").filter((line) => line !== "" && line !== "ok" && !logLine.test(line));
 }
 
@@ -39,34 +39,34 @@ function lastLine(text: string): string {
   return text.split("\n").at(-1)!.replace("<empty majority quorum>", "");
 }
 
-function where(directive: Directive): string {
+function locationOf(directive: Directive): string {
   return `${directive.file}:${directive.line}: ${directive.command}`;
 }
 
-for (const folder of ["quorum", "confchange", "interaction"]) {
-  test(`${folder} transcripts of go.etcd.io/raft`, { skip }, async (t) => {
-    const cases = transcripts(folder);
-    assert.ok(cases.length > 0, `no transcripts in ${folder}`);
+for (const dir of ["quorum", "confchange", "interaction"]) {
+  test(`${dir} transcripts of go.etcd.io/raft`, { skip }, async (t) => {
+    const cases = transcripts(dir);
+    assert.ok(cases.length > 0, `no transcripts in ${dir}`);
     for (const { name, directives } of cases) {
-      await t.test(name, () => replay(folder, directives));
+      await t.test(name, () => replay(dir, directives));
     }
   });
 }
 
-function replay(folder: string, directives: readonly Directive[]): void {
+function replay(dir: string, directives: readonly Directive[]): void {
   assert.ok(directives.length > 0, "no directive was read");
   const confChange = new ConfChangeReplay();
   const interaction = new Interaction();
   for (const directive of directives) {
-    switch (folder) {
+    switch (dir) {
       case "quorum":
-        assert.equal(replayQuorum(directive), lastLine(directive.expected), where(directive));
+        assert.equal(replayQuorum(directive), lastLine(directive.expected), locationOf(directive));
         break;
       case "confchange":
-        assert.equal(confChange.run(directive), directive.expected, where(directive));
+        assert.equal(confChange.run(directive), directive.expected, locationOf(directive));
         break;
       default:
-        assert.deepEqual(interaction.run(directive), withoutLog(directive.expected), where(directive));
+        assert.deepEqual(interaction.run(directive), withoutLogLines(directive.expected), locationOf(directive));
     }
   }
 }

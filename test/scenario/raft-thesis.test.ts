@@ -17,7 +17,7 @@ import { Cluster, proposal } from "./cluster.js";
 import { encodeConfChangeV1, encodeConfChangeV2, parseChanges } from "./conf-change-text.js";
 import { ConfChangeType } from "../../src/proto/index.js";
 
-function three(config = {}): Cluster {
+function threeMembers(config = {}): Cluster {
   const cluster = new Cluster({ voters: [1n, 2n, 3n], config });
   cluster.elect(1n);
   assert.equal(cluster.leader?.id, 1n);
@@ -26,7 +26,7 @@ function three(config = {}): Cluster {
 
 /** Cuts `id` off from everyone. */
 function isolate(cluster: Cluster, ...ids: bigint[]): void {
-  cluster.loses = (m) => ids.includes(m.to) !== ids.includes(m.from) || (ids.includes(m.to) && m.to !== m.from);
+  cluster.shouldDrop = (m) => ids.includes(m.to) !== ids.includes(m.from) || (ids.includes(m.to) && m.to !== m.from);
 }
 
 function tick(cluster: Cluster, count: number): void {
@@ -36,18 +36,18 @@ function tick(cluster: Cluster, count: number): void {
   }
 }
 
-function change(cluster: Cluster, id: bigint, text: string, transition: ConfChangeTransition = 0): void {
+function proposeChange(cluster: Cluster, id: bigint, text: string, transition: ConfChangeTransition = 0): void {
   const changes: ConfChangeSingle[] = parseChanges(text);
   const data = encodeConfChangeV2({ transition, changes });
   assert.equal(cluster.node(id).proposeConfChange(EntryType.ConfChangeV2, data), "ok");
 }
 
 test("transfers leadership as soon as the transferee's log has caught up (§3.10)", () => {
-  const cluster = three();
+  const cluster = threeMembers();
   isolate(cluster, 2n);
   cluster.propose(1n, "a");
   cluster.settle();
-  cluster.loses = () => false;
+  cluster.shouldDrop = () => false;
   cluster.node(3n).transferLeader(2n);
   cluster.processReady(cluster.member(3n));
   cluster.deliver(0);
@@ -61,7 +61,7 @@ test("transfers leadership as soon as the transferee's log has caught up (§3.10
 });
 
 test("aborts an incomplete leadership transfer after an election timeout (§3.10)", () => {
-  const cluster = three({ checkQuorum: false });
+  const cluster = threeMembers({ checkQuorum: false });
   isolate(cluster, 2n);
   cluster.node(1n).transferLeader(2n);
   assert.equal(cluster.propose(1n, "a"), "leaderTransfer");
@@ -96,21 +96,21 @@ test("a learner grants votes, since the candidate may know that it was promoted 
 });
 
 test("rejects a config change until the previous one is applied (§4.1)", () => {
-  const cluster = three();
+  const cluster = threeMembers();
   cluster.add(4n);
   cluster.add(5n);
-  change(cluster, 1n, "v4");
-  change(cluster, 1n, "v5");
+  proposeChange(cluster, 1n, "v4");
+  proposeChange(cluster, 1n, "v5");
   cluster.settle();
   assert.deepEqual(cluster.node(1n).confState.voters, [1n, 2n, 3n, 4n]);
-  change(cluster, 1n, "v5");
+  proposeChange(cluster, 1n, "v5");
   cluster.settle();
   assert.deepEqual(cluster.node(4n).confState.voters, [1n, 2n, 3n, 4n, 5n]);
 });
 
 test("does not campaign while committed config changes are unapplied (§4.1)", () => {
-  const cluster = three();
-  change(cluster, 1n, "v4");
+  const cluster = threeMembers();
+  proposeChange(cluster, 1n, "v4");
   for (let i = 0; i < 3; i++) cluster.processReady(cluster.member(1n));
   for (let busy = true; busy;) {
     busy = false;
@@ -131,11 +131,11 @@ test("does not campaign while committed config changes are unapplied (§4.1)", (
 });
 
 /** Members 1, 2, 3 in a joint configuration with 3, 4, 5, which has been applied everywhere. */
-function joint(): Cluster {
-  const cluster = three(noPreVote);
+function jointCluster(): Cluster {
+  const cluster = threeMembers(noPreVote);
   cluster.add(4n);
   cluster.add(5n);
-  change(cluster, 1n, "r1 r2 v4 v5", ConfChangeTransition.JointExplicit);
+  proposeChange(cluster, 1n, "r1 r2 v4 v5", ConfChangeTransition.JointExplicit);
   cluster.settle();
   const { voters, votersOutgoing } = cluster.node(5n).confState;
   assert.deepEqual(
@@ -155,13 +155,13 @@ test("committing in a joint configuration requires both majorities (§4.3)", () 
     [2n, 3n],
     [4n, 5n],
   ]) {
-    const cluster = joint();
+    const cluster = jointCluster();
     isolate(cluster, ...cut);
     const before = cluster.node(1n).commitIndex;
     cluster.propose(1n, "a");
     cluster.settle();
     assert.equal(cluster.node(1n).commitIndex, before, `without ${String(cut)}`);
-    cluster.loses = () => false;
+    cluster.shouldDrop = () => false;
     tick(cluster, 2);
     assert.equal(cluster.node(1n).commitIndex, before + 1);
   }
@@ -172,26 +172,26 @@ test("an election in a joint configuration requires both majorities (§4.3)", ()
     [1n, 2n],
     [4n, 5n],
   ]) {
-    const cluster = joint();
+    const cluster = jointCluster();
     isolate(cluster, ...cut);
     cluster.elect(3n);
     assert.equal(cluster.node(3n).role, Role.Candidate, `without ${String(cut)}`);
-    cluster.loses = () => false;
+    cluster.shouldDrop = () => false;
     cluster.elect(3n);
     assert.equal(cluster.node(3n).role, Role.Leader);
   }
 });
 
 test("an implicit joint configuration is left automatically, an explicit one by an empty change (§4.3)", () => {
-  const explicit = joint();
+  const explicit = jointCluster();
   explicit.elect(4n);
-  change(explicit, 4n, "");
+  proposeChange(explicit, 4n, "");
   explicit.settle();
   assert.deepEqual(explicit.node(3n).confState.votersOutgoing, []);
   assert.deepEqual(explicit.node(3n).confState.voters, [3n, 4n, 5n]);
-  const implicit = three();
+  const implicit = threeMembers();
   implicit.add(4n);
-  change(implicit, 1n, "r2 v4");
+  proposeChange(implicit, 1n, "r2 v4");
   implicit.settle();
   assert.deepEqual(implicit.node(3n).confState.voters, [1n, 3n, 4n]);
   assert.deepEqual(implicit.node(3n).confState.votersOutgoing, []);
@@ -199,7 +199,7 @@ test("an implicit joint configuration is left automatically, an explicit one by 
 
 test("a removed leader leads until its removal is committed, then steps down if stepDownOnRemoval is set (§4.2.2)", () => {
   for (const stepDownOnRemoval of [true, false]) {
-    const cluster = three({ stepDownOnRemoval });
+    const cluster = threeMembers({ stepDownOnRemoval });
     const [single] = parseChanges("r1");
     cluster.node(1n).proposeConfChange(EntryType.ConfChange, encodeConfChangeV1(single!));
     assert.equal(cluster.node(1n).role, Role.Leader);
@@ -210,9 +210,9 @@ test("a removed leader leads until its removal is committed, then steps down if 
 });
 
 test("older config changes that are still being applied do not undo a snapshot's configuration", () => {
-  const cluster = three();
+  const cluster = threeMembers();
   const member = cluster.member(3n);
-  change(cluster, 1n, "l9");
+  proposeChange(cluster, 1n, "l9");
   cluster.settle();
   const { node } = member;
   const confState = { ...node.confState, learners: [] };
@@ -226,33 +226,33 @@ test("older config changes that are still being applied do not undo a snapshot's
 });
 
 test("a leader without a quorum steps down within two election timeouts (§6.2)", () => {
-  const cluster = three();
+  const cluster = threeMembers();
   isolate(cluster, 1n);
   for (let i = 0; i < 20; i++) cluster.node(1n).tick();
   assert.equal(cluster.node(1n).role, Role.Follower);
-  const without = three({ checkQuorum: false });
+  const without = threeMembers({ checkQuorum: false });
   isolate(without, 1n);
   for (let i = 0; i < 50; i++) without.node(1n).tick();
   assert.equal(without.node(1n).role, Role.Leader);
 });
 
 test("members with an active leader ignore vote requests, except during a leadership transfer (§4.2.3)", () => {
-  const cluster = three({ preVote: false });
+  const cluster = threeMembers({ preVote: false });
   cluster.elect(3n);
   assert.deepEqual([cluster.node(3n).role, cluster.node(1n).role], [Role.Candidate, Role.Leader]);
   assert.equal(cluster.node(1n).term, 1);
-  const willing = three({ preVote: false });
+  const willing = threeMembers({ preVote: false });
   willing.node(1n).transferLeader(3n);
   willing.settle();
   assert.equal(willing.leader?.id, 3n);
 });
 
 test("a member that returns with a higher term makes the leader step down and then rejoins (§4.2.3)", () => {
-  const cluster = three({ preVote: false });
+  const cluster = threeMembers({ preVote: false });
   isolate(cluster, 3n);
   for (let i = 0; i < 60; i++) cluster.node(3n).tick();
   assert.ok(cluster.node(3n).term > 1);
-  cluster.loses = () => false;
+  cluster.shouldDrop = () => false;
   tick(cluster, 60);
   const { leader } = cluster;
   assert.ok(leader !== undefined && leader.node.term > 1);
@@ -263,14 +263,14 @@ test("a member that returns with a higher term makes the leader step down and th
 });
 
 test("with pre-vote, a member that was partitioned does not disrupt the cluster (§9.6)", () => {
-  const cluster = three();
+  const cluster = threeMembers();
   isolate(cluster, 3n);
   for (let i = 0; i < 100; i++) {
     cluster.node(3n).tick();
     cluster.settle();
   }
   assert.equal(cluster.node(3n).term, 1);
-  cluster.loses = () => false;
+  cluster.shouldDrop = () => false;
   tick(cluster, 25);
   assert.deepEqual(
     cluster.members.map((m) => [m.node.lead, m.node.term]),
@@ -283,66 +283,66 @@ test("with pre-vote, a member that was partitioned does not disrupt the cluster 
 });
 
 test("a read completes once a quorum confirms the leader (§6.4)", () => {
-  const cluster = three();
+  const cluster = threeMembers();
   cluster.propose(1n, "a");
   cluster.settle();
   isolate(cluster, 1n);
   cluster.read(cluster.member(1n), "cut off");
   cluster.settle();
-  assert.equal(cluster.readsAnswered, 0);
-  cluster.loses = (m) => m.to === 3n;
+  assert.equal(cluster.readsCompleted, 0);
+  cluster.shouldDrop = (m) => m.to === 3n;
   tick(cluster, 1);
-  assert.equal(cluster.readsAnswered, 1, "the next heartbeat carries the read request");
+  assert.equal(cluster.readsCompleted, 1, "the next heartbeat carries the read request");
 });
 
 test("a follower's read goes through the leader (§6.4)", () => {
-  const cluster = three();
+  const cluster = threeMembers();
   cluster.propose(1n, "a");
   cluster.settle();
   cluster.read(cluster.member(2n), "from 2");
   cluster.read(cluster.member(3n), "from 3");
   cluster.settle();
-  assert.deepEqual([...cluster.member(2n).answered, ...cluster.member(3n).answered], ["from 2", "from 3"]);
+  assert.deepEqual([...cluster.member(2n).completedReads, ...cluster.member(3n).completedReads], ["from 2", "from 3"]);
 });
 
 test("reads wait for a new leader's first commit (§6.4)", () => {
   const cluster = new Cluster({ voters: [1n, 2n, 3n], config: noPreVote });
-  cluster.loses = (m) => m.type === MessageType.AppResp;
+  cluster.shouldDrop = (m) => m.type === MessageType.AppResp;
   cluster.elect(1n);
   cluster.read(cluster.member(1n), "early");
   cluster.read(cluster.member(2n), "early from 2");
   cluster.settle();
-  assert.equal(cluster.readsAnswered, 0);
-  cluster.loses = () => false;
+  assert.equal(cluster.readsCompleted, 0);
+  cluster.shouldDrop = () => false;
   tick(cluster, 3);
-  assert.equal(cluster.readsAnswered, 2);
+  assert.equal(cluster.readsCompleted, 2);
 });
 
 test("one heartbeat confirms several reads, which complete in order (§6.4)", () => {
-  const cluster = three();
+  const cluster = threeMembers();
   isolate(cluster, 1n);
   for (const name of ["a", "b", "c"]) cluster.read(cluster.member(1n), name);
   cluster.settle();
-  cluster.loses = (m) => m.to === 3n || m.from === 3n;
+  cluster.shouldDrop = (m) => m.to === 3n || m.from === 3n;
   tick(cluster, 1);
-  assert.deepEqual([...cluster.member(1n).answered], ["a", "b", "c"]);
+  assert.deepEqual([...cluster.member(1n).completedReads], ["a", "b", "c"]);
 });
 
 test("lease-based reads need a commit in the term but no quorum round, and forgetLeader is ignored (§6.4.1)", () => {
   const config = { preVote: false, readOnlyOption: "leaseBased" } as const;
   const cluster = new Cluster({ voters: [1n, 2n, 3n], config });
-  cluster.loses = (m) => m.type === MessageType.AppResp;
+  cluster.shouldDrop = (m) => m.type === MessageType.AppResp;
   cluster.elect(1n);
   cluster.read(cluster.member(1n), "before the term's first commit");
   cluster.settle();
-  assert.equal(cluster.readsAnswered, 0);
-  cluster.loses = () => false;
+  assert.equal(cluster.readsCompleted, 0);
+  cluster.shouldDrop = () => false;
   tick(cluster, 1);
-  assert.equal(cluster.readsAnswered, 1);
+  assert.equal(cluster.readsCompleted, 1);
   isolate(cluster, 1n);
   cluster.read(cluster.member(1n), "within the lease");
   cluster.settle();
-  assert.equal(cluster.readsAnswered, 2);
+  assert.equal(cluster.readsCompleted, 2);
   cluster.node(2n).forgetLeader();
   assert.equal(cluster.node(2n).lead, 1n);
   tick(cluster, 20);
@@ -350,7 +350,7 @@ test("lease-based reads need a commit in the term but no quorum round, and forge
 });
 
 test("a re-elected leader resets follower progress and pending reads (figure 2, §6.4)", () => {
-  const cluster = three(noPreVote);
+  const cluster = threeMembers(noPreVote);
   cluster.propose(1n, "a");
   cluster.settle();
   const { node } = cluster.member(1n);
@@ -359,10 +359,10 @@ test("a re-elected leader resets follower progress and pending reads (figure 2, 
   isolate(cluster, 1n);
   cluster.read(cluster.member(1n), "of term 1");
   cluster.settle();
-  cluster.loses = () => false;
+  cluster.shouldDrop = () => false;
   cluster.elect(2n);
   assert.equal(cluster.leader?.id, 2n);
-  cluster.loses = (m) => m.type === MessageType.AppResp;
+  cluster.shouldDrop = (m) => m.type === MessageType.AppResp;
   cluster.elect(1n);
   assert.deepEqual([node.role, node.term], [Role.Leader, 3]);
   assert.deepEqual(matches(), [4, 0, 0]);
@@ -376,7 +376,7 @@ test("a re-elected leader resets follower progress and pending reads (figure 2, 
 });
 
 test("a leader can commit an entry before its own write is durable (§10.2.1)", () => {
-  const cluster = three();
+  const cluster = threeMembers();
   const leader = cluster.member(1n);
   cluster.propose(1n, "a");
   cluster.processReady(leader);
@@ -417,9 +417,9 @@ test("a storage response from an older term does not mark entries as durable (§
 });
 
 test("appends respect the size and in-flight limits, and probes are sent one at a time", () => {
-  const cluster = three({ maxSizePerMessage: 30, maxInflightMessages: 3 });
+  const cluster = threeMembers({ maxSizePerMessage: 30, maxInflightMessages: 3 });
   const { node } = cluster.member(1n);
-  cluster.loses = (m) => m.to !== 1n;
+  cluster.shouldDrop = (m) => m.to !== 1n;
   for (let i = 0; i < 8; i++) cluster.propose(1n, "0123456789".repeat(2));
   assert.deepEqual(
     node.status().progress.map((p) => [p.id, p.inflights.count]),
@@ -432,7 +432,7 @@ test("appends respect the size and in-flight limits, and probes are sent one at 
   node.reportUnreachable(2n);
   cluster.settle();
   assert.equal(node.status().progress[1]!.state, ProgressState.Probe);
-  cluster.loses = () => false;
+  cluster.shouldDrop = () => false;
   tick(cluster, 3);
   assert.deepEqual(
     [2n, 3n].map((id) => cluster.node(id).lastIndex),
@@ -442,21 +442,21 @@ test("appends respect the size and in-flight limits, and probes are sent one at 
 });
 
 test("drops proposals over the uncommitted size limit, but always accepts the first", () => {
-  const cluster = three({ maxUncommittedSize: 10 });
+  const cluster = threeMembers({ maxUncommittedSize: 10 });
   isolate(cluster, 1n);
   assert.equal(cluster.propose(1n, "0123456789abcdef"), "ok");
   assert.equal(cluster.propose(1n, "x"), "uncommittedLimit");
-  cluster.loses = () => false;
+  cluster.shouldDrop = () => false;
   tick(cluster, 2);
   assert.equal(cluster.propose(1n, "x"), "ok");
 });
 
 test("a follower forwards proposals unless forwarding is disabled", () => {
-  const cluster = three();
+  const cluster = threeMembers();
   assert.equal(cluster.propose(2n, "a", "b"), "ok");
   cluster.settle();
   assert.equal(cluster.node(3n).commitIndex, 3);
-  const strict = three({ disableProposalForwarding: true });
+  const strict = threeMembers({ disableProposalForwarding: true });
   assert.equal(strict.propose(2n, "a"), "forwardingDisabled");
   const leaderless = new Cluster({ voters: [1n, 2n, 3n] });
   assert.equal(leaderless.propose(1n, "a"), "noLeader");

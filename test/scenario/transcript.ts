@@ -39,7 +39,7 @@ export function parseTranscript(file: string, text: string): Directive[] {
       at += 1;
     }
     const input = lines.slice(inputStart, at).join("\n");
-    const output = takeOutput(lines, at + 1);
+    const output = readOutput(lines, at + 1);
     at = output.next;
     directives.push({ file, line, ...parseHead(head), input, expected: output.text });
   }
@@ -47,7 +47,7 @@ export function parseTranscript(file: string, text: string): Directive[] {
 }
 
 /** Output ends at an empty line, or at a doubled separator when it starts with one. */
-function takeOutput(lines: readonly string[], start: number): { text: string; next: number } {
+function readOutput(lines: readonly string[], start: number): { text: string; next: number } {
   let at = start;
   if (lines[at] !== separator) {
     while (at < lines.length && lines[at] !== "") at += 1;

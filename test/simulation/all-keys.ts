@@ -9,7 +9,7 @@ import { callUnary } from "./streams.js";
 import type { World } from "./world.js";
 
 const timeoutMs = 3000;
-const againMs = 50;
+const retryDelayMs = 50;
 
 /** Asks the members in turn until one answers, which is checked; `done` hears of that. */
 export function checkAllKeys(world: World, members: readonly SimulatedMember[], done: () => void): void {
@@ -19,21 +19,21 @@ export function checkAllKeys(world: World, members: readonly SimulatedMember[], 
   const message = encodeRangeRequest({ key: everything, rangeEnd: everything });
   callUnary(world, member, { kind: "read", field: 0, message, timeoutMs }, ({ reply }) => {
     if (reply?.code !== 0) {
-      world.timeline.after(againMs, () => checkAllKeys(world, [...others, member], done));
+      world.timeline.after(retryDelayMs, () => checkAllKeys(world, [...others, member], done));
       return;
     }
-    const shown = describeRange(decodeRangeResponse(reply.message));
+    const actual = describeRange(decodeRangeResponse(reply.message));
     const expected = world.checker.oracle.all();
-    if (shown !== expected)
-      world.fail("all keys match the committed log", `${member.name}: ${differenceOf(shown, expected)}`);
+    if (actual !== expected)
+      world.fail("all keys match the committed log", `${member.name}: ${differenceOf(actual, expected)}`);
     done();
   });
 }
 
 /** Both from where they differ, not much of it. */
-function differenceOf(shown: string, expected: string): string {
+function differenceOf(actual: string, expected: string): string {
   let at = 0;
-  while (shown[at] === expected[at]) at++;
+  while (actual[at] === expected[at]) at++;
   const part = (text: string): string => text.slice(Math.max(0, at - 40), at + 80);
-  return `${part(shown)}, not ${part(expected)}`;
+  return `${part(actual)}, not ${part(expected)}`;
 }

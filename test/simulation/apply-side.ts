@@ -14,7 +14,7 @@ import type { MemberApply } from "../../src/server/index.js";
 import type { SimulatedMailbox } from "./mailbox.js";
 
 interface ApplySideHooks {
-  readonly handed: (batch: EntryBatch, callIds: Uint32Array) => void;
+  readonly onEntriesSent: (batch: EntryBatch, callIds: Uint32Array) => void;
   readonly progress: () => void;
   readonly leases: (view: DataView, start: number) => void;
 }
@@ -40,7 +40,7 @@ export class ApplySide implements MemberApply {
   }
 
   entries(batch: EntryBatch, callIds: Uint32Array, raftTerm: number, startMs: number): void {
-    this.#hooks.handed(batch, callIds);
+    this.#hooks.onEntriesSent(batch, callIds);
     this.#writer.entries(batch, callIds, 0, raftTerm, startMs);
     this.#send();
   }

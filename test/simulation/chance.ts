@@ -1,7 +1,7 @@
 /** Chance for a run: streams that all follow from its seed, so that one part's draws do not shift another's. */
 import { SeededPrng, type Prng } from "../../src/platform/base/index.js";
 
-export class Chance {
+export class Random {
   readonly #prng: Prng;
 
   /** `stream` names the part that draws. */

@@ -69,7 +69,7 @@ export class Checker {
   /** Terms that had a leader. */
   elections = 0;
   /** No member has said that an entry behind this one is committed, by a message, its disk or its apply. */
-  #toldCommit = 0;
+  #observedCommit = 0;
 
   constructor(members: () => readonly CheckedMember[]) {
     this.#members = members;
@@ -97,32 +97,32 @@ export class Checker {
       if (known === undefined) {
         this.#logs.set(place, digest);
         if (index <= this.bootstrapIndex) continue;
-        if (batch.typeOf(index) !== EntryType.Normal) this.#changeProposed(member, index, batch.term);
+        if (batch.typeOf(index) !== EntryType.Normal) this.#checkConfChangeProposal(member, index, batch.term);
         else if (digest.length > 2) this.proposed(member, { index, term: batch.term, data: batch.dataOf(index) });
       } else if (known !== digest) this.#fail("log matching", `${member.name} has a different entry at ${place}`);
       const committed = this.#committed[index];
       if (committed !== undefined && committed.term !== batch.term) {
-        this.#mayReplace(member, index, batch.term, committed.term);
+        this.#checkConflictingEntry(member, index, batch.term, committed.term);
       }
     }
   }
 
   /** Its leader writes a change of the configuration: all those before it in its log must be applied (thesis §4.1). */
-  #changeProposed(member: CheckedMember, index: number, term: number): void {
+  #checkConfChangeProposal(member: CheckedMember, index: number, term: number): void {
     const { appliedIndex, disk } = member;
-    const isOpen = (other: { index: number; term: number }): boolean =>
+    const isPending = (other: { index: number; term: number }): boolean =>
       other.index > appliedIndex && other.index < index && (other.term === term || disk.holds(other.index, other.term));
-    const open = this.#confChanges.find(isOpen);
-    if (open !== undefined)
+    const pending = this.#confChanges.find(isPending);
+    if (pending !== undefined)
       this.#fail(
         "one change at a time",
-        `${member.name} proposes a change at ${index} while the one at ${open.index} is pending`,
+        `${member.name} proposes a change at ${index} while the one at ${pending.index} is pending`,
       );
     this.#confChanges.push({ index, term });
   }
 
   /** A follower that has not heard of the commit may still write what a leader without it sent; never a newer one. */
-  #mayReplace(member: CheckedMember, index: number, term: number, committedTerm: number): void {
+  #checkConflictingEntry(member: CheckedMember, index: number, term: number, committedTerm: number): void {
     if (term > committedTerm) {
       this.#fail(
         "leader completeness",
@@ -164,7 +164,7 @@ export class Checker {
     }
     this.committed(index, term);
     this.#committed.push({ term, digest });
-    this.#toldCommit = Math.max(this.#toldCommit, index);
+    this.#observedCommit = Math.max(this.#observedCommit, index);
     if (type === EntryType.Normal && data.length > 0) this.oracle.apply(index, data);
   }
 
@@ -237,17 +237,17 @@ export class Checker {
   /** A member writes its hard state. */
   hardStateWritten(member: CheckedMember, { term, vote, commit }: HardState): void {
     const before = member.disk.durable.hardState;
-    const isBack =
+    const hasRegressed =
       before !== null && (term < before.term || (term === before.term && before.vote !== 0n && vote !== before.vote));
-    if (isBack) this.#fail("term and vote persist", `${member.name} forgets its vote in term ${before.term}`);
-    if (this.#leaders.get(term) === member.id) this.#countsOwnTerm(member, term, commit);
-    else this.#toldCommit = Math.max(this.#toldCommit, commit);
+    if (hasRegressed) this.#fail("term and vote persist", `${member.name} forgets its vote in term ${before.term}`);
+    if (this.#leaders.get(term) === member.id) this.#checkCommitsOwnTerm(member, term, commit);
+    else this.#observedCommit = Math.max(this.#observedCommit, commit);
   }
 
   /** A leader counts copies of entries of its own term alone; what is older is committed with those (§5.4.2). */
-  #countsOwnTerm(member: CheckedMember, term: number, index: number): void {
-    if (index <= Math.max(this.#toldCommit, this.bootstrapIndex)) return;
-    this.#toldCommit = index;
+  #checkCommitsOwnTerm(member: CheckedMember, term: number, index: number): void {
+    if (index <= Math.max(this.#observedCommit, this.bootstrapIndex)) return;
+    this.#observedCommit = index;
     if (!this.#logs.has(`${index}:${term}`))
       this.#fail(
         "commit only entries of the current term",
@@ -259,29 +259,29 @@ export class Checker {
   sent(member: CheckedMember, m: Message): void {
     switch (m.type) {
       case MessageType.App:
-        this.#leads(member, m.term);
-        this.#countsOwnTerm(member, m.term, m.commit);
+        this.#checkSingleLeader(member, m.term);
+        this.#checkCommitsOwnTerm(member, m.term, m.commit);
         break;
       case MessageType.Heartbeat:
-        this.#leads(member, m.term);
+        this.#checkSingleLeader(member, m.term);
         // What a follower has of it may end with an entry of any term.
-        this.#toldCommit = Math.max(this.#toldCommit, m.commit);
+        this.#observedCommit = Math.max(this.#observedCommit, m.commit);
         break;
       case MessageType.Snap:
-        this.#leads(member, m.term);
+        this.#checkSingleLeader(member, m.term);
         break;
       case MessageType.VoteResp:
-        if (!m.reject) this.#votes_(member, m);
+        if (!m.reject) this.#checkVote(member, m);
         break;
       case MessageType.AppResp:
-        if (!m.reject && m.index > 0) this.#acknowledges(member, m);
+        if (!m.reject && m.index > 0) this.#checkAcknowledgment(member, m);
         break;
       default:
         break;
     }
   }
 
-  #leads(member: CheckedMember, term: number): void {
+  #checkSingleLeader(member: CheckedMember, term: number): void {
     const known = this.#leaders.get(term);
     if (known === undefined) {
       this.#leaders.set(term, member.id);
@@ -290,7 +290,7 @@ export class Checker {
       this.#fail("one leader per term", `${member.name} is the second leader in term ${term}`);
   }
 
-  #votes_(member: CheckedMember, m: Message): void {
+  #checkVote(member: CheckedMember, m: Message): void {
     const { hardState } = member.disk.durable;
     if (hardState === null || hardState.term < m.term || (hardState.term === m.term && hardState.vote !== m.to)) {
       this.#fail(
@@ -310,7 +310,7 @@ export class Checker {
    * sync, after which the answer to the former leader is sent, too. It can do no harm then: that leader has lost, and
    * whoever wants this member's vote must have the later entries.
    */
-  #acknowledges({ disk, name }: CheckedMember, m: Message): void {
+  #checkAcknowledgment({ disk, name }: CheckedMember, m: Message): void {
     const { lastIndex, lastTerm } = disk.durable;
     if (m.index <= Math.max(lastIndex, disk.installedIndex) || m.term < lastTerm) return;
     const detail = `${name} acknowledges entry ${m.index} in term ${m.term}, but its WAL ends at entry ${lastIndex} of term ${lastTerm}`;

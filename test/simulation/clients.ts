@@ -23,7 +23,7 @@ import { isNoLeader, isNotCapable, isOverQuota, type Reply } from "./calls.js";
 import type { KeyValue, KvCall } from "./kv-model.js";
 import type { Call } from "./linearizability.js";
 import type { SimulatedMember } from "./member.js";
-import { describeDelete, describePut, describeRange, describeTxn, refused } from "./oracle.js";
+import { describeDelete, describePut, describeRange, describeTxn, rejectedText } from "./oracle.js";
 import type { ServerCall } from "./member-calls.js";
 import type { Operation, OperationKind } from "./scenario.js";
 import type { World } from "./world.js";
@@ -41,7 +41,7 @@ const textOf = (bytes: Uint8Array): string =>
   Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString("latin1");
 
 /** What a client last saw of a key. */
-interface Seen {
+interface SeenKey {
   readonly value: string;
   readonly modRevision: number;
 }
@@ -58,7 +58,7 @@ interface Request {
 type Response = PutResponse | RangeResponse | DeleteRangeResponse | TxnResponse;
 
 /** What an answer says, whichever operation's it is. */
-interface Answer {
+interface OperationResult {
   readonly text: string;
   readonly revision: number;
   readonly succeeded: boolean;
@@ -78,12 +78,12 @@ interface ClientCounts {
 export class Clients {
   readonly #world: World;
   readonly #queues = new Map<number, Operation[]>();
-  readonly #seen = new Map<string, Seen>();
+  readonly #seen = new Map<string, SeenKey>();
   readonly history: Call<KvCall>[] = [];
   readonly counts: ClientCounts = { answered: 0, refused: 0, unknown: 0, leaderless: 0 };
   #busy = 0;
   /** The highest revision that any client has been told of. */
-  #toldRevision = 0;
+  #observedRevision = 0;
 
   constructor(world: World, operations: readonly Operation[]) {
     this.#world = world;
@@ -103,7 +103,7 @@ export class Clients {
   }
 
   /** Clients that were held up for long leave out what they were to do before `atMs`. */
-  leaveOut(atMs: number): void {
+  dropOperationsBefore(atMs: number): void {
     for (const [client, queue] of this.#queues)
       this.#queues.set(
         client,
@@ -122,8 +122,8 @@ export class Clients {
       this.#busy--;
       return;
     }
-    const { timeline, netChance } = this.#world;
-    timeline.at(Math.max(operation.atMs, timeline.now + netChance.around(1)), () => {
+    const { timeline, netRandom } = this.#world;
+    timeline.at(Math.max(operation.atMs, timeline.now + netRandom.around(1)), () => {
       this.perform(operation, () => this.#next(client));
     });
   }
@@ -137,7 +137,7 @@ export class Clients {
       timeline.after(20, () => done(false));
       return;
     }
-    new Attempt(this.#world, this, operation, member, done).begin();
+    new Attempt(this.#world, this, operation, member, done).start();
   }
 
   /** The member asked for, or the next that is up. */
@@ -150,20 +150,20 @@ export class Clients {
     return null;
   }
 
-  seen(key: string): Seen | undefined {
+  seen(key: string): SeenKey | undefined {
     return this.#seen.get(key);
   }
 
-  saw(kvs: readonly Kv[]): void {
+  noteSeen(kvs: readonly Kv[]): void {
     for (const { key, value, modRevision } of kvs) this.#seen.set(textOf(key), { value: textOf(value), modRevision });
   }
 
-  get toldRevision(): number {
-    return this.#toldRevision;
+  get observedRevision(): number {
+    return this.#observedRevision;
   }
 
-  told(revision: number): void {
-    this.#toldRevision = Math.max(this.#toldRevision, revision);
+  noteRevision(revision: number): void {
+    this.#observedRevision = Math.max(this.#observedRevision, revision);
   }
 }
 
@@ -176,10 +176,10 @@ class Attempt {
   readonly #done: (success: boolean) => void;
   readonly #request: Request;
   readonly #call: ServerCall;
-  #begin = 0;
+  #startMs = 0;
   /** What had been told to anyone when it began: a linearizable answer is no older. */
-  #floor = 0;
-  #over = false;
+  #revisionMin = 0;
+  #isFinished = false;
 
   constructor(
     world: World,
@@ -195,62 +195,62 @@ class Attempt {
     this.#done = done;
     this.#request = requestOf(operation, clients);
     const needsLeader = operation.needsLeader === true;
-    this.#call = { ...this.#request.call, needsLeader, index: 0, answered: (reply) => this.#left(reply) };
+    this.#call = { ...this.#request.call, needsLeader, index: 0, onReply: (reply) => this.#onReplySent(reply) };
   }
 
-  begin(): void {
-    const { timeline, netChance } = this.#world;
-    this.#begin = timeline.now;
-    this.#floor = this.#clients.toldRevision;
-    timeline.after(netChance.around(0.3), () => {
+  start(): void {
+    const { timeline, netRandom } = this.#world;
+    this.#startMs = timeline.now;
+    this.#revisionMin = this.#clients.observedRevision;
+    timeline.after(netRandom.around(0.3), () => {
       const { process } = this.#member;
-      if (process === null) this.#end(null, true);
+      if (process === null) this.#onFailure(null, true);
       else process.calls.call(this.#call);
     });
-    timeline.after(this.#operation.timeoutMs, () => this.#end(null, false));
+    timeline.after(this.#operation.timeoutMs, () => this.#onFailure(null, false));
   }
 
   /** The answer leaves the member; null: the connection breaks, and whether it was done is unknown. */
-  #left(reply: Reply | null): void {
-    const { timeline, netChance } = this.#world;
-    const answer = reply !== null && reply.code === ok ? this.#read(reply) : null;
-    if (answer !== null) this.#check(answer);
+  #onReplySent(reply: Reply | null): void {
+    const { timeline, netRandom } = this.#world;
+    const result = reply !== null && reply.code === ok ? this.#decode(reply) : null;
+    if (result !== null) this.#check(result);
     else if (reply?.code === outOfRange) this.#checkCompacted(reply);
     else if (isOverQuota(reply)) this.#checkOverQuota();
     if (isNoLeader(reply)) this.#clients.counts.leaderless++;
-    timeline.after(netChance.around(0.3), () => {
+    timeline.after(netRandom.around(0.3), () => {
       // What is refused as it comes is not done: had it been, the history would show it.
-      if (answer === null) this.#end(null, isNoLeader(reply) || isNotCapable(reply) || isOverQuota(reply));
-      else this.#answered(answer);
+      if (result === null) this.#onFailure(null, isNoLeader(reply) || isNotCapable(reply) || isOverQuota(reply));
+      else this.#onSuccess(result);
     });
   }
 
-  #read(reply: Reply): Answer {
-    return answerOf(this.#operation.kind, this.#operation.keys, reply.message, this.#request);
+  #decode(reply: Reply): OperationResult {
+    return decodeResult(this.#operation.kind, this.#operation.keys, reply.message, this.#request);
   }
 
   /** What leaves a member is true, whether it arrives or not. */
-  #check(answer: Answer): void {
+  #check(result: OperationResult): void {
     const { oracle } = this.#world.checker;
     const { kind, index } = this.#call;
     const { name } = this.#member;
     if (kind === "write") {
-      const expected = oracle.answerOf(index);
+      const expected = oracle.expectedResponse(index);
       if (expected === undefined)
         this.#world.fail("respond after apply", `${name} responds to a write that is not committed`);
-      if (expected.text !== answer.text || expected.revision !== answer.revision) {
-        this.#wrong(answer, `${expected.text} at ${expected.revision}`);
+      if (expected.text !== result.text || expected.revision !== result.revision) {
+        this.#failWrongResult(result, `${expected.text} at ${expected.revision}`);
       }
       return;
     }
-    if (answer.revision > oracle.revision) this.#wrong(answer, `a revision up to ${oracle.revision}`);
-    const ranges = this.#operation.keys.map((key) => oracle.rangeAt(key, this.#request.revision ?? answer.revision));
+    if (result.revision > oracle.revision) this.#failWrongResult(result, `a revision up to ${oracle.revision}`);
+    const ranges = this.#operation.keys.map((key) => oracle.rangeAt(key, this.#request.revision ?? result.revision));
     const expected = this.#operation.kind === "getTwo" ? `txn(true:${ranges.join()})` : ranges[0]!;
-    if (answer.text !== expected) this.#wrong(answer, expected);
-    if (kind === "read" && answer.revision < this.#floor) {
+    if (result.text !== expected) this.#failWrongResult(result, expected);
+    if (kind === "read" && result.revision < this.#revisionMin) {
       this.#world.fail(
         "linearizable read",
-        `${name} reads at revision ${answer.revision}, but a client had already seen ${this.#floor}`,
+        `${name} reads at revision ${result.revision}, but a client had already seen ${this.#revisionMin}`,
       );
     }
   }
@@ -263,8 +263,8 @@ class Attempt {
   }
 
   #checkOverQuota(): void {
-    const expected = this.#world.checker.oracle.answerOf(this.#call.index)?.text;
-    if (expected === refused) return this.#world.happened.note("write refused by a quota");
+    const expected = this.#world.checker.oracle.expectedResponse(this.#call.index)?.text;
+    if (expected === rejectedText) return this.#world.faultCounts.note("write refused by a quota");
     const { keys, value } = this.#operation;
     this.#world.fail(
       "correct responses",
@@ -272,47 +272,47 @@ class Attempt {
     );
   }
 
-  #wrong(answer: Answer, expected: string): never {
+  #failWrongResult(result: OperationResult, expected: string): never {
     const what = `${this.#operation.kind} ${this.#operation.keys.join()}`;
     this.#world.fail(
       "correct responses",
-      `${this.#member.name}: ${what}: ${answer.text} at ${answer.revision}, not ${expected}`,
+      `${this.#member.name}: ${what}: ${result.text} at ${result.revision}, not ${expected}`,
     );
   }
 
-  #answered(answer: Answer): void {
-    if (this.#over) return;
-    this.#clients.told(answer.revision);
-    this.#clients.saw(answer.seen);
+  #onSuccess(result: OperationResult): void {
+    if (this.#isFinished) return;
+    this.#clients.noteRevision(result.revision);
+    this.#clients.noteSeen(result.seen);
     const isPast = this.#request.revision !== undefined;
-    if (this.#call.kind !== "localRead" && !isPast) this.#record(this.#world.timeline.now, answer);
+    if (this.#call.kind !== "localRead" && !isPast) this.#record(this.#world.timeline.now, result);
     this.#clients.counts.answered++;
-    this.#finish("ok", answer);
+    this.#finish("ok", result);
   }
 
   /** No answer, or an error; `refused`: it was certainly not done. */
-  #end(answer: null, refused: boolean): void {
-    if (this.#over) return;
-    if (refused) this.#clients.counts.refused++;
+  #onFailure(result: null, rejected: boolean): void {
+    if (this.#isFinished) return;
+    if (rejected) this.#clients.counts.refused++;
     else {
       this.#clients.counts.unknown++;
-      if (this.#call.kind === "write") this.#record(Infinity, answer);
+      if (this.#call.kind === "write") this.#record(Infinity, result);
     }
-    this.#finish(refused ? "refused" : "unknown", null);
+    this.#finish(rejected ? "refused" : "unknown", null);
   }
 
-  #record(end: number, answer: Answer | null): void {
+  #record(end: number, result: OperationResult | null): void {
     const { guard, writes } = this.#request;
-    this.#clients.history.push({ begin: this.#begin, end, op: { guard, writes, answer } });
+    this.#clients.history.push({ begin: this.#startMs, end, op: { guard, writes, response: result } });
   }
 
-  #finish(outcome: "ok" | "refused" | "unknown", answer: Answer | null): void {
-    this.#over = true;
+  #finish(outcome: "ok" | "refused" | "unknown", result: OperationResult | null): void {
+    this.#isFinished = true;
     const { kind, keys, value } = this.#operation;
     this.#world.trace?.call({
       member: this.#member.name,
-      text: `${kind} ${keys.join()} ${value}: ${answer === null ? outcome : `${answer.text} at ${answer.revision}`}`,
-      beginMs: this.#begin,
+      text: `${kind} ${keys.join()} ${value}: ${result === null ? outcome : `${result.text} at ${result.revision}`}`,
+      beginMs: this.#startMs,
       outcome,
     });
     this.#done(outcome === "ok");
@@ -367,7 +367,7 @@ function requestOf(operation: Operation, clients: Clients): Request {
       };
     }
     case "getOld": {
-      const revision = Math.max(1, clients.toldRevision - (operation.back ?? 0));
+      const revision = Math.max(1, clients.observedRevision - (operation.back ?? 0));
       const message = encodeRangeRequest({ key, revision });
       return { call: { kind: "read", field: 0, method: methodOf.range, message }, revision, ...none };
     }
@@ -394,7 +394,7 @@ function requestOf(operation: Operation, clients: Clients): Request {
 function swapOf(
   kind: OperationKind,
   operation: Operation,
-  seen: Seen | undefined,
+  seen: SeenKey | undefined,
   writes: readonly KeyValue[],
 ): Request {
   const name = operation.keys[0]!;
@@ -448,7 +448,12 @@ function written(writes: readonly KeyValue[], modRevision: number): Kv[] {
   );
 }
 
-function answerOf(kind: OperationKind, keys: readonly string[], message: Uint8Array, request: Request): Answer {
+function decodeResult(
+  kind: OperationKind,
+  keys: readonly string[],
+  message: Uint8Array,
+  request: Request,
+): OperationResult {
   const revisionOf = (response: Response): number => response.header?.revision ?? 0;
   switch (kind) {
     case "put": {

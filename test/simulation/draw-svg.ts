@@ -44,26 +44,26 @@ const escaped = (text: string): string =>
 /** Places moments, so that those close together are told apart and quiet time takes no room. */
 class Axis {
   readonly #times: readonly number[];
-  readonly #places: number[] = [];
+  readonly #positions: number[] = [];
 
   constructor(times: readonly number[]) {
     this.#times = [...new Set(times)].sort((a, b) => a - b);
     let x = left;
     this.#times.forEach((time, i) => {
       if (i > 0) x += Math.min(gapMax, 4 + (time - this.#times[i - 1]!) * pixelsPerMs);
-      this.#places.push(x);
+      this.#positions.push(x);
     });
   }
 
   get end(): number {
-    return (this.#places.at(-1) ?? left) + 20;
+    return (this.#positions.at(-1) ?? left) + 20;
   }
 
   /** Times to write down, and where. */
   ticks(): { readonly time: number; readonly x: number }[] {
     const ticks: { readonly time: number; readonly x: number }[] = [];
     this.#times.forEach((time, i) => {
-      const x = this.#places[i]!;
+      const x = this.#positions[i]!;
       if (x >= (ticks.at(-1)?.x ?? -tickGap) + tickGap) ticks.push({ time, x });
     });
     return ticks;
@@ -77,11 +77,11 @@ class Axis {
       if (this.#times[middle]! < time) lo = middle + 1;
       else hi = middle;
     }
-    return this.#places[lo] ?? left;
+    return this.#positions[lo] ?? left;
   }
 }
 
-class Drawing {
+class SvgRenderer {
   readonly #trace: Trace;
   readonly #lanes: readonly string[];
   readonly #messages: readonly TracedMessage[];
@@ -237,6 +237,6 @@ function shortFault(text: string): string {
 }
 
 /** The picture as SVG text. */
-export function drawSvg(scenario: Scenario, trace: Trace): string {
-  return new Drawing(scenario, trace).draw();
+export function renderSvg(scenario: Scenario, trace: Trace): string {
+  return new SvgRenderer(scenario, trace).draw();
 }

@@ -1,5 +1,5 @@
 /** Makes a scenario's faults happen, each at its time. */
-import { goodManner, type SimulatedMember } from "./member.js";
+import { healthyDisk, type SimulatedMember } from "./member.js";
 import { leader, type Fault } from "./scenario.js";
 import type { World } from "./world.js";
 
@@ -39,7 +39,7 @@ export class FaultInjector {
     switch (fault.kind) {
       case "crash":
         if (fault.point === null) this.#member(fault.member).restartAfter(fault.downMs);
-        else this.#member(fault.member).armed = { point: fault.point, count: fault.count, downMs: fault.downMs };
+        else this.#member(fault.member).pendingCrash = { point: fault.point, count: fault.count, downMs: fault.downMs };
         break;
       case "blackout":
         for (const member of this.#world.members) member.restartAfter(fault.downMs);
@@ -54,15 +54,15 @@ export class FaultInjector {
         this.#cut(fault);
         break;
       case "weather":
-        this.#world.network.weather = fault.weather;
-        this.#after(fault.forMs, () => (this.#world.network.weather = this.#world.scenario.weather));
+        this.#world.network.conditions = fault.weather;
+        this.#after(fault.forMs, () => (this.#world.network.conditions = this.#world.scenario.weather));
         break;
       case "clockJump":
         this.#jump(fault);
         break;
       case "clockRate":
         this.#member(fault.member).clock.changeRate(this.#world.timeline.now, fault.rate);
-        this.#world.happened.note("clock rate changed");
+        this.#world.faultCounts.note("clock rate changed");
         break;
       case "addMember":
       case "removeMember":
@@ -85,29 +85,29 @@ export class FaultInjector {
       { kind: "slowDisk" | "hungDisk" | "failedSync" | "slowApply" | "bitFlip" | "dbFlip" | "misdirect" }
     >,
   ): void {
-    const { timeline, diskChance, happened } = this.#world;
+    const { timeline, diskRandom, faultCounts } = this.#world;
     const member = this.#member(fault.member);
     switch (fault.kind) {
       case "slowDisk":
-        Object.assign(member.manner, { syncMs: fault.syncMs, flushMs: fault.flushMs });
+        Object.assign(member.behavior, { syncMs: fault.syncMs, flushMs: fault.flushMs });
         this.#after(fault.forMs, () =>
-          Object.assign(member.manner, { syncMs: goodManner.syncMs, flushMs: goodManner.flushMs }),
+          Object.assign(member.behavior, { syncMs: healthyDisk.syncMs, flushMs: healthyDisk.flushMs }),
         );
         break;
       case "hungDisk":
-        member.manner.hungUntil = timeline.now + fault.forMs;
+        member.behavior.hungUntil = timeline.now + fault.forMs;
         break;
       case "failedSync":
-        member.manner.failNext = true;
+        member.behavior.failNext = true;
         break;
       case "slowApply":
         member.applyTurnMs = fault.turnMs;
-        happened.note("apply slow");
+        faultCounts.note("apply slow");
         this.#after(fault.forMs, () => (member.applyTurnMs = 0.05));
         break;
       case "bitFlip":
         member.restartAfter(fault.downMs);
-        if (member.bootstrapped && member.disk.flipBit(diskChance)) happened.note("log bit flipped");
+        if (member.bootstrapped && member.disk.flipBit(diskRandom)) faultCounts.note("log bit flipped");
         break;
       case "dbFlip":
         member.restartAfter(fault.downMs);
@@ -123,14 +123,14 @@ export class FaultInjector {
   #pause({ member, forMs, threads }: Extract<Fault, { kind: "pause" }>): void {
     const { process } = this.#member(member);
     if (process === null) return;
-    const { happened } = this.#world;
+    const { faultCounts } = this.#world;
     if (threads !== "apply") {
       process.main.pause(forMs);
-      happened.note("main paused");
+      faultCounts.note("main paused");
     }
     if (threads !== "main") {
       process.applier.pause(forMs);
-      happened.note("apply paused");
+      faultCounts.note("apply paused");
     }
   }
 
@@ -146,8 +146,8 @@ export class FaultInjector {
     const { clock } = this.#member(member);
     clock.jump(this.#world.timeline.now, forwardMs);
     clock.wallOffsetMs += wallMs;
-    const { happened } = this.#world;
-    if (forwardMs > 0) happened.note("clock jumped");
-    if (wallMs < 0) happened.note("wall clock set back");
+    const { faultCounts } = this.#world;
+    if (forwardMs > 0) faultCounts.note("clock jumped");
+    if (wallMs < 0) faultCounts.note("wall clock set back");
   }
 }

@@ -8,7 +8,7 @@ type Crash = `crash ${FaultPoint}`;
 const crashAt = (point: FaultPoint): Crash => `crash ${point}`;
 
 /** All that a thousand seeds must have made happen. */
-export const happenings = [
+export const faultEffects = [
   "message lost",
   "message repeated",
   "message late",
@@ -45,12 +45,12 @@ export const happenings = [
   "setting for tenants removed",
   "write refused by a quota",
 ] as const;
-type Happening = (typeof happenings)[number];
+type FaultEffect = (typeof faultEffects)[number];
 
-export class Happened {
-  readonly #counts = new Map<Happening, number>();
+export class FaultCounts {
+  readonly #counts = new Map<FaultEffect, number>();
 
-  note(what: Happening): void {
+  note(what: FaultEffect): void {
     this.#counts.set(what, (this.#counts.get(what) ?? 0) + 1);
   }
 

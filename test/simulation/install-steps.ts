@@ -10,12 +10,12 @@ const stepSyncs = [0.1, 1, 20] as const;
 /** `applier` is the thread that installs. */
 export function observeInstall(member: SimulatedMember, backend: MemoryBackend, applier: Thread): void {
   const { prototype } = MemoryBackend;
-  const { diskChance } = member.world;
+  const { diskRandom } = member.world;
   const step = (point: FaultPoint): Promise<void> =>
     new Promise((resolve) => {
       member.faultPoint(point);
       // What was killed goes no further.
-      applier.run(member.manner.syncMs * diskChance.pick(stepSyncs), resolve);
+      applier.run(member.behavior.syncMs * diskRandom.pick(stepSyncs), resolve);
     });
   backend.beginInstall = async (file) => {
     await step("beforeBuild");

@@ -5,13 +5,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { installPoints, writePoints, type FaultPoint } from "./log-door.js";
-import { fairWeather } from "./network.js";
+import { healthyNetwork } from "./network.js";
 import { runScenario } from "./run-scenario.js";
 import type { Fault, Operation, Scenario } from "./scenario.js";
 
-const away = 2;
+const laggingMember = 2;
 const downMs = 300;
-const awayMs = [2000, 8000] as const;
+const partitionMs = [2000, 8000] as const;
 
 /** Puts at the other two, so many that what the one that is away needs next is no longer in their logs. */
 const operations: Operation[] = Array.from({ length: 200 }, (_, i) => ({
@@ -26,9 +26,9 @@ const operations: Operation[] = Array.from({ length: 200 }, (_, i) => ({
 
 async function run(
   faults: readonly Fault[],
-  some: Partial<Scenario> = {},
+  overrides: Partial<Scenario> = {},
 ): Promise<{ installs: number; crashes: number }> {
-  const links = [0, 1].flatMap((other) => [[other, away] as const, [away, other] as const]);
+  const links = [0, 1].flatMap((other) => [[other, laggingMember] as const, [laggingMember, other] as const]);
   const scenario: Scenario = {
     seed: 3,
     members: 3,
@@ -39,10 +39,10 @@ async function run(
     catchupEntries: 5,
     limits: { maxSizePerMessage: 500, maxInflightMessages: 8, maxApplyingSize: 2000, snapshotGraceMs: 500 },
     durationMs: 14_000,
-    weather: fairWeather,
-    faults: [{ kind: "cut", atMs: awayMs[0], forMs: awayMs[1] - awayMs[0], links }, ...faults],
+    weather: healthyNetwork,
+    faults: [{ kind: "cut", atMs: partitionMs[0], forMs: partitionMs[1] - partitionMs[0], links }, ...faults],
     operations,
-    ...some,
+    ...overrides,
   };
   const { failure, counts } = await runScenario(scenario);
   assert.equal(failure, null);
@@ -58,7 +58,7 @@ test("a follower that was partitioned installs a snapshot", async () => {
 });
 
 const crashAt = (point: FaultPoint, count: number): Fault => {
-  return { kind: "crash", atMs: awayMs[1] - 1, member: away, downMs, point, count };
+  return { kind: "crash", atMs: partitionMs[1] - 1, member: laggingMember, downMs, point, count };
 };
 
 for (const point of [...installPoints, ...writePoints]) {
@@ -74,7 +74,14 @@ for (const point of [...installPoints, ...writePoints]) {
 
 test("a slow follower gets only one snapshot, however much the Raft log grows during the installation", async () => {
   // A second and more to store a snapshot, in which some twenty puts make a log of twice its limit.
-  const slow: Fault = { kind: "slowDisk", atMs: awayMs[0], member: away, forMs: 20_000, syncMs: 150, flushMs: 50 };
+  const slow: Fault = {
+    kind: "slowDisk",
+    atMs: partitionMs[0],
+    member: laggingMember,
+    forMs: 20_000,
+    syncMs: 150,
+    flushMs: 50,
+  };
   const { installs } = await run([slow], { logBytesMax: 500, snapshotCount: 1000 });
   assert.equal(installs, 1);
 });
@@ -82,7 +89,7 @@ test("a slow follower gets only one snapshot, however much the Raft log grows du
 test("survives repeated crashes during an installation", async () => {
   // At the start the installation begins anew, where the next crash waits for it.
   const points = ["beforeBuild", "afterBuild", "beforeReplace", "afterReplace"] as const;
-  const faults = points.map((point, i): Fault => ({ ...crashAt(point, 1), atMs: awayMs[1] - 1 + downMs * i }));
+  const faults = points.map((point, i): Fault => ({ ...crashAt(point, 1), atMs: partitionMs[1] - 1 + downMs * i }));
   const { installs, crashes } = await run(faults);
   assert.ok(installs > 0);
   assert.ok(crashes >= 3, `${crashes} crashes`);

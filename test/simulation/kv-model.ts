@@ -14,7 +14,7 @@ export interface KvCall {
   /** null deletes. */
   readonly writes: readonly KeyValue[];
   /** What it was answered; null: nothing, or an error that leaves it open whether it has acted. */
-  readonly answer: {
+  readonly response: {
     /** Whether the guard held. */
     readonly succeeded: boolean;
     /** What it saw of each of its keys before it acted. */
@@ -48,15 +48,15 @@ function written(values: ReadonlyMap<string, string>, writes: readonly KeyValue[
 const kvModel: Model<State, KvCall> = {
   initial: { revision: 1, values: new Map() },
 
-  step(state, { guard, writes, answer }) {
+  step(state, { guard, writes, response }) {
     const holds = guard === null || valueOf(state, guard[0]) === guard[1];
     const values = holds ? written(state.values, writes) : state.values;
     const changed = values !== state.values;
-    if (answer === null) return changed ? { revision: state.revision + 1, values } : null;
-    if (answer.succeeded !== holds) return null;
-    if (answer.observed.some(([key, value]) => valueOf(state, key) !== value)) return null;
-    if (answer.revision < (changed ? state.revision + 1 : state.revision)) return null;
-    return { revision: answer.revision, values };
+    if (response === null) return changed ? { revision: state.revision + 1, values } : null;
+    if (response.succeeded !== holds) return null;
+    if (response.observed.some(([key, value]) => valueOf(state, key) !== value)) return null;
+    if (response.revision < (changed ? state.revision + 1 : state.revision)) return null;
+    return { revision: response.revision, values };
   },
 
   key({ revision, values }) {
@@ -65,28 +65,28 @@ const kvModel: Model<State, KvCall> = {
   },
 };
 
-function keysOf({ guard, writes, answer }: KvCall): string[] {
-  const pairs = [...(guard === null ? [] : [guard]), ...writes, ...(answer?.observed ?? [])];
+function keysOf({ guard, writes, response }: KvCall): string[] {
+  const pairs = [...(guard === null ? [] : [guard]), ...writes, ...(response?.observed ?? [])];
   return [...new Set(pairs.map(([key]) => key))];
 }
 
 /** Calls in groups that share no key with each other; a history is linearizable if each group is. */
 function partition(calls: readonly Call<KvCall>[]): Call<KvCall>[][] {
-  const leaders = new Map<string, string>();
-  const leaderOf = (key: string): string => {
-    const above = leaders.get(key) ?? key;
-    return above === key ? key : leaderOf(above);
+  const parents = new Map<string, string>();
+  const rootOf = (key: string): string => {
+    const parent = parents.get(key) ?? key;
+    return parent === key ? key : rootOf(parent);
   };
   for (const { op } of calls) {
     const [first, ...others] = keysOf(op);
-    for (const other of others) leaders.set(leaderOf(other), leaderOf(first!));
+    for (const other of others) parents.set(rootOf(other), rootOf(first!));
   }
   const groups = new Map<string, Call<KvCall>[]>();
   for (const call of calls) {
     const [first] = keysOf(call.op);
     if (first === undefined) continue;
-    const leader = leaderOf(first);
-    groups.set(leader, [...(groups.get(leader) ?? []), call]);
+    const root = rootOf(first);
+    groups.set(root, [...(groups.get(root) ?? []), call]);
   }
   return [...groups.values()];
 }
@@ -96,10 +96,12 @@ function partition(calls: readonly Call<KvCall>[]): Call<KvCall>[][] {
  * or asked for. (Every answer tells what it found, so what no answer tells of was not there when any of them acted;
  * but it may have let another call without an answer act.)
  */
-function relevant(calls: readonly Call<KvCall>[]): Call<KvCall>[] {
-  const named = calls.flatMap(({ op }) => [...(op.answer?.observed ?? []), ...(op.guard === null ? [] : [op.guard])]);
+function relevantCalls(calls: readonly Call<KvCall>[]): Call<KvCall>[] {
+  const named = calls.flatMap(({ op }) => [...(op.response?.observed ?? []), ...(op.guard === null ? [] : [op.guard])]);
   const seen = new Set(named.map(([key, value]) => `${key}=${value}`));
-  return calls.filter(({ op }) => op.answer !== null || op.writes.some(([key, value]) => seen.has(`${key}=${value}`)));
+  return calls.filter(
+    ({ op }) => op.response !== null || op.writes.some(([key, value]) => seen.has(`${key}=${value}`)),
+  );
 }
 
 /** Checks a history of calls on keys; the first group that fails decides. */
@@ -107,7 +109,7 @@ export function checkKvHistory(calls: readonly Call<KvCall>[]): Verdict<KvCall> 
   let undecided = false;
   const order: Call<KvCall>[] = [];
   for (const group of partition(calls)) {
-    const verdict = checkLinearizable(kvModel, relevant(group));
+    const verdict = checkLinearizable(kvModel, relevantCalls(group));
     if (verdict.result === "violation") return verdict;
     if (verdict.result === "undecided") undecided = true;
     else order.push(...verdict.order);
@@ -116,9 +118,10 @@ export function checkKvHistory(calls: readonly Call<KvCall>[]): Verdict<KvCall> 
 }
 
 /** A call in one line. */
-export function describeCall({ begin, end, op: { guard, writes, answer } }: Call<KvCall>): string {
+export function describeCall({ begin, end, op: { guard, writes, response } }: Call<KvCall>): string {
   const pairs = (list: readonly KeyValue[]): string => list.map(([key, value]) => `${key}=${value ?? "-"}`).join();
   const when = guard === null ? "" : `if ${pairs([guard])} `;
-  const said = answer === null ? "?" : `${answer.succeeded} saw ${pairs(answer.observed)} at ${answer.revision}`;
-  return `[${begin.toFixed(1)}..${end.toFixed(1)}] ${when}set ${pairs(writes)}: ${said}`;
+  const outcome =
+    response === null ? "?" : `${response.succeeded} saw ${pairs(response.observed)} at ${response.revision}`;
+  return `[${begin.toFixed(1)}..${end.toFixed(1)}] ${when}set ${pairs(writes)}: ${outcome}`;
 }

@@ -2,7 +2,7 @@
  * Calls and streams whose clients want a leader (`hasleader`), in one run of a member: the real rules on the member's
  * own ticks, and what must hold of them at each tick.
  */
-import { LeaderStreams, refusalOf } from "../../src/api/grpc/index.js";
+import { LeaderStreams, admissionError } from "../../src/api/grpc/index.js";
 import { ErrNoLeader, type EtcdError } from "../../src/proto/errors/index.js";
 import { CallFlag } from "../../src/platform/native/index.js";
 import type { MemberCore } from "../../src/server/index.js";
@@ -13,16 +13,16 @@ const electionTimeoutsMax = 3;
 
 const rule = "hasleader: clients that require a leader get an error when there is none";
 
-export class LeaderNeeds {
+export class RequireLeaderChecker {
   readonly #member: SimulatedMember;
   readonly #core: MemberCore;
   readonly #streams: LeaderStreams;
   /** Streams that are under way, by the simulation's own account. */
   readonly #open = new Set<number>();
   /** What is to run at a later tick. */
-  #later: { ticks: number; readonly run: () => void }[] = [];
+  #timers: { ticks: number; readonly run: () => void }[] = [];
   /** Ticks in a row at which the member knew no leader. */
-  #ticksWithout = 0;
+  #leaderlessTicks = 0;
 
   /** `end` ends a stream with the error. */
   constructor(member: SimulatedMember, core: MemberCore, end: (callId: number, error: EtcdError) => void) {
@@ -36,16 +36,16 @@ export class LeaderNeeds {
         if (core.leader !== 0n) this.#fail(`ends stream ${callId} although ${core.leader} is leader`);
         end(callId, new ErrNoLeader());
       },
-      after: (milliseconds, run) => void this.#later.push({ ticks: Math.ceil(milliseconds / heartbeatInterval), run }),
+      after: (milliseconds, run) => void this.#timers.push({ ticks: Math.ceil(milliseconds / heartbeatInterval), run }),
     });
   }
 
   /** Why a call or stream is refused as it comes; null: it is taken. */
-  refusal(needsLeader: boolean): EtcdError | null {
+  admissionError(needsLeader: boolean): EtcdError | null {
     const { clusterVersion, leader } = this.#core;
-    const error = refusalOf(this.#core, needsLeader ? CallFlag.RequireLeader : 0, false);
-    const mustRefuse = clusterVersion !== null && needsLeader && leader === 0n;
-    if (mustRefuse !== error instanceof ErrNoLeader)
+    const error = admissionError(this.#core, needsLeader ? CallFlag.RequireLeader : 0, false);
+    const mustReject = clusterVersion !== null && needsLeader && leader === 0n;
+    if (mustReject !== error instanceof ErrNoLeader)
       this.#fail(
         `responds to a call with ${error?.message ?? "nothing yet"}; leader ${leader}, needed: ${needsLeader}`,
       );
@@ -66,16 +66,16 @@ export class LeaderNeeds {
 
   tick(): void {
     const { electionTimeout, heartbeatInterval } = this.#member.world.config;
-    this.#ticksWithout = this.#core.leader === 0n ? this.#ticksWithout + 1 : 0;
-    const later = this.#later;
-    this.#later = [];
+    this.#leaderlessTicks = this.#core.leader === 0n ? this.#leaderlessTicks + 1 : 0;
+    const later = this.#timers;
+    this.#timers = [];
     for (const one of later) {
-      if (--one.ticks > 0) this.#later.push(one);
+      if (--one.ticks > 0) this.#timers.push(one);
       else one.run();
     }
     const ticksMax = (electionTimeoutsMax * electionTimeout) / heartbeatInterval;
-    if (this.#ticksWithout >= ticksMax && this.#open.size > 0)
-      this.#fail(`${this.#open.size} streams are open after ${this.#ticksWithout} ticks without a leader`);
+    if (this.#leaderlessTicks >= ticksMax && this.#open.size > 0)
+      this.#fail(`${this.#open.size} streams are open after ${this.#leaderlessTicks} ticks without a leader`);
   }
 
   #fail(detail: string): never {

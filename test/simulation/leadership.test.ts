@@ -1,7 +1,7 @@
 /** Leadership given away: by a leader whose disk hangs or is slow, and on an operator's word. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { fairWeather } from "./network.js";
+import { healthyNetwork } from "./network.js";
 import { runScenario } from "./run-scenario.js";
 import { leader, type Fault, type Operation, type Scenario } from "./scenario.js";
 import type { Trace, TracedCall } from "./trace.js";
@@ -32,7 +32,7 @@ async function run(members: number, faults: readonly Fault[], changes: Partial<S
     catchupEntries: 5000,
     limits: { maxSizePerMessage: 1 << 20, maxInflightMessages: 512, maxApplyingSize: 64 << 20 },
     durationMs: endMs,
-    weather: fairWeather,
+    weather: healthyNetwork,
     faults,
     operations: puts(members),
     ...changes,
@@ -54,8 +54,8 @@ function leaders(trace: Trace): Leadership[] {
     .map(({ member, atMs }) => ({ name: member!, atMs }));
 }
 
-function callsOf(trace: Trace, [from, to]: readonly [number, number], not: string): readonly TracedCall[] {
-  return trace.calls.filter(({ member, beginMs }) => member !== not && beginMs >= from && beginMs < to);
+function callsOf(trace: Trace, [from, to]: readonly [number, number], excludedMember: string): readonly TracedCall[] {
+  return trace.calls.filter(({ member, beginMs }) => member !== excludedMember && beginMs >= from && beginMs < to);
 }
 
 const faults: readonly [string, Fault][] = [

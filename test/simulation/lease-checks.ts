@@ -15,11 +15,11 @@ import type { World } from "./world.js";
 /** Times are sums of fractions. */
 const slackMs = 1;
 /** What a client has sent is there, or lost, within this and an election timeout: a follower may have passed it on. */
-const travelMs = 2500;
+const deliveryMsMax = 2500;
 /** etcd's request IDs begin with so many bits of the member's ID. */
 const memberBits = 0xffffn;
 
-const wholeTime = "a renewal restores the full TTL";
+const fullTtlRule = "a renewal restores the full TTL";
 
 /** Every member's clock at some moment. */
 type Clocks = ReadonlyMap<string, number>;
@@ -27,7 +27,7 @@ type Clocks = ReadonlyMap<string, number>;
 /** So much time, beginning then. */
 interface Span {
   readonly ms: number;
-  readonly begun: Clocks;
+  readonly startClocks: Clocks;
 }
 
 /** A checkpoint in the log; of 0 ms: the lease has its whole time again. */
@@ -35,30 +35,30 @@ interface Checkpoint extends Span {
   readonly id: bigint;
   readonly index: number;
   readonly term: number;
-  readonly by: string;
+  readonly writer: string;
   readonly atMs: number;
   committed: boolean;
   /** A leader that has it in its log, if it is committed, has renewed the lease without minding it. */
-  forgotten: string | null;
+  ignoredDetail: string | null;
 }
 
 /** Who answered a renewal: a leader, and in which term; when the client asked. */
-interface Renewed {
+interface Renewal {
   readonly name: string;
   readonly term: number;
-  readonly askedMs: number;
+  readonly requestedMs: number;
 }
 
-interface Known {
+interface TrackedLease {
   /** Seconds, as granted. */
   readonly ttl: number;
   readonly index: number;
   /** From when its last renewal that was answered was asked for, or its grant. */
-  whole: Span;
+  fullTtl: Span;
   /** Committed since then. */
   checkpoints: Checkpoint[];
   /** A client may have renewed it up to then, answered or not. */
-  touchedMs: number;
+  maybeRenewedUntilMs: number;
 }
 
 /** A member became leader. */
@@ -72,12 +72,12 @@ interface Promotion {
 
 export class LeaseChecks {
   readonly #world: World;
-  readonly #known = new Map<bigint, Known>();
+  readonly #leases = new Map<bigint, TrackedLease>();
   readonly #promotions = new Map<string, Promotion>();
   /** Leases that a client has asked to revoke. */
   readonly #revokedByClients = new Set<bigint>();
   /** Entries, by index and term, that would end a lease before its time. */
-  readonly #early = new Map<string, { kind: string; detail: string }>();
+  readonly #violationsIfCommitted = new Map<string, { kind: string; detail: string }>();
   /** Checkpoints that are not known to be committed, by index and term. */
   readonly #checkpoints = new Map<string, readonly Checkpoint[]>();
   /** All that were written of a lease, in the order in which they were; a renewal looks back to the last of 0. */
@@ -96,28 +96,29 @@ export class LeaseChecks {
   }
 
   /** A client has been told that its grant, asked for at `asked`, is done. */
-  granted(id: bigint, { ttl, index, asked }: { ttl: number; index: number; asked: Clocks }): void {
-    const whole = { ms: 1000 * ttl, begun: asked };
-    this.#known.set(id, { ttl, index, whole, checkpoints: [], touchedMs: this.#world.timeline.now });
+  granted(id: bigint, { ttl, index, requested }: { ttl: number; index: number; requested: Clocks }): void {
+    const fullTtl = { ms: 1000 * ttl, startClocks: requested };
+    this.#leases.set(id, { ttl, index, fullTtl, checkpoints: [], maybeRenewedUntilMs: this.#world.timeline.now });
   }
 
   /** A client asks for a renewal, or gives up asking. */
-  touched(id: bigint): void {
-    const known = this.#known.get(id);
-    if (known !== undefined) known.touchedMs = this.#world.timeline.now + travelMs + this.#world.config.electionTimeout;
+  noteRenewalAttempt(id: bigint): void {
+    const known = this.#leases.get(id);
+    if (known !== undefined)
+      known.maybeRenewedUntilMs = this.#world.timeline.now + deliveryMsMax + this.#world.config.electionTimeout;
   }
 
   /** A client has been told that the renewal that it asked for at `asked` is done; `by` is null when it was passed on. */
-  renewedAt(id: bigint, asked: Clocks, by: Renewed | null): void {
-    const known = this.#known.get(id);
+  renewedAt(id: bigint, requested: Clocks, by: Renewal | null): void {
+    const known = this.#leases.get(id);
     if (known === undefined) return;
-    if (by !== null) this.#mustBeWhole(id, by);
-    known.whole = { ms: 1000 * known.ttl, begun: asked };
+    if (by !== null) this.#checkCheckpointsReset(id, by);
+    known.fullTtl = { ms: 1000 * known.ttl, startClocks: requested };
     // What was said behind the renewal is of the renewed lease.
     known.checkpoints = known.checkpoints.filter((each) => {
-      const begun = each.begun.get(each.by) ?? 0;
-      const before = asked.get(each.by) ?? 0;
-      return begun > before && each.ms >= known.whole.ms - (begun - before) - slackMs;
+      const begun = each.startClocks.get(each.writer) ?? 0;
+      const before = requested.get(each.writer) ?? 0;
+      return begun > before && each.ms >= known.fullTtl.ms - (begun - before) - slackMs;
     });
     this.renewed++;
   }
@@ -136,39 +137,39 @@ export class LeaseChecks {
   /** An entry that was not seen before is written to `member`'s log; `leader` leads in its term. */
   proposed(member: SimulatedMember, { index, term, data }: NewEntry, leader: bigint = member.id): void {
     const { header, leaseRevoke, leaseCheckpoint } = decodeInternalRaftRequest(data, 0, data.length);
-    const isLeaders = (leader & memberBits) === (header?.ID ?? 0n) >> 48n;
+    const isFromLeader = (leader & memberBits) === (header?.ID ?? 0n) >> 48n;
     // An empty one is how etcd reads a change of tenants' settings.
     if (leaseCheckpoint !== undefined && leaseCheckpoint.checkpoints.length > 0) {
-      if (!isLeaders) this.#world.fail("only the leader writes checkpoints", `entry ${index} of term ${term}`);
-      const by = { begun: this.clocks(), by: member.name, atMs: this.#world.timeline.now };
+      if (!isFromLeader) this.#world.fail("only the leader writes checkpoints", `entry ${index} of term ${term}`);
+      const by = { startClocks: this.clocks(), writer: member.name, atMs: this.#world.timeline.now };
       const written = leaseCheckpoint.checkpoints.map(({ ID: id, remainingTTL }): Checkpoint => {
-        return { id, index, term, ms: 1000 * remainingTTL, ...by, committed: false, forgotten: null };
+        return { id, index, term, ms: 1000 * remainingTTL, ...by, committed: false, ignoredDetail: null };
       });
-      for (const each of written) this.#wrote(each, member);
+      for (const each of written) this.#recordCheckpoint(each, member);
       this.#checkpoints.set(`${index}:${term}`, written);
     }
     const id = leaseRevoke?.ID;
     if (id === undefined || this.#revokedByClients.has(id)) return;
     this.expired++;
-    if (!isLeaders) {
+    if (!isFromLeader) {
       this.#world.fail(
         "only the leader expires leases",
         `lease ${id} is expired in term ${term} by a member that is not its leader`,
       );
     }
-    this.#fearEarly(`${index}:${term}`, this.#whyEarly(id, member));
+    this.#failIfCommitted(`${index}:${term}`, this.#earlyExpiryViolation(id, member));
   }
 
   /** An entry is known to be committed. */
   committed(index: number, term: number): void {
-    const early = this.#early.get(`${index}:${term}`);
+    const early = this.#violationsIfCommitted.get(`${index}:${term}`);
     if (early !== undefined) this.#world.fail(early.kind, early.detail);
     for (const checkpoint of this.#checkpoints.get(`${index}:${term}`) ?? []) {
       checkpoint.committed = true;
-      if (checkpoint.forgotten !== null) this.#world.fail(wholeTime, checkpoint.forgotten);
+      if (checkpoint.ignoredDetail !== null) this.#world.fail(fullTtlRule, checkpoint.ignoredDetail);
       if (checkpoint.ms === 0) continue;
       this.checkpoints++;
-      this.#known.get(checkpoint.id)?.checkpoints.push(checkpoint);
+      this.#leases.get(checkpoint.id)?.checkpoints.push(checkpoint);
     }
     this.#checkpoints.delete(`${index}:${term}`);
   }
@@ -178,12 +179,12 @@ export class LeaseChecks {
    * the last checkpoint that it knew when it came to lead, or a former leader's behind that, if nobody has renewed the
    * lease since. (Those may leave more: that leader had given time on top.)
    */
-  leftMax(id: bigint, member: SimulatedMember): number {
-    const known = this.#known.get(id);
+  remainingTtlMax(id: bigint, member: SimulatedMember): number {
+    const known = this.#leases.get(id);
     const promotion = this.#promotions.get(member.name);
     if (known === undefined || promotion === undefined) return Infinity;
     const checkpoint = known.checkpoints.findLast(({ index }) => index <= promotion.appliedIndex);
-    if (checkpoint === undefined || checkpoint.atMs <= known.touchedMs) return Infinity;
+    if (checkpoint === undefined || checkpoint.atMs <= known.maybeRenewedUntilMs) return Infinity;
     const later = (this.#written.get(id) ?? []).filter(
       ({ index, term }) => term < promotion.term && index > promotion.appliedIndex,
     );
@@ -192,63 +193,65 @@ export class LeaseChecks {
     return (ms + this.#world.config.electionTimeout - led + slackMs) / 1000;
   }
 
-  #wrote(checkpoint: Checkpoint, member: SimulatedMember): void {
+  #recordCheckpoint(checkpoint: Checkpoint, member: SimulatedMember): void {
     const { id, index, term, ms } = checkpoint;
     const written = this.#written.get(id);
     if (written === undefined) this.#written.set(id, [checkpoint]);
     else written.push(checkpoint);
-    if (ms > 0) this.#fearEarly(`${index}:${term}`, this.#whyTooLittle(checkpoint, member));
+    if (ms > 0) this.#failIfCommitted(`${index}:${term}`, this.#shortCheckpointViolation(checkpoint, member));
   }
 
   /** What the renewing leader has in its log says that the lease has its whole time, or was written after the question. */
-  #mustBeWhole(id: bigint, { name, term, askedMs }: Renewed): void {
+  #checkCheckpointsReset(id: bigint, { name, term, requestedMs }: Renewal): void {
     for (const each of (this.#written.get(id) ?? []).toReversed()) {
       if (each.term > term) continue;
       const isInLog = each.committed || each.term === term;
       if (each.ms === 0 && isInLog) return;
-      if (each.ms === 0 || each.atMs >= askedMs) continue;
+      if (each.ms === 0 || each.atMs >= requestedMs) continue;
       const detail = `${name} renews lease ${id}, but entry ${each.index} of term ${each.term} still limits it to ${each.ms} ms`;
-      if (isInLog) this.#world.fail(wholeTime, detail);
-      each.forgotten = detail;
+      if (isInLog) this.#world.fail(fullTtlRule, detail);
+      each.ignoredDetail = detail;
     }
   }
 
-  #fearEarly(entry: string, early: { kind: string; detail: string } | null): void {
-    if (early !== null) this.#early.set(entry, early);
+  #failIfCommitted(entry: string, violation: { kind: string; detail: string } | null): void {
+    if (violation !== null) this.#violationsIfCommitted.set(entry, violation);
   }
 
   /** What `lease` must have left at least by `member`'s clock. */
-  #leftMs({ whole, checkpoints }: Known, member: SimulatedMember): number {
+  #remainingMsMin({ fullTtl, checkpoints }: TrackedLease, member: SimulatedMember): number {
     const now = member.clock.monotonicMs(this.#world.timeline.now);
     return Math.min(
-      ...[whole, ...checkpoints].map(({ ms, begun }) => ms - (now - (begun.get(member.name) ?? -Infinity))),
+      ...[fullTtl, ...checkpoints].map(
+        ({ ms, startClocks }) => ms - (now - (startClocks.get(member.name) ?? -Infinity)),
+      ),
     );
   }
 
-  #whyTooLittle({ id, ms }: Checkpoint, member: SimulatedMember): { kind: string; detail: string } | null {
-    const known = this.#known.get(id);
+  #shortCheckpointViolation({ id, ms }: Checkpoint, member: SimulatedMember): { kind: string; detail: string } | null {
+    const known = this.#leases.get(id);
     if (known === undefined) return null;
-    const left = this.#leftMs(known, member);
+    const left = this.#remainingMsMin(known, member);
     if (ms >= left - slackMs) return null;
     const detail = `${member.name} checkpoints ${ms} ms for lease ${id} of ${known.ttl} s, which has ${left.toFixed(0)} ms left`;
     return { kind: "a checkpoint covers the remaining TTL", detail };
   }
 
-  #whyEarly(id: bigint, member: SimulatedMember): { kind: string; detail: string } | null {
-    const known = this.#known.get(id);
+  #earlyExpiryViolation(id: bigint, member: SimulatedMember): { kind: string; detail: string } | null {
+    const known = this.#leases.get(id);
     if (known === undefined) return null;
     const { timeline, config } = this.#world;
     const now = member.clock.monotonicMs(timeline.now);
-    const left = this.#leftMs(known, member);
+    const left = this.#remainingMsMin(known, member);
     if (left > slackMs) {
       const detail = `${member.name} expires lease ${id} of ${known.ttl} s, which has ${left.toFixed(0)} ms left`;
       return { kind: "no lease ends early", detail };
     }
     const promotion = this.#promotions.get(member.name);
-    if (promotion === undefined || promotion.appliedIndex < known.index || known.touchedMs >= promotion.atMs)
+    if (promotion === undefined || promotion.appliedIndex < known.index || known.maybeRenewedUntilMs >= promotion.atMs)
       return null;
     const led = now - promotion.clockMs;
-    const givenMs = Math.min(known.whole.ms, ...known.checkpoints.map(({ ms }) => ms));
+    const givenMs = Math.min(known.fullTtl.ms, ...known.checkpoints.map(({ ms }) => ms));
     if (led >= givenMs + config.electionTimeout - slackMs) return null;
     const detail = `${member.name} expires lease ${id} of ${known.ttl} s after leading for ${led.toFixed(0)} ms`;
     return { kind: "a new leader extends leases", detail };

@@ -15,16 +15,16 @@ import {
 } from "../../src/proto/index.js";
 import { isNotCapable, isOverQuota, type Reply } from "./calls.js";
 import type { SimulatedMember } from "./member.js";
-import { refused } from "./oracle.js";
-import { leader, type CompactionCall, type LeaseLife } from "./scenario.js";
+import { rejectedText } from "./oracle.js";
+import { leader, type CompactionCall, type LeaseSpec } from "./scenario.js";
 import { callUnary, StreamCall, type UnaryCall } from "./streams.js";
 import type { World } from "./world.js";
 
 const field = { put: 4, compaction: 7, revoke: 9 } as const;
 /** gRPC codes by which apply says that a lease is not there, or there already; that a revision is out of range. */
-const applyRefusals: ReadonlySet<number> = new Set([5, 9, 11]);
+const applyErrorCodes: ReadonlySet<number> = new Set([5, 9, 11]);
 const timeoutMs = 3000;
-const askEveryMs = 700;
+const ttlPollMs = 700;
 
 const bytesOf = (text: string): Uint8Array => new Uint8Array(Buffer.from(text, "latin1"));
 
@@ -42,15 +42,17 @@ export class LeaseClients {
     this.#world = world;
   }
 
-  schedule(lives: readonly LeaseLife[], compactions: readonly CompactionCall[]): void {
+  schedule(lives: readonly LeaseSpec[], compactions: readonly CompactionCall[]): void {
     const { timeline } = this.#world;
-    lives.forEach((life, i) => timeline.at(life.atMs, () => new Life(this.#world, this.counts, life, i).begin()));
+    lives.forEach((life, i) =>
+      timeline.at(life.atMs, () => new LeaseClient(this.#world, this.counts, life, i).start()),
+    );
     for (const call of compactions) timeline.at(call.atMs, () => this.#compact(call));
   }
 
   #compact({ member, back, physical }: CompactionCall): void {
     const { checker, clients } = this.#world;
-    const revision = Math.max(1, clients.toldRevision - back);
+    const revision = Math.max(1, clients.observedRevision - back);
     const at = memberFor(this.#world, member);
     if (at === null) return;
     const message = encodeCompactionRequest({ revision, physical });
@@ -86,74 +88,74 @@ function checkedWrite(
   describe: (reply: Reply) => string,
   kind: "write" | "grant" = "write",
 ): UnaryCall {
-  const left = (reply: Reply, index: number): void => {
-    const isRefusal = (applyRefusals.has(reply.code) && !isNotCapable(reply)) || isOverQuota(reply);
-    if (reply.code !== 0 && !isRefusal) return;
-    const expected = world.checker.oracle.answerOf(index)?.text ?? "nothing: it is not committed";
-    const got = isRefusal ? refused : describe(reply);
+  const onReplySent = (reply: Reply, index: number): void => {
+    const isRejection = (applyErrorCodes.has(reply.code) && !isNotCapable(reply)) || isOverQuota(reply);
+    if (reply.code !== 0 && !isRejection) return;
+    const expected = world.checker.oracle.expectedResponse(index)?.text ?? "nothing: it is not committed";
+    const got = isRejection ? rejectedText : describe(reply);
     if (got !== expected)
       world.fail("correct responses", `field ${fieldNumber}: ${got} (${reply.text}), not ${expected}`);
   };
-  return { kind, field: fieldNumber, message, timeoutMs, left };
+  return { kind, field: fieldNumber, message, timeoutMs, onReplySent };
 }
 
 /** One lease from its grant to its end. */
-class Life {
+class LeaseClient {
   readonly #world: World;
   readonly #counts: LeaseCounts;
-  readonly #life: LeaseLife;
+  readonly #spec: LeaseSpec;
   readonly #chosenId: bigint;
   #id = 0n;
   #index = 0;
   #untilMs = 0;
 
-  constructor(world: World, counts: LeaseCounts, life: LeaseLife, i: number) {
+  constructor(world: World, counts: LeaseCounts, spec: LeaseSpec, i: number) {
     this.#world = world;
     this.#counts = counts;
-    this.#life = life;
-    this.#chosenId = life.chooses ? BigInt(1000 + i) : 0n;
+    this.#spec = spec;
+    this.#chosenId = spec.chooses ? BigInt(1000 + i) : 0n;
   }
 
-  begin(): void {
-    const { ttl, member } = this.#life;
+  start(): void {
+    const { ttl, member } = this.#spec;
     const at = memberFor(this.#world, member);
     if (at === null) return;
-    const asked = this.#world.leaseChecks.clocks();
+    const requested = this.#world.leaseChecks.clocks();
     const message = encodeLeaseGrantRequest({ TTL: ttl, ID: this.#chosenId });
     const call = checkedWrite(this.#world, 8, message, (reply) => describeGrant(reply), "grant");
-    const left = (reply: Reply, index: number): void => {
+    const onReplySent = (reply: Reply, index: number): void => {
       this.#index = index;
-      call.left!(reply, index);
+      call.onReplySent!(reply, index);
     };
-    callUnary(this.#world, at, { ...call, left }, ({ reply }) => {
+    callUnary(this.#world, at, { ...call, onReplySent }, ({ reply }) => {
       if (reply?.code !== 0) return;
       const granted = decodeLeaseGrantResponse(reply.message);
       this.#id = granted.ID;
       this.#counts.leases++;
-      this.#world.leaseChecks.granted(this.#id, { ttl: granted.TTL, index: this.#index, asked });
-      this.#live();
+      this.#world.leaseChecks.granted(this.#id, { ttl: granted.TTL, index: this.#index, requested });
+      this.#scheduleOperations();
     });
   }
 
-  #live(): void {
-    const { keys, keepAliveMs, keepAliveForMs, revokeAfterMs, detachAfterMs, value } = this.#life;
+  #scheduleOperations(): void {
+    const { keys, keepAliveMs, keepAliveForMs, revokeAfterMs, detachAfterMs, value } = this.#spec;
     const { timeline } = this.#world;
     keys.forEach((key, i) => timeline.after(i * 20, () => this.#put(key, value, this.#id)));
     if (detachAfterMs !== undefined) timeline.after(detachAfterMs, () => this.#put(keys[0]!, value, 0n));
     this.#untilMs = timeline.now + keepAliveForMs;
     if (keepAliveForMs > 0) timeline.after(keepAliveMs, () => this.#keepAlive());
     if (revokeAfterMs !== null) timeline.after(revokeAfterMs, () => this.#revoke());
-    if (this.#world.scenario.leaseCheckpointMs !== undefined) this.#askOften();
+    if (this.#world.scenario.leaseCheckpointMs !== undefined) this.#pollTimeToLive();
   }
 
   /** As long as the lease is there, how much is left of it. */
-  #askOften(): void {
+  #pollTimeToLive(): void {
     const { timeline, checker } = this.#world;
-    timeline.after(askEveryMs, () => {
+    timeline.after(ttlPollMs, () => {
       if (this.#world.healed || !checker.oracle.leases.has(this.#id)) return;
       const at = memberFor(this.#world, leader);
       if (at !== null) this.#timeToLive(at);
-      this.#askOften();
+      this.#pollTimeToLive();
     });
   }
 
@@ -162,7 +164,7 @@ class Life {
   }
 
   #put(key: string, value: string, lease: bigint): void {
-    const at = memberFor(this.#world, this.#life.member);
+    const at = memberFor(this.#world, this.#spec.member);
     if (at === null) return;
     const message = encodePutRequest({ key: bytesOf(key), value: bytesOf(value), lease });
     callUnary(
@@ -174,7 +176,7 @@ class Life {
   }
 
   #revoke(): void {
-    const at = memberFor(this.#world, this.#life.member);
+    const at = memberFor(this.#world, this.#spec.member);
     if (at === null) return;
     this.#world.leaseChecks.revokedByClient(this.#id);
     const message = encodeLeaseRevokeRequest({ ID: this.#id });
@@ -189,19 +191,19 @@ class Life {
   /** One request of a stream of its own, then the next. */
   #keepAlive(): void {
     if (this.#isOver) return;
-    const { timeline, leaseChecks, netChance } = this.#world;
-    const next = (): void => timeline.after(this.#life.keepAliveMs, () => this.#keepAlive());
-    const at = memberFor(this.#world, netChance.oneIn(2) ? this.#life.member : leader);
+    const { timeline, leaseChecks, netRandom } = this.#world;
+    const next = (): void => timeline.after(this.#spec.keepAliveMs, () => this.#keepAlive());
+    const at = memberFor(this.#world, netRandom.oneIn(2) ? this.#spec.member : leader);
     if (at === null) return next();
-    const asked = leaseChecks.clocks();
-    const askedMs = timeline.now;
-    const term = leadsIn(at);
-    leaseChecks.touched(this.#id);
+    const requested = leaseChecks.clocks();
+    const requestedMs = timeline.now;
+    const term = leaderTerm(at);
+    leaseChecks.noteRenewalAttempt(this.#id);
     let isOver = false;
     const end = (): void => {
       if (isOver) return;
       isOver = true;
-      leaseChecks.touched(this.#id);
+      leaseChecks.noteRenewalAttempt(this.#id);
       stream.close();
       next();
     };
@@ -212,50 +214,50 @@ class Life {
       {
         message: (bytes) => {
           if (isOver) return;
-          const by = term !== null && term === leadsIn(at) ? { name: at.name, term, askedMs } : null;
-          if (decodeLeaseKeepAliveResponse(bytes).TTL > 0) leaseChecks.renewedAt(this.#id, asked, by);
-          else this.#mustBeGone(at);
+          const by = term !== null && term === leaderTerm(at) ? { name: at.name, term, requestedMs } : null;
+          if (decodeLeaseKeepAliveResponse(bytes).TTL > 0) leaseChecks.renewedAt(this.#id, requested, by);
+          else this.#checkLeaseGone(at);
           end();
         },
         ended: end,
       },
     );
     stream.send(encodeLeaseKeepAliveRequest({ ID: this.#id }));
-    timeline.after(this.#life.keepAliveMs * 2, end);
-    if (netChance.oneIn(4)) this.#timeToLive(at);
+    timeline.after(this.#spec.keepAliveMs * 2, end);
+    if (netRandom.oneIn(4)) this.#timeToLive(at);
   }
 
   /** A member says that the lease is not there, whose grant had been told before it was asked. */
-  #mustBeGone(at: SimulatedMember): void {
+  #checkLeaseGone(at: SimulatedMember): void {
     if (!this.#world.checker.oracle.leases.has(this.#id)) return;
     this.#world.fail("a lease is there until it ends", `${at.name} does not know lease ${this.#id}`);
   }
 
   #timeToLive(at: SimulatedMember): void {
-    const ledIn = leadsIn(at);
-    const leftMax = this.#world.leaseChecks.leftMax(this.#id, at);
+    const ledIn = leaderTerm(at);
+    const remainingTtlMax = this.#world.leaseChecks.remainingTtlMax(this.#id, at);
     const message = encodeLeaseTimeToLiveRequest({ ID: this.#id, keys: true });
     callUnary(this.#world, at, { kind: "timeToLive", field: 0, message, timeoutMs }, ({ reply }) => {
       if (reply?.code !== 0) return;
       const { TTL, grantedTTL, keys } = decodeLeaseTimeToLiveResponse(reply.message);
       // One whose end is overdue may have a TTL of -1, too.
-      if (TTL === -1 && grantedTTL === 0) return this.#mustBeGone(at);
-      const wanted = this.#life.keys;
-      const strange = keys.some((key) => !wanted.includes(Buffer.from(key).toString("latin1")));
-      if (grantedTTL !== Math.max(2, this.#life.ttl) || strange)
+      if (TTL === -1 && grantedTTL === 0) return this.#checkLeaseGone(at);
+      const wanted = this.#spec.keys;
+      const hasUnexpectedKey = keys.some((key) => !wanted.includes(Buffer.from(key).toString("latin1")));
+      if (grantedTTL !== Math.max(2, this.#spec.ttl) || hasUnexpectedKey)
         this.#world.fail("time to live", `${at.name}: lease ${this.#id} of ${grantedTTL} s with ${keys.length} keys`);
       // Whole seconds, cut towards zero: of a lease that is overdue, too.
-      if (ledIn !== null && leadsIn(at) === ledIn && TTL > Math.trunc(leftMax))
+      if (ledIn !== null && leaderTerm(at) === ledIn && TTL > Math.trunc(remainingTtlMax))
         this.#world.fail(
           "checkpoints are honored",
-          `${at.name}: ${TTL} s left of lease ${this.#id}, expected at most ${leftMax}`,
+          `${at.name}: ${TTL} s left of lease ${this.#id}, expected at most ${remainingTtlMax}`,
         );
     });
   }
 }
 
 /** The term in which the member leads; null: it does not. */
-function leadsIn({ process }: SimulatedMember): number | null {
+function leaderTerm({ process }: SimulatedMember): number | null {
   const core = process?.core;
   return core?.isLeader === true ? core.term : null;
 }

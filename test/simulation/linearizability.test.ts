@@ -92,7 +92,7 @@ test("a violation reports the longest valid order and the calls that cannot foll
 });
 
 /** All orders, one after another: slow and obvious. */
-function slowly(calls: readonly Call<RegisterOp>[], state = 0): boolean {
+function isLinearizableByBruteForce(calls: readonly Call<RegisterOp>[], state = 0): boolean {
   const known = calls.filter(({ end }) => end !== Infinity);
   if (known.length === 0) return true;
   const firstEnd = Math.min(...known.map(({ end }) => end));
@@ -101,7 +101,7 @@ function slowly(calls: readonly Call<RegisterOp>[], state = 0): boolean {
     const next = register.step(state, call.op);
     return (
       next !== null &&
-      slowly(
+      isLinearizableByBruteForce(
         calls.filter((other) => other !== call),
         next,
       )
@@ -120,7 +120,7 @@ test("agrees with a brute-force search", () => {
       return prng.below(2) === 0 ? write(value, begin, end) : read(value, begin, end);
     });
     const { result } = checkLinearizable(register, calls);
-    assert.equal(result === "linearizable", slowly(calls), JSON.stringify(calls));
+    assert.equal(result === "linearizable", isLinearizableByBruteForce(calls), JSON.stringify(calls));
     if (result === "violation") violations++;
   }
   assert.ok(violations > 300 && violations < 2700, `${violations} violations`);
@@ -138,7 +138,7 @@ test("a long history with many concurrent calls is decided in few steps", () => 
 
 // Keys.
 
-interface Answered {
+interface CompletedFields {
   readonly guard?: KeyValue;
   readonly writes?: readonly KeyValue[];
   readonly observed?: readonly KeyValue[];
@@ -146,23 +146,23 @@ interface Answered {
   readonly revision: number;
 }
 
-function answered(begin: number, end: number, fields: Answered): Call<KvCall> {
+function completed(begin: number, end: number, fields: CompletedFields): Call<KvCall> {
   const { guard = null, writes = [], observed = [], succeeded = true, revision } = fields;
-  return { begin, end, op: { guard, writes, answer: { succeeded, observed, revision } } };
+  return { begin, end, op: { guard, writes, response: { succeeded, observed, revision } } };
 }
-function unanswered(begin: number, writes: readonly KeyValue[], guard: KeyValue | null = null): Call<KvCall> {
-  return { begin, end: Infinity, op: { guard, writes, answer: null } };
+function withUnknownOutcome(begin: number, writes: readonly KeyValue[], guard: KeyValue | null = null): Call<KvCall> {
+  return { begin, end: Infinity, op: { guard, writes, response: null } };
 }
 const kvResult = (...calls: readonly Call<KvCall>[]): string => checkKvHistory(calls).result;
 
 test("puts, deletes and gets of one key", () => {
   assert.equal(
     kvResult(
-      answered(0, 1, { writes: [["a", "1"]], observed: [["a", null]], revision: 2 }),
-      answered(2, 3, { observed: [["a", "1"]], revision: 2 }),
-      answered(4, 5, { writes: [["a", null]], observed: [["a", "1"]], revision: 3 }),
-      answered(6, 7, { writes: [["a", null]], observed: [["a", null]], revision: 3 }),
-      answered(8, 9, { observed: [["a", null]], revision: 3 }),
+      completed(0, 1, { writes: [["a", "1"]], observed: [["a", null]], revision: 2 }),
+      completed(2, 3, { observed: [["a", "1"]], revision: 2 }),
+      completed(4, 5, { writes: [["a", null]], observed: [["a", "1"]], revision: 3 }),
+      completed(6, 7, { writes: [["a", null]], observed: [["a", null]], revision: 3 }),
+      completed(8, 9, { observed: [["a", null]], revision: 3 }),
     ),
     "linearizable",
   );
@@ -171,8 +171,8 @@ test("puts, deletes and gets of one key", () => {
 test("a lost update fails", () => {
   assert.equal(
     kvResult(
-      answered(0, 1, { writes: [["a", "1"]], observed: [["a", null]], revision: 2 }),
-      answered(2, 3, { writes: [["a", "2"]], observed: [["a", null]], revision: 2 }),
+      completed(0, 1, { writes: [["a", "1"]], observed: [["a", null]], revision: 2 }),
+      completed(2, 3, { writes: [["a", "2"]], observed: [["a", null]], revision: 2 }),
     ),
     "violation",
   );
@@ -180,14 +180,14 @@ test("a lost update fails", () => {
 
 test("two compare-and-swaps from one value cannot both succeed", () => {
   const swap = (value: string, begin: number, succeeded: boolean, revision: number): Call<KvCall> =>
-    answered(begin, 20, { guard: ["a", "0"], writes: [["a", value]], observed: [["a", "0"]], succeeded, revision });
-  const put = answered(0, 1, { writes: [["a", "0"]], observed: [["a", null]], revision: 2 });
+    completed(begin, 20, { guard: ["a", "0"], writes: [["a", value]], observed: [["a", "0"]], succeeded, revision });
+  const put = completed(0, 1, { writes: [["a", "0"]], observed: [["a", null]], revision: 2 });
   assert.equal(kvResult(put, swap("1", 2, true, 3), swap("2", 2, true, 4)), "violation");
   assert.equal(
     kvResult(
       put,
       swap("1", 2, true, 3),
-      answered(2, 20, {
+      completed(2, 20, {
         guard: ["a", "0"],
         writes: [["a", "2"]],
         observed: [["a", "1"]],
@@ -202,41 +202,45 @@ test("two compare-and-swaps from one value cannot both succeed", () => {
 test("a revision that does not increase fails", () => {
   assert.equal(
     kvResult(
-      answered(0, 1, { writes: [["a", "1"]], revision: 5 }),
-      answered(2, 3, { writes: [["a", "2"]], revision: 5 }),
+      completed(0, 1, { writes: [["a", "1"]], revision: 5 }),
+      completed(2, 3, { writes: [["a", "2"]], revision: 5 }),
     ),
     "violation",
   );
   assert.equal(
     kvResult(
-      answered(0, 1, { writes: [["a", "1"]], revision: 5 }),
-      answered(2, 3, { observed: [["a", "1"]], revision: 4 }),
+      completed(0, 1, { writes: [["a", "1"]], revision: 5 }),
+      completed(2, 3, { observed: [["a", "1"]], revision: 4 }),
     ),
     "violation",
   );
 });
 
 test("a write with an unknown outcome can explain a later read, but only once", () => {
-  const lost = unanswered(0, [["a", "x"]]);
+  const lost = withUnknownOutcome(0, [["a", "x"]]);
   const get = (begin: number, value: string, revision: number): Call<KvCall> =>
-    answered(begin, begin + 1, { observed: [["a", value]], revision });
-  const put = answered(10, 11, { writes: [["a", "1"]], observed: [["a", "x"]], revision: 3 });
+    completed(begin, begin + 1, { observed: [["a", value]], revision });
+  const put = completed(10, 11, { writes: [["a", "1"]], observed: [["a", "x"]], revision: 3 });
   assert.equal(kvResult(lost, get(5, "x", 2), put, get(12, "1", 3)), "linearizable");
   assert.equal(kvResult(lost, get(5, "x", 2), put, get(12, "1", 3), get(14, "x", 4)), "violation", "twice");
-  assert.equal(kvResult(unanswered(0, [["a", "x"]], ["a", "9"]), get(5, "x", 2)), "violation", "its guard failed");
+  assert.equal(
+    kvResult(withUnknownOutcome(0, [["a", "x"]], ["a", "9"]), get(5, "x", 2)),
+    "violation",
+    "its guard failed",
+  );
 });
 
 test("an unobserved write may have satisfied the guard of another write", () => {
-  const put = answered(0, 1, { writes: [["a", "1"]], observed: [["a", null]], revision: 2 });
-  const lost = unanswered(2, [["a", null]]);
-  const create = unanswered(3, [["a", "x"]], ["a", null]);
-  const get = answered(10, 11, { observed: [["a", "x"]], revision: 4 });
+  const put = completed(0, 1, { writes: [["a", "1"]], observed: [["a", null]], revision: 2 });
+  const lost = withUnknownOutcome(2, [["a", null]]);
+  const create = withUnknownOutcome(3, [["a", "x"]], ["a", null]);
+  const get = completed(10, 11, { observed: [["a", "x"]], revision: 4 });
   assert.equal(kvResult(put, lost, create, get), "linearizable");
   assert.equal(kvResult(put, create, get), "violation");
 });
 
 test("a transaction over two keys is atomic", () => {
-  const both = answered(0, 10, {
+  const both = completed(0, 10, {
     writes: [
       ["a", "1"],
       ["b", "1"],
@@ -244,7 +248,7 @@ test("a transaction over two keys is atomic", () => {
     revision: 2,
   });
   const seen = (a: string | null, b: string | null): Call<KvCall> =>
-    answered(20, 21, {
+    completed(20, 21, {
       observed: [
         ["a", a],
         ["b", b],

@@ -45,7 +45,7 @@ class Search<State, Op> {
   /** By begin; those with an end first. */
   readonly #calls: readonly Call<Op>[];
   /** So many of the calls have an end. */
-  readonly #known: number;
+  readonly #knownCount: number;
   readonly #done: Uint8Array;
   #doneKnown = 0;
   /** Calls with an end before this one are all done. */
@@ -59,14 +59,14 @@ class Search<State, Op> {
     this.#model = model;
     const byBegin = [...calls].sort((a, b) => a.begin - b.begin);
     const known = byBegin.filter(({ end }) => end !== Infinity);
-    this.#known = known.length;
+    this.#knownCount = known.length;
     this.#calls = [...known, ...byBegin.filter(({ end }) => end === Infinity)];
     this.#done = new Uint8Array(this.#calls.length);
   }
 
   run(): Verdict<Op> {
     const stack = [this.#frame(this.#model.initial)];
-    while (this.#doneKnown < this.#known) {
+    while (this.#doneKnown < this.#knownCount) {
       const frame = stack.at(-1);
       if (frame === undefined) return this.#violation();
       const next = this.#tryNext(frame);
@@ -99,12 +99,12 @@ class Search<State, Op> {
     const calls = this.#calls;
     let firstEnd = Infinity;
     const candidates: number[] = [];
-    for (let i = this.#prefix; i < this.#known && calls[i]!.begin <= firstEnd; i++) {
+    for (let i = this.#prefix; i < this.#knownCount && calls[i]!.begin <= firstEnd; i++) {
       if (this.#done[i] === 1) continue;
       firstEnd = Math.min(firstEnd, calls[i]!.end);
       candidates.push(i);
     }
-    for (let i = this.#known; i < calls.length && calls[i]!.begin <= firstEnd; i++) {
+    for (let i = this.#knownCount; i < calls.length && calls[i]!.begin <= firstEnd; i++) {
       if (this.#done[i] === 0) candidates.push(i);
     }
     return candidates.filter((i) => calls[i]!.begin <= firstEnd).sort((a, b) => compareEnds(calls[a]!, calls[b]!));
@@ -116,8 +116,8 @@ class Search<State, Op> {
       const i = frame.candidates[frame.at++]!;
       const next = this.#model.step(frame.state, this.#calls[i]!.op);
       if (next === null) continue;
-      this.#do(i);
-      const key = this.#placeKey(next);
+      this.#linearize(i);
+      const key = this.#cacheKey(next);
       if (!this.#seen.has(key)) {
         this.#seen.add(key);
         return next;
@@ -127,23 +127,23 @@ class Search<State, Op> {
     return null;
   }
 
-  #do(i: number): void {
+  #linearize(i: number): void {
     this.#path.push(i);
     this.#done[i] = 1;
-    if (i < this.#known) this.#doneKnown++;
-    while (this.#prefix < this.#known && this.#done[this.#prefix] === 1) this.#prefix++;
+    if (i < this.#knownCount) this.#doneKnown++;
+    while (this.#prefix < this.#knownCount && this.#done[this.#prefix] === 1) this.#prefix++;
   }
 
   #undo(): void {
     const i = this.#path.pop()!;
     this.#done[i] = 0;
-    if (i >= this.#known) return;
+    if (i >= this.#knownCount) return;
     this.#doneKnown--;
     this.#prefix = Math.min(this.#prefix, i);
   }
 
   /** Names which calls are done and the state: all before the prefix, and the few behind it. */
-  #placeKey(state: State): string {
+  #cacheKey(state: State): string {
     let key = String(this.#prefix);
     let left = this.#doneKnown - this.#prefix;
     for (let i = this.#prefix; left > 0; i++) {
@@ -151,7 +151,7 @@ class Search<State, Op> {
       key += `,${i}`;
       left--;
     }
-    for (let i = this.#known; i < this.#calls.length; i++) if (this.#done[i] === 1) key += `,${i}`;
+    for (let i = this.#knownCount; i < this.#calls.length; i++) if (this.#done[i] === 1) key += `,${i}`;
     return `${key}:${this.#model.key(state)}`;
   }
 }

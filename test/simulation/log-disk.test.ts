@@ -2,18 +2,18 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EntryBatch } from "../../src/platform/base/index.js";
 import { Wal, WalCorruptError, type WalAppend } from "../../src/storage/wal/index.js";
-import { Chance } from "./chance.js";
+import { Random } from "./chance.js";
 import { LogDisk } from "./log-disk.js";
-import { logDoors, type DiskManner } from "./log-door.js";
-import { goodManner } from "./member.js";
+import { simulatedWalFactory, type DiskBehavior } from "./log-door.js";
+import { healthyDisk } from "./member.js";
 import { Thread, Timeline } from "./timeline.js";
 
 /** A log on a simulated disk, and the time in which it works. */
-class Rig {
+class Harness {
   readonly timeline = new Timeline();
   readonly disk: LogDisk;
-  readonly chance: Chance;
-  readonly manner: DiskManner = { ...goodManner };
+  readonly random: Random;
+  readonly behavior: DiskBehavior = { ...healthyDisk };
   readonly thread = new Thread(this.timeline, (error) => {
     throw error;
   });
@@ -22,18 +22,18 @@ class Rig {
 
   constructor(disk = new LogDisk(), seed = 1) {
     this.disk = disk;
-    this.chance = new Chance(seed, 0);
+    this.random = new Random(seed, 0);
   }
 
-  #doors() {
+  #walFactory() {
     const nothing = (): void => {};
-    const { disk, manner, timeline, chance, thread } = this;
-    return logDoors({
-      ...{ disk, manner, timeline, chance, writer: thread, owner: thread },
-      point: nothing,
+    const { disk, behavior, timeline, random, thread } = this;
+    return simulatedWalFactory({
+      ...{ disk, behavior, timeline, random, writer: thread, owner: thread },
+      faultPoint: nothing,
       synced: nothing,
       released: nothing,
-      happened: nothing,
+      noteFault: nothing,
     });
   }
 
@@ -53,13 +53,13 @@ class Rig {
   }
 
   async create(): Promise<Wal> {
-    const wal = Wal.create(this.#options, Uint8Array.of(7), this.#doors());
+    const wal = Wal.create(this.#options, Uint8Array.of(7), this.#walFactory());
     await this.settle();
     return wal;
   }
 
   async open(): Promise<Wal> {
-    const wal = Wal.open(this.#options, this.#doors());
+    const wal = Wal.open(this.#options, this.#walFactory());
     await Promise.allSettled([this.settle()]);
     return wal;
   }
@@ -77,8 +77,8 @@ function append(token: number, term: number, ...batches: EntryBatch[]): WalAppen
 }
 
 /** What a log gives back: entries as text, and its hard state's term. */
-async function replayed(rig: Rig): Promise<{ entries: string[]; term: number; mark: number }> {
-  const wal = await rig.open();
+async function replayed(harness: Harness): Promise<{ entries: string[]; term: number; mark: number }> {
+  const wal = await harness.open();
   const found = { entries: [] as string[], term: 0, mark: 0 };
   const replay = wal.replay({
     snapshotMark: ({ index }) => void (found.mark = index),
@@ -89,106 +89,110 @@ async function replayed(rig: Rig): Promise<{ entries: string[]; term: number; ma
       }
     },
   });
-  await rig.settle();
+  await harness.settle();
   await replay;
   return found;
 }
 
 test("replays synced entries, with later entries replacing earlier ones", async () => {
-  const rig = new Rig();
-  const wal = await rig.create();
+  const harness = new Harness();
+  const wal = await harness.create();
   wal.append(append(1, 1, entries(1, 1, "a", "b", "c", "d")));
-  await rig.settle();
+  await harness.settle();
   wal.append(append(2, 2, entries(2, 3, "x")));
-  await rig.settle();
-  assert.equal(rig.durable, 2);
-  assert.deepEqual(await replayed(new Rig(rig.disk)), { entries: ["1:1:a", "2:1:b", "3:2:x"], term: 2, mark: 0 });
-  assert.ok(rig.disk.holds(3, 2) && !rig.disk.holds(3, 1) && !rig.disk.holds(4, 1));
+  await harness.settle();
+  assert.equal(harness.durable, 2);
+  assert.deepEqual(await replayed(new Harness(harness.disk)), {
+    entries: ["1:1:a", "2:1:b", "3:2:x"],
+    term: 2,
+    mark: 0,
+  });
+  assert.ok(harness.disk.holds(3, 2) && !harness.disk.holds(3, 1) && !harness.disk.holds(4, 1));
 });
 
 test("a snapshot mark hides the entries it covers and lets earlier batches be released", async () => {
-  const rig = new Rig();
-  const wal = await rig.create();
+  const harness = new Harness();
+  const wal = await harness.create();
   const confState = { voters: [5n], learners: [], votersOutgoing: [], learnersNext: [], autoLeave: false };
   for (let i = 1; i <= 200; i++) {
     wal.append(append(i, 1, entries(1, i, `e${i}`)));
-    await rig.settle();
+    await harness.settle();
   }
   wal.appendSnapshotMark({ index: 190, term: 1, confState }, 201);
-  await rig.settle();
+  await harness.settle();
   wal.release(190);
-  const found = await replayed(new Rig(rig.disk));
+  const found = await replayed(new Harness(harness.disk));
   assert.equal(found.mark, 190);
   assert.equal(found.entries[0], "191:1:e191");
   assert.equal(found.entries.length, 10);
-  assert.ok(rig.disk.holds(3, 1), "terms of released entries stay known");
+  assert.ok(harness.disk.holds(3, 1), "terms of released entries stay known");
 });
 
 test("an unsynced batch is recovered completely or not at all after a crash", async () => {
   const seen = new Set<string>();
   for (let seed = 1; seed <= 60; seed++) {
-    const rig = new Rig(new LogDisk(), seed);
-    const wal = await rig.create();
+    const harness = new Harness(new LogDisk(), seed);
+    const wal = await harness.create();
     wal.append(append(1, 1, entries(1, 1, "kept")));
-    await rig.settle();
+    await harness.settle();
     wal.append(append(2, 1, entries(1, 2, "x".repeat(1500))));
     // The write, not yet the sync.
-    rig.timeline.step();
-    rig.disk.crash(rig.chance);
-    const { entries: found } = await replayed(new Rig(rig.disk));
+    harness.timeline.step();
+    harness.disk.crash(harness.random);
+    const { entries: found } = await replayed(new Harness(harness.disk));
     assert.equal(found[0], "1:1:kept");
     seen.add(String(found.length));
     // The log goes on behind what was cut.
-    const again = new Rig(rig.disk, seed);
-    const reopened = await again.open();
+    const restarted = new Harness(harness.disk, seed);
+    const reopened = await restarted.open();
     await Promise.all([
       reopened.replay({ snapshotMark() {}, hardStateRecord() {}, entriesRecord() {} }),
-      again.settle(),
+      restarted.settle(),
     ]);
     reopened.append(append(3, 1, entries(1, found.length + 1, "next")));
-    await again.settle();
-    assert.equal((await replayed(new Rig(rig.disk))).entries.at(-1), `${found.length + 1}:1:next`);
+    await restarted.settle();
+    assert.equal((await replayed(new Harness(harness.disk))).entries.at(-1), `${found.length + 1}:1:next`);
   }
   assert.deepEqual([...seen].sort(), ["1", "2"]);
 });
 
 test("detects a flipped bit at any position", async () => {
   for (let seed = 1; seed <= 100; seed++) {
-    const rig = new Rig(new LogDisk(), seed);
-    const wal = await rig.create();
+    const harness = new Harness(new LogDisk(), seed);
+    const wal = await harness.create();
     for (let i = 1; i <= 5; i++) {
       wal.append(append(i, 1, entries(1, i, "data".repeat(i * 60))));
-      await rig.settle();
+      await harness.settle();
     }
-    assert.ok(rig.disk.flipBit(rig.chance));
-    await assert.rejects(new Rig(rig.disk).open(), WalCorruptError, `seed ${seed}`);
+    assert.ok(harness.disk.flipBit(harness.random));
+    await assert.rejects(new Harness(harness.disk).open(), WalCorruptError, `seed ${seed}`);
   }
 });
 
 test("detects a misdirected write at the next start", async () => {
   for (let seed = 1; seed <= 50; seed++) {
-    const rig = new Rig(new LogDisk(), seed);
-    const wal = await rig.create();
+    const harness = new Harness(new LogDisk(), seed);
+    const wal = await harness.create();
     for (let i = 1; i <= 6; i++) {
-      rig.disk.misdirectNext = i === 5;
+      harness.disk.misdirectNext = i === 5;
       wal.append(append(i, 1, entries(1, i, "data")));
-      await rig.settle();
+      await harness.settle();
       if (i === 5 && seed % 2 === 0) break;
     }
-    assert.ok(rig.disk.damaged);
-    await assert.rejects(new Rig(rig.disk).open(), WalCorruptError, `seed ${seed}`);
+    assert.ok(harness.disk.isCorrupt);
+    await assert.rejects(new Harness(harness.disk).open(), WalCorruptError, `seed ${seed}`);
   }
 });
 
 test("a failed sync is reported as fatal and nothing more is acknowledged", async () => {
-  const rig = new Rig();
-  const wal = await rig.create();
+  const harness = new Harness();
+  const wal = await harness.create();
   wal.append(append(1, 1, entries(1, 1, "a")));
-  await rig.settle();
-  rig.manner.failNext = true;
+  await harness.settle();
+  harness.behavior.failNext = true;
   wal.append(append(2, 1, entries(1, 2, "b")));
   wal.append(append(3, 1, entries(1, 3, "c")));
-  await rig.settle();
-  assert.ok(rig.failed);
-  assert.equal(rig.durable, 1);
+  await harness.settle();
+  assert.ok(harness.failed);
+  assert.equal(harness.durable, 1);
 });

@@ -9,7 +9,7 @@
 import { copyOf } from "../../src/platform/base/index.js";
 import { crc32c } from "../../src/platform/native/index.js";
 import { WalCorruptError } from "../../src/storage/wal/index.js";
-import type { Chance } from "./chance.js";
+import type { Random } from "./chance.js";
 import { LogState, readRecords, type LogRecord } from "./log-records.js";
 
 /** Far smaller than a real one, so that batches of the small entries here have several, and a crash can tear them. */
@@ -21,7 +21,7 @@ const segmentName = "0000000000000001-00000001.seg";
 const droppedMin = 64;
 
 /** Where a batch goes, in sectors, and what it follows. */
-interface Place {
+interface BatchPosition {
   readonly sector: number;
   readonly number: number;
   readonly crc: number;
@@ -34,7 +34,7 @@ interface Batch {
   readonly maxIndex: number;
 }
 
-interface Written {
+interface UnsyncedBatch {
   /** Where it lands: where it belongs, unless it is misdirected. */
   readonly sector: number;
   readonly bytes: Uint8Array;
@@ -43,8 +43,8 @@ interface Written {
 }
 
 /** What reading one batch gives. */
-type Found =
-  | { readonly kind: "batch"; readonly records: readonly LogRecord[]; readonly next: Place }
+type ReadResult =
+  | { readonly kind: "batch"; readonly records: readonly LogRecord[]; readonly next: BatchPosition }
   | { readonly kind: "end" }
   /** Some of its sectors never got there. `sectors`: its length, where its head says so. */
   | { readonly kind: "torn"; readonly sectors: number | null }
@@ -55,7 +55,7 @@ interface Recovered {
   readonly metadata: Uint8Array;
   readonly state: LogState;
   /** A torn batch was cut. */
-  readonly cut: boolean;
+  readonly truncated: boolean;
 }
 
 export class LogDisk {
@@ -70,53 +70,53 @@ export class LogDisk {
   /** The next batch is written over an earlier one. */
   misdirectNext = false;
   /** What is on the platter is not what was written, so a reader must refuse it. */
-  damaged = false;
-  readonly #platter = new Map<number, Uint8Array>();
+  isCorrupt = false;
+  readonly #sectors = new Map<number, Uint8Array>();
   #batches: Batch[] = [];
   /** State and place before the first batch that is kept. */
   #head = new LogState();
-  #first: Place = { sector: 0, number: 0, crc: 0 };
-  #next: Place = this.#first;
-  #written: Written | null = null;
+  #first: BatchPosition = { sector: 0, number: 0, crc: 0 };
+  #next: BatchPosition = this.#first;
+  #unsynced: UnsyncedBatch | null = null;
   /** Sectors before this one were synced. */
   #syncedEnd = 0;
 
   /** Writes one batch of whole records; it is not durable yet. Tells where it will land. */
-  write(records: Uint8Array, chance: Chance): "in its place" | "misdirected" {
-    if (this.#written !== null) throw new Error("simulated WAL: write while another batch is in flight");
-    const bytes = sealed(records, this.#next);
+  write(records: Uint8Array, random: Random): "in its place" | "misdirected" {
+    if (this.#unsynced !== null) throw new Error("simulated WAL: write while another batch is in flight");
+    const bytes = encodeBatch(records, this.#next);
     const read = readRecords(records, records.length);
-    const sector = this.#misdirected(chance) ?? this.#next.sector;
-    this.#written = { sector, bytes, records: read, misdirected: sector !== this.#next.sector };
+    const sector = this.#misdirected(random) ?? this.#next.sector;
+    this.#unsynced = { sector, bytes, records: read, misdirected: sector !== this.#next.sector };
     const sectors = bytes.length / sectorBytes;
     const maxIndex = Math.max(0, ...read.map((record) => (record.kind === "entries" ? record.entries.lastIndex : 0)));
     this.#batches.push({ sector: this.#next.sector, sectors, maxIndex });
     this.#next = { sector: this.#next.sector + sectors, number: this.#next.number + 1, crc: bodyCrcOf(bytes) };
-    return this.#written.misdirected ? "misdirected" : "in its place";
+    return this.#unsynced.misdirected ? "misdirected" : "in its place";
   }
 
-  #misdirected(chance: Chance): number | null {
+  #misdirected(random: Random): number | null {
     if (!this.misdirectNext || this.#batches.length < 2) return null;
     this.misdirectNext = false;
-    return this.#batches[chance.below(this.#batches.length)]!.sector;
+    return this.#batches[random.below(this.#batches.length)]!.sector;
   }
 
   /** What was written is durable. */
   sync(): void {
-    const written = this.#written;
+    const written = this.#unsynced;
     if (written === null) return;
-    this.#written = null;
+    this.#unsynced = null;
     for (let i = 0; i < written.bytes.length / sectorBytes; i++) this.#put(written, i);
     this.#syncedEnd = this.#next.sector;
-    this.#count(written.records);
+    this.#markDurable(written.records);
   }
 
-  #put({ sector, bytes, misdirected }: Written, i: number): void {
-    if (misdirected) this.damaged = true;
-    this.#platter.set(sector + i, copyOf(bytes, i * sectorBytes, (i + 1) * sectorBytes));
+  #put({ sector, bytes, misdirected }: UnsyncedBatch, i: number): void {
+    if (misdirected) this.isCorrupt = true;
+    this.#sectors.set(sector + i, copyOf(bytes, i * sectorBytes, (i + 1) * sectorBytes));
   }
 
-  #count(records: readonly LogRecord[]): void {
+  #markDurable(records: readonly LogRecord[]): void {
     for (const record of records) {
       this.durable.apply(record);
       if (record.kind === "entries") {
@@ -137,29 +137,29 @@ export class LogDisk {
   }
 
   /** Power is lost: of what was written and not synced, any sectors survive. Tells what has become of it. */
-  crash(chance: Chance): "nothing" | "lost" | "torn" | "whole" {
-    const written = this.#written;
-    this.#written = null;
+  crash(random: Random): "nothing" | "lost" | "torn" | "whole" {
+    const written = this.#unsynced;
+    this.#unsynced = null;
     if (written === null) return "nothing";
     const sectors = written.bytes.length / sectorBytes;
-    const how = chance.below(4);
+    const how = random.below(4);
     let kept = 0;
     for (let i = 0; i < sectors; i++) {
-      if (how === 0 || (how > 1 && chance.below(2) === 0)) continue;
+      if (how === 0 || (how > 1 && random.below(2) === 0)) continue;
       this.#put(written, i);
       kept++;
     }
     // All of it got there: a reader will find it, so it counts from now on.
-    if (kept === sectors) this.#count(written.records);
+    if (kept === sectors) this.#markDurable(written.records);
     return kept === 0 ? "lost" : kept === sectors ? "whole" : "torn";
   }
 
   /** One bit of what is durable turns over. False: there is nothing yet. */
-  flipBit(chance: Chance): boolean {
-    const sectors = [...this.#platter.keys()].filter((sector) => sector < this.#syncedEnd);
+  flipBit(random: Random): boolean {
+    const sectors = [...this.#sectors.keys()].filter((sector) => sector < this.#syncedEnd);
     if (sectors.length === 0) return false;
-    this.#platter.get(chance.pick(sectors))![chance.below(sectorBytes)]! ^= 1 << chance.below(8);
-    this.damaged = true;
+    this.#sectors.get(random.pick(sectors))![random.below(sectorBytes)]! ^= 1 << random.below(8);
+    this.isCorrupt = true;
     return true;
   }
 
@@ -168,7 +168,7 @@ export class LogDisk {
     const until = Math.min(index, this.durable.mark?.index ?? 0);
     const kept = this.#batches.findIndex(({ maxIndex }) => maxIndex > until);
     const count = Math.min(kept === -1 ? this.#batches.length : kept, this.#batches.length - 2);
-    if (count >= droppedMin && this.#written === null) this.#drop(count);
+    if (count >= droppedMin && this.#unsynced === null) this.#drop(count);
   }
 
   /** Forgets the first batches; the state that they came to is the head now. */
@@ -179,7 +179,7 @@ export class LogDisk {
       if (found.kind !== "batch") return;
       for (const record of found.records) if (record.kind === "hardState") this.#head.apply(record);
       this.#first = found.next;
-      for (let i = 0; i < sectors; i++) this.#platter.delete(sector + i);
+      for (let i = 0; i < sectors; i++) this.#sectors.delete(sector + i);
     }
     this.#head.mark = this.durable.mark;
   }
@@ -190,14 +190,14 @@ export class LogDisk {
     const state = this.#head.clone();
     const batches: Batch[] = [];
     let place = this.#first;
-    let cut = false;
+    let truncated = false;
     for (;;) {
       const found = this.#read(place);
       if (found.kind === "damaged") throw corrupt(place.sector, found.reason);
       if (found.kind === "end") break;
       if (found.kind === "torn") {
-        this.#cut(place, found.sectors);
-        cut = true;
+        this.#truncate(place, found.sectors);
+        truncated = true;
         break;
       }
       let maxIndex = 0;
@@ -211,13 +211,13 @@ export class LogDisk {
     this.#batches = batches;
     this.#next = place;
     this.#syncedEnd = place.sector;
-    return { metadata: this.metadata, state, cut };
+    return { metadata: this.metadata, state, truncated };
   }
 
-  #read(place: Place): Found {
-    const head = this.#platter.get(place.sector);
+  #read(place: BatchPosition): ReadResult {
+    const head = this.#sectors.get(place.sector);
     if (head === undefined) {
-      return [...this.#platter.keys()].some((sector) => sector >= place.sector)
+      return [...this.#sectors.keys()].some((sector) => sector >= place.sector)
         ? { kind: "torn", sectors: null }
         : { kind: "end" };
     }
@@ -227,7 +227,7 @@ export class LogDisk {
     const sectors = Math.ceil((headBytes + bodyLength) / sectorBytes);
     const bytes = new Uint8Array(sectors * sectorBytes);
     for (let i = 0; i < sectors; i++) {
-      const sector = this.#platter.get(place.sector + i);
+      const sector = this.#sectors.get(place.sector + i);
       if (sector === undefined) return { kind: "torn", sectors };
       bytes.set(sector, i * sectorBytes);
     }
@@ -238,13 +238,13 @@ export class LogDisk {
   }
 
   /** A batch at `place` is torn: nothing can follow it. */
-  #cut(place: Place, sectors: number | null): void {
-    const behind = [...this.#platter.keys()].filter((sector) => sector >= place.sector);
-    const follows = behind.some((sector) =>
-      sectors === null ? isHeadAnywhere(this.#platter.get(sector)!, sector) : sector >= place.sector + sectors,
+  #truncate(place: BatchPosition, sectors: number | null): void {
+    const remaining = [...this.#sectors.keys()].filter((sector) => sector >= place.sector);
+    const follows = remaining.some((sector) =>
+      sectors === null ? isHeadAnywhere(this.#sectors.get(sector)!, sector) : sector >= place.sector + sectors,
     );
     if (follows) throw corrupt(place.sector, "data follows a torn batch");
-    for (const sector of behind) this.#platter.delete(sector);
+    for (const sector of remaining) this.#sectors.delete(sector);
   }
 }
 
@@ -255,7 +255,7 @@ function corrupt(sector: number, reason: string): WalCorruptError {
 }
 
 /** A batch with its head: CRC of the head, magic, body's length and CRC, the former batch's CRC, number, place. */
-function sealed(records: Uint8Array, { sector, number, crc }: Place): Uint8Array {
+function encodeBatch(records: Uint8Array, { sector, number, crc }: BatchPosition): Uint8Array {
   const length = Math.ceil((headBytes + records.length) / sectorBytes) * sectorBytes;
   const bytes = new Uint8Array(length).fill(0xff);
   bytes.set(records, headBytes);
@@ -281,7 +281,7 @@ function isHeadAnywhere(sector: Uint8Array, at: number): boolean {
 }
 
 /** Whether a sector is the head of the very batch that belongs there. */
-function isHead(sector: Uint8Array, place: Place): boolean {
+function isHead(sector: Uint8Array, place: BatchPosition): boolean {
   const view = new DataView(sector.buffer);
   const follows = view.getUint32(16, true) === place.crc && view.getUint32(20, true) === place.number;
   return view.getUint32(4, true) === magic && follows && isHeadAnywhere(sector, place.sector);

@@ -3,9 +3,9 @@
  * syncs, and wakes its owner, each after the time that the disk takes.
  */
 import { copyOf } from "../../src/platform/base/index.js";
-import type { WalDoor } from "../../src/platform/native/index.js";
-import type { WalDoors } from "../../src/storage/wal/index.js";
-import type { Chance } from "./chance.js";
+import type { WalHandle } from "../../src/platform/native/index.js";
+import type { WalHandleFactory } from "../../src/storage/wal/index.js";
+import type { Random } from "./chance.js";
 import type { LogDisk } from "./log-disk.js";
 import { LogState } from "./log-records.js";
 import type { Thread, Timeline } from "./timeline.js";
@@ -16,7 +16,7 @@ const failedFlag = 1;
 const slowMs = 5;
 
 /** How a disk behaves at present. */
-export interface DiskManner {
+export interface DiskBehavior {
   /** Mean times. */
   writeMs: number;
   syncMs: number;
@@ -36,27 +36,27 @@ export const installPoints = ["snapshotStored", "beforeBuild", "afterBuild", "be
 export type FaultPoint = (typeof writePoints)[number] | (typeof installPoints)[number];
 
 /** What a fault of the disk has done. */
-type DiskHappening = "disk hung" | "sync slow" | "sync failed" | "write misdirected" | "torn write cut";
+type DiskFaultEffect = "disk hung" | "sync slow" | "sync failed" | "write misdirected" | "torn write cut";
 
-interface LogDoorSurroundings {
+interface SimulatedWalDependencies {
   readonly disk: LogDisk;
-  readonly manner: DiskManner;
+  readonly behavior: DiskBehavior;
   readonly timeline: Timeline;
-  readonly chance: Chance;
+  readonly random: Random;
   /** The writer's thread, and the one that owns the log. */
   readonly writer: Thread;
   readonly owner: Thread;
-  readonly point: (point: FaultPoint) => void;
+  readonly faultPoint: (faultPoint: FaultPoint) => void;
   /** Something has become durable. */
   readonly synced: () => void;
   readonly released: (index: number) => void;
-  readonly happened: (what: DiskHappening) => void;
+  readonly noteFault: (what: DiskFaultEffect) => void;
 }
 
-type Recovered = NonNullable<ReturnType<WalDoor["takeRecovered"]>>;
+type Recovered = NonNullable<ReturnType<WalHandle["takeRecovered"]>>;
 
-class LogDoor implements WalDoor {
-  readonly #surroundings: LogDoorSurroundings;
+class SimulatedWal implements WalHandle {
+  readonly #dependencies: SimulatedWalDependencies;
   readonly #onWake: () => void;
   #recovered: Recovered | null;
   #chunks: Uint8Array[];
@@ -66,15 +66,15 @@ class LogDoor implements WalDoor {
   #durableToken = -1;
   #failed = false;
   /** Set while closing: to be called when nothing waits any more. */
-  #idle: (() => void) | null = null;
+  #onIdle: (() => void) | null = null;
   #closed = false;
 
   constructor(
-    surroundings: LogDoorSurroundings,
+    dependencies: SimulatedWalDependencies,
     onWake: () => void,
     opened: { readonly recovered: Recovered; readonly chunks: Uint8Array[] },
   ) {
-    this.#surroundings = surroundings;
+    this.#dependencies = dependencies;
     this.#onWake = onWake;
     this.#recovered = opened.recovered;
     this.#chunks = opened.chunks;
@@ -88,7 +88,7 @@ class LogDoor implements WalDoor {
 
   nextChunk(): Promise<Uint8Array> {
     const chunk = this.#chunks.shift() ?? new Uint8Array(0);
-    return new Promise((resolve) => this.#surroundings.owner.run(0.1, () => resolve(chunk)));
+    return new Promise((resolve) => this.#dependencies.owner.run(0.1, () => resolve(chunk)));
   }
 
   append(records: Uint8Array, length: number, token: number): number {
@@ -100,14 +100,15 @@ class LogDoor implements WalDoor {
   }
 
   /** Half of the times when the log rests, at once: there a crash comes before or after, not within. */
-  appendHere(records: Uint8Array, length: number, token: number): boolean {
-    const { disk, manner, timeline, chance, synced, happened } = this.#surroundings;
-    const rests = !this.#busy && !this.#closed && !this.#failed && !manner.failNext && timeline.now >= manner.hungUntil;
-    if (!rests || chance.oneIn(2)) {
+  appendInline(records: Uint8Array, length: number, token: number): boolean {
+    const { disk, behavior, timeline, random, synced, noteFault } = this.#dependencies;
+    const isIdle =
+      !this.#busy && !this.#closed && !this.#failed && !behavior.failNext && timeline.now >= behavior.hungUntil;
+    if (!isIdle || random.oneIn(2)) {
       this.append(records, length, token);
       return false;
     }
-    if (disk.write(copyOf(records, 0, length), chance) === "misdirected") happened("write misdirected");
+    if (disk.write(copyOf(records, 0, length), random) === "misdirected") noteFault("write misdirected");
     disk.sync();
     synced();
     this.#durableToken = token;
@@ -118,8 +119,8 @@ class LogDoor implements WalDoor {
   #next(): void {
     if (this.#busy || this.#failed) return;
     if (this.#queue.length === 0) {
-      this.#idle?.();
-      this.#idle = null;
+      this.#onIdle?.();
+      this.#onIdle = null;
       return;
     }
     this.#busy = true;
@@ -128,35 +129,35 @@ class LogDoor implements WalDoor {
     while (count < this.#queue.length && (count === 0 || bytes + this.#queue[count]!.records.length <= batchBytesMax))
       bytes += this.#queue[count++]!.records.length;
     const taken = this.#queue.splice(0, count);
-    const { manner } = this.#surroundings;
-    this.#later(manner.writeMs, () => this.#write(joined(taken.map(({ records }) => records)), taken.at(-1)!.token));
+    const { behavior } = this.#dependencies;
+    this.#later(behavior.writeMs, () => this.#write(joined(taken.map(({ records }) => records)), taken.at(-1)!.token));
   }
 
   /** After about `meanMs`, and not while the disk hangs. */
   #later(meanMs: number, run: () => void): void {
-    const { timeline, writer, chance, manner, happened } = this.#surroundings;
-    writer.run(chance.around(meanMs), () => {
-      if (timeline.now >= manner.hungUntil) return run();
-      happened("disk hung");
-      writer.run(manner.hungUntil - timeline.now, run);
+    const { timeline, writer, random, behavior, noteFault } = this.#dependencies;
+    writer.run(random.around(meanMs), () => {
+      if (timeline.now >= behavior.hungUntil) return run();
+      noteFault("disk hung");
+      writer.run(behavior.hungUntil - timeline.now, run);
     });
   }
 
   #write(records: Uint8Array, token: number): void {
-    const { disk, chance, manner, point, writer, happened } = this.#surroundings;
-    point("beforeWrite");
+    const { disk, random, behavior, faultPoint, writer, noteFault } = this.#dependencies;
+    faultPoint("beforeWrite");
     if (!writer.alive) return;
-    if (disk.write(records, chance) === "misdirected") happened("write misdirected");
-    if (manner.syncMs >= slowMs) happened("sync slow");
-    point("beforeSync");
-    this.#later(manner.syncMs, () => this.#sync(records.length, token));
+    if (disk.write(records, random) === "misdirected") noteFault("write misdirected");
+    if (behavior.syncMs >= slowMs) noteFault("sync slow");
+    faultPoint("beforeSync");
+    this.#later(behavior.syncMs, () => this.#sync(records.length, token));
   }
 
   #sync(length: number, token: number): void {
-    const { disk, manner, point, writer, synced, happened } = this.#surroundings;
-    if (manner.failNext) {
-      manner.failNext = false;
-      happened("sync failed");
+    const { disk, behavior, faultPoint, writer, synced, noteFault } = this.#dependencies;
+    if (behavior.failNext) {
+      behavior.failNext = false;
+      noteFault("sync failed");
       this.#failed = true;
       this.#wake();
       return;
@@ -166,20 +167,20 @@ class LogDoor implements WalDoor {
     this.#waitingBytes -= length;
     this.#durableToken = token;
     this.#busy = false;
-    point("afterSync");
+    faultPoint("afterSync");
     if (!writer.alive) return;
     this.#wake();
     this.#next();
   }
 
   #wake(): void {
-    const { owner, chance } = this.#surroundings;
-    owner.run(chance.around(0.05), this.#onWake);
+    const { owner, random } = this.#dependencies;
+    owner.run(random.around(0.05), this.#onWake);
   }
 
   release(index: number): void {
-    this.#surroundings.released(index);
-    this.#surroundings.disk.release(index);
+    this.#dependencies.released(index);
+    this.#dependencies.disk.release(index);
   }
 
   poll(into: Float64Array): void {
@@ -200,7 +201,7 @@ class LogDoor implements WalDoor {
   close(): Promise<void> {
     this.#closed = true;
     return new Promise((resolve) => {
-      this.#idle = () => this.#surroundings.owner.run(0.1, () => resolve());
+      this.#onIdle = () => this.#dependencies.owner.run(0.1, () => resolve());
       this.#next();
     });
   }
@@ -223,22 +224,22 @@ function recoveredOf(metadata: Uint8Array, state: LogState): Recovered {
 }
 
 /** Makes and opens logs on the surroundings' disk. */
-export function logDoors(surroundings: LogDoorSurroundings): WalDoors {
-  const { disk, owner, chance, happened } = surroundings;
-  const soon = (): Promise<void> => new Promise((resolve) => owner.run(chance.around(1), resolve));
+export function simulatedWalFactory(dependencies: SimulatedWalDependencies): WalHandleFactory {
+  const { disk, owner, random, noteFault } = dependencies;
+  const soon = (): Promise<void> => new Promise((resolve) => owner.run(random.around(1), resolve));
   return {
     async create(_options, metadata, onWake) {
       await soon();
       disk.metadata = copyOf(metadata);
-      return new LogDoor(surroundings, onWake, { recovered: recoveredOf(metadata, new LogState()), chunks: [] });
+      return new SimulatedWal(dependencies, onWake, { recovered: recoveredOf(metadata, new LogState()), chunks: [] });
     },
     async open(_options, onWake) {
       await soon();
-      const { metadata, state, cut } = disk.recover();
-      if (cut) happened("torn write cut");
+      const { metadata, state, truncated } = disk.recover();
+      if (truncated) noteFault("torn write cut");
       const entries = new Uint8Array(Buffer.concat(state.entries.map(({ bytes }) => bytes)));
       const chunks = entries.length === 0 ? [] : [entries];
-      return new LogDoor(surroundings, onWake, { recovered: recoveredOf(metadata, state), chunks });
+      return new SimulatedWal(dependencies, onWake, { recovered: recoveredOf(metadata, state), chunks });
     },
   };
 }

@@ -1,22 +1,22 @@
 /** The twin of the addon's mailbox: messages from one simulated thread to another, whole and in order. */
 import { copyOf } from "../../src/platform/base/index.js";
 import { mailboxPrefixBytes } from "../../src/platform/native/index.js";
-import type { Chance } from "./chance.js";
+import type { Random } from "./chance.js";
 import type { Thread } from "./timeline.js";
 
 const capacityBytes = 64 << 20;
 
 export class SimulatedMailbox {
   readonly #receiver: Thread;
-  readonly #chance: Chance;
+  readonly #random: Random;
   readonly #onWake: () => void;
   readonly #messages: Uint8Array[] = [];
   #bytes = 0;
   #woken = false;
 
-  constructor(receiver: Thread, chance: Chance, onWake: () => void) {
+  constructor(receiver: Thread, random: Random, onWake: () => void) {
     this.#receiver = receiver;
-    this.#chance = chance;
+    this.#random = random;
     this.#onWake = onWake;
   }
 
@@ -26,7 +26,7 @@ export class SimulatedMailbox {
     this.#bytes += length;
     if (!this.#woken) {
       this.#woken = true;
-      this.#receiver.run(this.#chance.around(0.02), this.#onWake);
+      this.#receiver.run(this.#random.around(0.02), this.#onWake);
     }
     return true;
   }

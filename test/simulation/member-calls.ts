@@ -6,9 +6,9 @@ import { LeaseService } from "../../src/api/grpc/index.js";
 import type { EntryBatch } from "../../src/platform/base/index.js";
 import type { EtcdError } from "../../src/proto/errors/index.js";
 import { CallKind, ReplyKind } from "../../src/platform/native/index.js";
-import { anonymous, type MemberCore } from "../../src/server/index.js";
+import { anonymousCaller, type MemberCore } from "../../src/server/index.js";
 import { callRecord, type Reply } from "./calls.js";
-import { LeaderNeeds } from "./leader-needs.js";
+import { RequireLeaderChecker } from "./leader-needs.js";
 import type { SimulatedMember } from "./member.js";
 import type { Thread } from "./timeline.js";
 
@@ -24,7 +24,7 @@ export interface ServerCall {
   /** Its entry has this index; known once it is committed. */
   index: number;
   /** Hears of the one answer; null: the member is gone. */
-  readonly answered: (reply: Reply | null) => void;
+  readonly onReply: (reply: Reply | null) => void;
 }
 
 /** A stream on its way to or in a member. */
@@ -33,7 +33,7 @@ export interface ServerStream {
   /** The client sends `hasleader`. */
   readonly needsLeader?: boolean;
   /** A message leaves the member; `asks`: the member wants to hear when the client has taken it. */
-  readonly message: (bytes: Uint8Array, asks: boolean) => void;
+  readonly message: (bytes: Uint8Array, wantsAck: boolean) => void;
   /** Hears of the one end; null: the member is gone. */
   readonly ended: (reply: Reply | null) => void;
 }
@@ -65,9 +65,9 @@ export class MemberCalls {
   readonly #streams = new Map<number, ServerStream>();
   #streamInbox: StreamRecord[] = [];
   /** Streams that their clients have left. */
-  readonly #left = new Set<number>();
+  readonly #canceled = new Set<number>();
   #leaseService: LeaseService | null = null;
-  #leaderNeeds: LeaderNeeds | null = null;
+  #requireLeader: RequireLeaderChecker | null = null;
   #woken = false;
   /** Nothing is taken any more. */
   #stopping = false;
@@ -88,19 +88,21 @@ export class MemberCalls {
   }
 
   /** From now on calls are taken. */
-  begin(core: MemberCore): void {
+  start(core: MemberCore): void {
     this.#core = core;
     this.#leaseService = new LeaseService({ core, replies: this.replies });
-    this.#leaderNeeds = new LeaderNeeds(this.#member, core, (callId, error) => this.#endStream(core, callId, error));
+    this.#requireLeader = new RequireLeaderChecker(this.#member, core, (callId, error) =>
+      this.#endStream(core, callId, error),
+    );
   }
 
   tick(): void {
-    this.#leaderNeeds?.tick();
+    this.#requireLeader?.tick();
   }
 
   /** The member is gone: nobody gets an answer any more. */
   kill(): void {
-    for (const call of [...this.#inbox, ...this.#calls.values()]) call.answered(null);
+    for (const call of [...this.#inbox, ...this.#calls.values()]) call.onReply(null);
     this.#calls.clear();
     this.#inbox = [];
     for (const stream of this.#streams.values()) stream.ended(null);
@@ -110,11 +112,11 @@ export class MemberCalls {
   /** The member stops: what it has not taken is refused. */
   stop(): void {
     this.#stopping = true;
-    for (const call of this.#inbox.splice(0)) call.answered(null);
+    for (const call of this.#inbox.splice(0)) call.onReply(null);
   }
 
   /** Entries go to apply, and with them those who wait for them. */
-  handed(batch: EntryBatch, callIds: Uint32Array): void {
+  onEntriesSent(batch: EntryBatch, callIds: Uint32Array): void {
     for (let i = 0; i < callIds.length; i++) {
       const call = this.#calls.get(callIds[i]!);
       if (call === undefined) continue;
@@ -122,12 +124,12 @@ export class MemberCalls {
       if (call.kind !== "write") continue;
       const data = batch.dataOf(call.index);
       if (!Buffer.from(data.buffer, data.byteOffset, data.length).includes(Buffer.from(call.message)))
-        this.#wrongEntry(call);
+        this.#failWrongEntry(call);
     }
   }
 
   /** Requests go into entries as they came. */
-  #wrongEntry({ index, field }: ServerCall): never {
+  #failWrongEntry({ index, field }: ServerCall): never {
     const detail = `${this.#member.name} matches entry ${index} with a different request (field ${field})`;
     return this.#member.world.fail("a response belongs to the proposed entry", detail);
   }
@@ -135,7 +137,7 @@ export class MemberCalls {
   /** A client's call arrives. */
   call(call: ServerCall): void {
     if (this.#stopping) {
-      call.answered(null);
+      call.onReply(null);
       return;
     }
     this.#inbox.push(call);
@@ -161,27 +163,27 @@ export class MemberCalls {
   wake(): void {
     if (this.#woken) return;
     this.#woken = true;
-    this.#main.run(this.#member.world.threadChance.around(0.05), () => {
+    this.#main.run(this.#member.world.threadRandom.around(0.05), () => {
       this.#woken = false;
-      this.#takeCalls();
+      this.#dispatchPending();
     });
   }
 
   /** One wake-up: all calls that have come, then one flush, as the dispatcher does. */
-  #takeCalls(): void {
+  #dispatchPending(): void {
     const core = this.#core;
     if (core === null || this.#stopping || core.requests.blocked) return;
     if (this.#inbox.length === 0 && this.#streamInbox.length === 0) return;
     const calls = this.#inbox;
     this.#inbox = [];
     const local: Uint8Array[] = [];
-    for (const record of this.#streamInbox.splice(0)) this.#takeRecord(record, local);
+    for (const record of this.#streamInbox.splice(0)) this.#dispatchStreamRecord(record, local);
     for (const call of calls) {
       const callId = this.#nextCall++;
       this.#calls.set(callId, call);
-      const refusal = this.#leaderNeeds!.refusal(call.needsLeader === true);
-      if (refusal === null) this.#take(core, call, callId, local);
-      else this.#fail(callId, refusal);
+      const rejection = this.#requireLeader!.admissionError(call.needsLeader === true);
+      if (rejection === null) this.#dispatchCall(core, call, callId, local);
+      else this.#fail(callId, rejection);
     }
     if (local.length > 0)
       core.requests.calls.send(
@@ -192,21 +194,21 @@ export class MemberCalls {
     core.requests.flush();
   }
 
-  #take(core: MemberCore, call: ServerCall, callId: number, local: Uint8Array[]): void {
+  #dispatchCall(core: MemberCore, call: ServerCall, callId: number, local: Uint8Array[]): void {
     const { kind, field, message, method } = call;
     if (kind === "timeToLive") {
       this.#leaseService!.timeToLive(callId, message, 0, message.length);
       return;
     }
     if (kind === "tenants") {
-      core.tenants.change(callId, anonymous, message, 0, message.length);
+      core.tenants.change(callId, anonymousCaller, message, 0, message.length);
       return;
     }
     if (kind === "write" || kind === "grant") {
       const error =
         kind === "grant"
-          ? this.#leaseService!.grant(message, 0, message.length, callId, anonymous)
-          : core.requests.propose(field, message, 0, message.length, callId, anonymous);
+          ? this.#leaseService!.grant(message, 0, message.length, callId, anonymousCaller)
+          : core.requests.propose(field, message, 0, message.length, callId, anonymousCaller);
       if (error !== null) this.#fail(callId, error);
       return;
     }
@@ -215,14 +217,14 @@ export class MemberCalls {
     else local.push(record);
   }
 
-  #takeRecord({ callId, kind, message }: StreamRecord, local: Uint8Array[]): void {
+  #dispatchStreamRecord({ callId, kind, message }: StreamRecord, local: Uint8Array[]): void {
     const stream = this.#streams.get(callId);
     if (stream === undefined) return;
     if (kind === CallKind.Call) {
-      const refusal = this.#leaderNeeds!.refusal(stream.needsLeader === true);
-      if (refusal !== null) return this.#fail(callId, refusal);
-      if (stream.needsLeader === true) this.#leaderNeeds!.opened(callId);
-    } else if (kind === CallKind.Cancel) this.#leave(callId);
+      const rejection = this.#requireLeader!.admissionError(stream.needsLeader === true);
+      if (rejection !== null) return this.#fail(callId, rejection);
+      if (stream.needsLeader === true) this.#requireLeader!.opened(callId);
+    } else if (kind === CallKind.Cancel) this.#forgetStream(callId);
     if (stream.kind === "watch") {
       local.push(callRecord(callId, watchMethod, message, kind));
       return;
@@ -237,14 +239,14 @@ export class MemberCalls {
   }
 
   #fail(callId: number, { code, message: text }: EtcdError): void {
-    this.#answer({ callId, kind: ReplyKind.End, code, text, message: nothing });
+    this.#deliver({ callId, kind: ReplyKind.End, code, text, message: nothing });
   }
 
   /** Whatever still comes of the stream is nobody's. */
-  #leave(callId: number): void {
+  #forgetStream(callId: number): void {
     this.#streams.delete(callId);
-    this.#left.add(callId);
-    this.#leaderNeeds!.ended(callId);
+    this.#canceled.add(callId);
+    this.#requireLeader!.ended(callId);
   }
 
   /** The member ends a stream; who serves it hears of that as of the client's going, as with the dispatcher. */
@@ -253,35 +255,35 @@ export class MemberCalls {
     const record = callRecord(callId, watchMethod, nothing, CallKind.Cancel);
     core.requests.calls.send(0, record, record.length);
     this.#fail(callId, error);
-    this.#leave(callId);
+    this.#forgetStream(callId);
   }
 
   /** Answers of apply. */
   replied(replies: readonly Reply[]): void {
-    for (const reply of replies) this.#answer(reply);
+    for (const reply of replies) this.#deliver(reply);
   }
 
   /** True: it is a stream's. What a client has left behind may get answers that nobody hears. */
-  #answerStream(reply: Reply): boolean {
+  #deliverToStream(reply: Reply): boolean {
     if (reply.kind === ReplyKind.Message) {
       this.#streams.get(reply.callId)?.message(reply.message, reply.code === 1);
       return true;
     }
     const stream = this.#streams.get(reply.callId);
-    if (stream === undefined) return this.#left.has(reply.callId);
+    if (stream === undefined) return this.#canceled.has(reply.callId);
     this.#streams.delete(reply.callId);
-    this.#leaderNeeds?.ended(reply.callId);
+    this.#requireLeader?.ended(reply.callId);
     stream.ended(reply);
     return true;
   }
 
   /** Exactly one answer a call. */
-  #answer(reply: Reply): void {
+  #deliver(reply: Reply): void {
     const call = this.#calls.get(reply.callId);
-    if (call === undefined && this.#answerStream(reply)) return;
+    if (call === undefined && this.#deliverToStream(reply)) return;
     if (call === undefined)
       this.#member.world.fail("one response per call", `${this.#member.name} responds to call ${reply.callId} again`);
     this.#calls.delete(reply.callId);
-    call.answered(reply);
+    call.onReply(reply);
   }
 }

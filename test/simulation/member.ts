@@ -1,15 +1,15 @@
 /** One member over all its runs: its disk, its clock, and what becomes of it. */
 import type { ReplayedLog, MemberIdentity } from "../../src/server/index.js";
-import { MemoryBackend, StoreDamagedError } from "../../src/storage/backend/index.js";
+import { MemoryBackend, StoreCorruptError } from "../../src/storage/backend/index.js";
 import { WalCorruptError } from "../../src/storage/wal/index.js";
 import type { CheckedMember } from "./checker.js";
 import { LogDisk } from "./log-disk.js";
-import type { DiskManner, FaultPoint } from "./log-door.js";
+import type { DiskBehavior, FaultPoint } from "./log-door.js";
 import { MemberProcess } from "./process.js";
 import type { World } from "./world.js";
 
 /** A disk at its best. */
-export const goodManner = { writeMs: 0.1, syncMs: 0.5, flushMs: 100, hungUntil: 0, failNext: false } as const;
+export const healthyDisk = { writeMs: 0.1, syncMs: 0.5, flushMs: 100, hungUntil: 0, failNext: false } as const;
 /** 2026, in ms since 1970. */
 const wallStartMs = 1_780_000_000_000;
 const restartMs = 500;
@@ -51,7 +51,7 @@ export class SimulatedMember implements CheckedMember {
   readonly name: string;
   readonly identity: MemberIdentity;
   readonly clock = new MemberClock();
-  readonly manner: DiskManner & { flushMs: number } = { ...goodManner };
+  readonly behavior: DiskBehavior & { flushMs: number } = { ...healthyDisk };
   disk = new LogDisk();
   backend = this.#newBackend();
   /** Snapshots of other members that are whole on its disk, by path. */
@@ -60,9 +60,9 @@ export class SimulatedMember implements CheckedMember {
   bootstrapped = false;
   process: MemberProcess | null = null;
   /** It has refused to start, as its disk is damaged, and stays away. */
-  refused = false;
+  stoppedOnCorruption = false;
   /** What of its database is not what was written; null: nothing. */
-  storeDamage: string | null = null;
+  storeCorruption: string | null = null;
   /** It was removed from the cluster, and has stopped for good. */
   removed = false;
   /** It comes to a cluster that is there: its log begins with what others send. */
@@ -70,7 +70,7 @@ export class SimulatedMember implements CheckedMember {
   /** How long apply's turns wait. */
   applyTurnMs = 0.05;
   /** It crashes when it comes to this point so many times more. */
-  armed: { readonly point: FaultPoint; count: number; readonly downMs: number } | null = null;
+  pendingCrash: { readonly point: FaultPoint; count: number; readonly downMs: number } | null = null;
   #stopping = false;
 
   constructor(world: World, name: string, identity: MemberIdentity, joins = false) {
@@ -92,12 +92,12 @@ export class SimulatedMember implements CheckedMember {
   }
 
   start(): void {
-    if (this.process !== null || this.refused || this.removed) return;
+    if (this.process !== null || this.stoppedOnCorruption || this.removed) return;
     this.process = new MemberProcess(this);
   }
 
   /** It is removed: by its own log, or by what another member says to it. It stops, if it has not crashed before. */
-  leave(): void {
+  onRemoved(): void {
     const { process } = this;
     if (process === null) return;
     this.world.trace?.note(this, "removed");
@@ -105,8 +105,8 @@ export class SimulatedMember implements CheckedMember {
       if (this.process !== process) return;
       process.kill();
       this.process = null;
-      this.#endDisk();
-      this.#endStore();
+      this.#crashDisk();
+      this.#crashBackend();
       this.removed = true;
     });
   }
@@ -121,14 +121,14 @@ export class SimulatedMember implements CheckedMember {
   wipe(): void {
     this.disk = new LogDisk();
     this.backend = this.#newBackend();
-    this.storeDamage = null;
+    this.storeCorruption = null;
   }
 
   /** A bit of its database turns over while it is down. */
   flipBitOfStore(place: number): void {
-    const damage = this.backend.flipBit(place);
-    if (damage !== null) this.world.happened.note("database bit flipped");
-    this.storeDamage = damage ?? this.storeDamage;
+    const corruption = this.backend.flipBit(place);
+    if (corruption !== null) this.world.faultCounts.note("database bit flipped");
+    this.storeCorruption = corruption ?? this.storeCorruption;
   }
 
   #newBackend(): MemoryBackend {
@@ -149,25 +149,25 @@ export class SimulatedMember implements CheckedMember {
     this.#stopping = false;
     this.process.kill();
     this.process = null;
-    this.#endDisk();
+    this.#crashDisk();
     this.world.trace?.note(this, "crash");
-    this.#endStore();
+    this.#crashBackend();
     this.world.crashes++;
-    this.world.happened.note("crash");
+    this.world.faultCounts.note("crash");
   }
 
-  #endDisk(): void {
-    const fate = this.disk.crash(this.world.diskChance);
-    if (fate === "lost" || fate === "torn") this.world.happened.note(`unsynced write ${fate}`);
+  #crashDisk(): void {
+    const fate = this.disk.crash(this.world.diskRandom);
+    if (fate === "lost" || fate === "torn") this.world.faultCounts.note(`unsynced write ${fate}`);
   }
 
   /** What a start will find; where it begins is read here already. */
-  #endStore(): void {
+  #crashBackend(): void {
     try {
       this.backend = this.backend.crashed();
     } catch (error) {
-      if (!(error instanceof StoreDamagedError) || this.storeDamage === null) throw error;
-      this.#refused("database");
+      if (!(error instanceof StoreCorruptError) || this.storeCorruption === null) throw error;
+      this.#noteCorruptionDetected("database");
     }
   }
 
@@ -198,32 +198,32 @@ export class SimulatedMember implements CheckedMember {
       process.kill();
       this.process = null;
       this.world.trace?.note(this, "stop");
-      this.#endStore();
+      this.#crashBackend();
       this.world.timeline.after(downMs, () => this.start());
     });
   }
 
   faultPoint(point: FaultPoint): void {
-    const { armed } = this;
-    if (armed === null || armed.point !== point || --armed.count > 0) return;
-    this.armed = null;
-    this.world.happened.noteCrash(point);
-    this.restartAfter(armed.downMs);
+    const { pendingCrash } = this;
+    if (pendingCrash === null || pendingCrash.point !== point || --pendingCrash.count > 0) return;
+    this.pendingCrash = null;
+    this.world.faultCounts.noteCrash(point);
+    this.restartAfter(pendingCrash.downMs);
   }
 
   /** Its log was read and found good. */
   recovered(): void {
-    if (this.disk.damaged) this.world.fail("corruption is detected", `${this.name} starts from a corrupt WAL`);
+    if (this.disk.isCorrupt) this.world.fail("corruption is detected", `${this.name} starts from a corrupt WAL`);
   }
 
   /** It has read all its records. Of the small buckets some may be read later, or written anew before. */
   storeRead(): void {
-    if (this.storeDamage?.startsWith("revision ") === true)
-      this.world.fail("corruption is detected", `${this.name} starts from a corrupt database: ${this.storeDamage}`);
+    if (this.storeCorruption?.startsWith("revision ") === true)
+      this.world.fail("corruption is detected", `${this.name} starts from a corrupt database: ${this.storeCorruption}`);
   }
 
   /** As the server checks at start: the store holds what the log has let go, and no more than the log. */
-  checkHalvesFit(log: ReplayedLog, consistentIndex: number): void {
+  verifyWalMatchesBackend(log: ReplayedLog, consistentIndex: number): void {
     if (consistentIndex > log.lastIndex || consistentIndex < log.mark.index) {
       const detail = `WAL from ${log.mark.index} to ${log.lastIndex}, backend at ${consistentIndex}`;
       this.world.fail("WAL matches backend", `${this.name}: ${detail}`);
@@ -234,23 +234,23 @@ export class SimulatedMember implements CheckedMember {
   processFailed(process: MemberProcess, error: unknown): void {
     // It was killed while it was failing.
     if (this.process !== process) return;
-    const isDamage =
-      (error instanceof WalCorruptError && this.disk.damaged) ||
-      (error instanceof StoreDamagedError && this.storeDamage !== null);
-    if (isDamage) this.refuse(process, error instanceof WalCorruptError ? "log" : "database");
+    const isInjectedCorruption =
+      (error instanceof WalCorruptError && this.disk.isCorrupt) ||
+      (error instanceof StoreCorruptError && this.storeCorruption !== null);
+    if (isInjectedCorruption) this.stopOnCorruption(process, error instanceof WalCorruptError ? "log" : "database");
     else this.world.failed(error, this.name);
   }
 
   /** Its disk is damaged: it ends, and does not come back. */
-  refuse(process: MemberProcess, half: "log" | "database" = "database"): void {
+  stopOnCorruption(process: MemberProcess, component: "log" | "database" = "database"): void {
     process.kill();
     this.process = null;
-    this.#refused(half);
+    this.#noteCorruptionDetected(component);
   }
 
-  #refused(half: "log" | "database"): void {
-    this.refused = true;
-    this.world.happened.note(`damaged ${half} refused`);
+  #noteCorruptionDetected(component: "log" | "database"): void {
+    this.stoppedOnCorruption = true;
+    this.world.faultCounts.note(`damaged ${component} refused`);
     this.world.trace?.note(this, "refuse");
     this.world.refusals++;
   }

@@ -9,14 +9,15 @@ import { parseArgs } from "node:util";
 import { MutatedTree } from "./mutated-tree.js";
 import type { Mutation } from "./mutation.js";
 import { mutations } from "./mutations.js";
-import { processEnded, runSeeds, type SeedSummary } from "./seed-runner.js";
+import { workerExited, runSeeds, type SeedSummary } from "./seed-runner.js";
 
 const print = (line: string): void => void process.stdout.write(`${line}\n`);
 
-function row({ name, rule, unseen }: Mutation, { done, failures, simulatedMs }: SeedSummary): string {
+function row({ name, rule, undetectable }: Mutation, { done, failures, simulatedMs }: SeedSummary): string {
   const [first] = failures;
   const found =
-    first?.kind.split("\n")[0]!.slice(0, 60) ?? (unseen === undefined ? "**not found**" : `undetectable: ${unseen}`);
+    first?.kind.split("\n")[0]!.slice(0, 60) ??
+    (undetectable === undefined ? "**not found**" : `undetectable: ${undetectable}`);
   return `| ${name} | ${rule} | ${found} | ${done} | ${(simulatedMs / 60_000).toFixed(1)} |`;
 }
 
@@ -51,10 +52,10 @@ for (const mutation of chosen) {
   };
   const summary = await runSeeds(run);
   undo();
-  if (summary.failures.some(({ kind }) => kind === processEnded))
+  if (summary.failures.some(({ kind }) => kind === workerExited))
     throw new Error(`${mutation.name}: the mutated server does not run`);
   if (summary.failures.length > 0) foundCount++;
-  else if (mutation.unseen === undefined) missed++;
+  else if (mutation.undetectable === undefined) missed++;
   print(row(mutation, summary));
 }
 print(`${foundCount} of ${chosen.length} mutations found, ${missed} missed`);

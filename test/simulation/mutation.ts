@@ -14,7 +14,7 @@ export interface Mutation {
   readonly rule: string;
   readonly edits: readonly Edit[];
   /** Why no run of the simulation can show it, where that is so. */
-  readonly unseen?: string;
+  readonly undetectable?: string;
 }
 
 export const edit = (file: string, find: string, replace: string): Edit => ({ file, find, replace });

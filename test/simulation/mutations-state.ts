@@ -234,7 +234,7 @@ const membership: readonly Mutation[] = [
   {
     name: "one half of a joint configuration decides",
     rule: "both halves must agree (thesis §4.3)",
-    unseen:
+    undetectable:
       "etcd's API changes one member at a time and never enters a joint configuration; raft's transcripts cover this",
     edits: [
       edit(

@@ -120,7 +120,7 @@ const events: readonly Mutation[] = [
   },
 ];
 
-const leaderNeeds: readonly Mutation[] = [
+const requireLeader: readonly Mutation[] = [
   {
     name: "calls that require a leader are accepted without one",
     rule: "hasleader: a call is rejected when no leader is known",
@@ -133,4 +133,4 @@ const leaderNeeds: readonly Mutation[] = [
   },
 ];
 
-export const watchMutations: readonly Mutation[] = [...events, ...leaderNeeds];
+export const watchMutations: readonly Mutation[] = [...events, ...requireLeader];

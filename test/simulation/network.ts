@@ -10,15 +10,15 @@ import type { SimulatedFile } from "./peers.js";
 import type { World } from "./world.js";
 
 /** Messages to a member that is down wait for it now and then, as in a peer's queue while it reconnects. */
-const heldMs = 100;
-const heldTimes = 8;
+const retryDelayMs = 100;
+const retriesMax = 8;
 
 /** A snapshot takes so many times as long as a message, and is given up after so long. */
-const snapshotTimes = 20;
-const snapshotLostMs = 10_000;
+const snapshotDelayFactor = 20;
+const snapshotTimeoutMs = 10_000;
 
 /** How messages fare at present. */
-export interface Weather {
+export interface NetworkConditions {
   /** One message in so many is lost; 0: none. */
   readonly lossOneIn: number;
   readonly duplicateOneIn: number;
@@ -28,15 +28,15 @@ export interface Weather {
   readonly ordered: boolean;
 }
 
-export const fairWeather: Weather = { lossOneIn: 0, duplicateOneIn: 0, delayMs: 0.5, ordered: true };
+export const healthyNetwork: NetworkConditions = { lossOneIn: 0, duplicateOneIn: 0, delayMs: 0.5, ordered: true };
 
 export class Network {
   readonly #world: World;
-  weather: Weather = fairWeather;
+  conditions: NetworkConditions = healthyNetwork;
   /** Links that are cut, by "from>to", and until when. */
   readonly #cuts = new Map<string, number>();
   /** When a link that had been cut was whole again, where that was before its time. */
-  readonly #mended = new Map<string, number>();
+  readonly #restoredAt = new Map<string, number>();
   /** When the last message of a link arrives. */
   readonly #arrivals = new Map<string, number>();
   sent = 0;
@@ -54,59 +54,59 @@ export class Network {
   }
 
   heal(): void {
-    for (const link of this.#cuts.keys()) this.#mended.set(link, this.#world.timeline.now);
+    for (const link of this.#cuts.keys()) this.#restoredAt.set(link, this.#world.timeline.now);
     this.#cuts.clear();
-    this.weather = fairWeather;
+    this.conditions = healthyNetwork;
   }
 
   send(from: SimulatedMember, message: Message): void {
     this.sent++;
     const to = this.#world.memberOf(message.to);
     if (to === undefined) return;
-    const { netChance, happened } = this.#world;
+    const { netRandom, faultCounts } = this.#world;
     const link = `${from.name}>${to.name}`;
     const isCut = this.#isCut(from, to);
-    if (isCut || netChance.oneIn(this.weather.lossOneIn)) {
+    if (isCut || netRandom.oneIn(this.conditions.lossOneIn)) {
       if (isCut) this.#noteCut(from, to);
-      else happened.note("message lost");
+      else faultCounts.note("message lost");
       this.#lose(from, to, message);
       return;
     }
-    this.#carry(from, to, message, link);
-    const repeats = message.type !== MessageType.Prop && netChance.oneIn(this.weather.duplicateOneIn);
+    this.#scheduleDelivery(from, to, message, link);
+    const repeats = message.type !== MessageType.Prop && netRandom.oneIn(this.conditions.duplicateOneIn);
     if (!repeats) return;
-    happened.note("message repeated");
-    this.#carry(from, to, message, link);
+    faultCounts.note("message repeated");
+    this.#scheduleDelivery(from, to, message, link);
   }
 
   /** Carries something that is no message of Raft, unless it is lost. */
-  carry(from: SimulatedMember, to: SimulatedMember, arrive: () => void): void {
-    const { netChance, timeline } = this.#world;
-    if (this.#isCut(from, to) || netChance.oneIn(this.weather.lossOneIn)) return;
-    timeline.after(netChance.around(this.weather.delayMs), arrive);
+  transmit(from: SimulatedMember, to: SimulatedMember, arrive: () => void): void {
+    const { netRandom, timeline } = this.#world;
+    if (this.#isCut(from, to) || netRandom.oneIn(this.conditions.lossOneIn)) return;
+    timeline.after(netRandom.around(this.conditions.delayMs), arrive);
   }
 
   /** Since when two members have been up with their links whole; null: they are not. */
   connectedSince(a: SimulatedMember, b: SimulatedMember | undefined): number | null {
     if (b === undefined || !a.up || !b.up || this.#isCut(a, b) || this.#isCut(b, a)) return null;
     const links = [`${a.name}>${b.name}`, `${b.name}>${a.name}`];
-    const whole = links.map((link) => this.#mended.get(link) ?? this.#cuts.get(link) ?? 0);
-    return Math.max(a.process!.startedAt, b.process!.startedAt, ...whole);
+    const restoredAt = links.map((link) => this.#restoredAt.get(link) ?? this.#cuts.get(link) ?? 0);
+    return Math.max(a.process!.startedAt, b.process!.startedAt, ...restoredAt);
   }
 
   /** A process has ended: the others find its connections closed and its port shut, unless they are cut off from it. */
-  ended(member: SimulatedMember): void {
-    const { members, netChance, scenario, timeline } = this.#world;
+  onProcessExit(member: SimulatedMember): void {
+    const { members, netRandom, scenario, timeline } = this.#world;
     const { noticeMs = 0 } = scenario;
     const notice = (other: SimulatedMember): void => {
       const { process } = other;
       if (member.up || process === null || this.#isCut(member, other) || this.#isCut(other, member)) return;
-      process.main.run(0, () => process.peers.handler?.ended(member.id));
+      process.main.run(0, () => process.peers.handler?.peerExited(member.id));
     };
     for (const other of members) {
       if (other === member) continue;
-      const lateMs = noticeMs === 0 ? 0 : noticeMs * netChance.fraction();
-      timeline.after(2 * this.weather.delayMs + lateMs, () => notice(other));
+      const lateMs = noticeMs === 0 ? 0 : noticeMs * netRandom.fraction();
+      timeline.after(2 * this.conditions.delayMs + lateMs, () => notice(other));
     }
   }
 
@@ -115,12 +115,12 @@ export class Network {
   }
 
   #noteCut(from: SimulatedMember, to: SimulatedMember): void {
-    const { happened, members } = this.#world;
-    happened.note("message cut off");
-    if (!this.#isCut(to, from)) return happened.note("message cut off in one direction");
+    const { faultCounts, members } = this.#world;
+    faultCounts.note("message cut off");
+    if (!this.#isCut(to, from)) return faultCounts.note("message cut off in one direction");
     const reaches = (a: SimulatedMember, b: SimulatedMember): boolean => !this.#isCut(a, b) && !this.#isCut(b, a);
     if (members.some((each) => each !== from && each !== to && each.up && reaches(each, from) && reaches(each, to)))
-      happened.note("message cut off from a member that a third one reaches");
+      faultCounts.note("message cut off from a member that a third one reaches");
   }
 
   /** Sends a message with a snapshot's file; `ended` hears whether the other has both, maybe more than once. */
@@ -130,23 +130,23 @@ export class Network {
     file: SimulatedFile,
     ended: (delivered: boolean) => void,
   ): void {
-    const { netChance, timeline, trace } = this.#world;
+    const { netRandom, timeline, trace } = this.#world;
     const to = this.#world.memberOf(message.to);
     const sentAt = timeline.now;
     this.sent++;
     const isCut = (): boolean => to === undefined || !to.up || this.#isCut(from, to);
-    timeline.after(netChance.around(snapshotTimes * this.weather.delayMs), () => {
-      if (to === undefined || isCut() || netChance.oneIn(this.weather.lossOneIn)) {
+    timeline.after(netRandom.around(snapshotDelayFactor * this.conditions.delayMs), () => {
+      if (to === undefined || isCut() || netRandom.oneIn(this.conditions.lossOneIn)) {
         if (to !== undefined) this.#lose(from, to, message);
-        timeline.after(netChance.around(snapshotTimes * this.weather.delayMs), () => ended(false));
+        timeline.after(netRandom.around(snapshotDelayFactor * this.conditions.delayMs), () => ended(false));
         return;
       }
       trace?.message(from, to, message, sentAt, true);
       this.snapshots++;
-      file.stored = () => timeline.after(netChance.around(this.weather.delayMs), () => ended(!isCut()));
+      file.stored = () => timeline.after(netRandom.around(this.conditions.delayMs), () => ended(!isCut()));
       to.process!.receiveSnapshot(message, file);
     });
-    timeline.after(snapshotLostMs, () => ended(false));
+    timeline.after(snapshotTimeoutMs, () => ended(false));
   }
 
   #lose(from: SimulatedMember, to: SimulatedMember, message: Message): void {
@@ -154,26 +154,26 @@ export class Network {
     this.#world.trace?.message(from, to, message, this.#world.timeline.now, false);
   }
 
-  #carry(from: SimulatedMember, to: SimulatedMember, message: Message, link: string): void {
-    const { timeline, netChance, trace, config, happened } = this.#world;
+  #scheduleDelivery(from: SimulatedMember, to: SimulatedMember, message: Message, link: string): void {
+    const { timeline, netRandom, trace, config, faultCounts } = this.#world;
     const sentAt = timeline.now;
-    let at = sentAt + netChance.around(this.weather.delayMs);
-    if (this.weather.ordered) at = Math.max(at, this.#arrivals.get(link) ?? 0);
-    if (at < (this.#arrivals.get(link) ?? 0)) happened.note("message overtaken");
-    if (at - sentAt > config.heartbeatInterval) happened.note("message late");
+    let at = sentAt + netRandom.around(this.conditions.delayMs);
+    if (this.conditions.ordered) at = Math.max(at, this.#arrivals.get(link) ?? 0);
+    if (at < (this.#arrivals.get(link) ?? 0)) faultCounts.note("message overtaken");
+    if (at - sentAt > config.heartbeatInterval) faultCounts.note("message late");
     this.#arrivals.set(link, at);
     const arrive = (times: number): void => {
       const { process } = to;
       if (process?.peers.handler?.isRemoved(from.id) === true) {
         // As the real transport does: who was removed is told so, and is not listened to.
         this.#lose(from, to, message);
-        this.carry(to, from, () => from.process?.peers.handler?.removed());
+        this.transmit(to, from, () => from.process?.peers.handler?.removed());
       } else if (process !== null && to.up) {
         trace?.message(from, to, message, sentAt, true);
         process.deliver(message);
-      } else if (times > 0) timeline.after(heldMs, () => arrive(times - 1));
+      } else if (times > 0) timeline.after(retryDelayMs, () => arrive(times - 1));
       else this.#lose(from, to, message);
     };
-    timeline.at(at, () => arrive(to.up || !netChance.oneIn(3) ? 0 : heldTimes));
+    timeline.at(at, () => arrive(to.up || !netRandom.oneIn(3) ? 0 : retriesMax));
   }
 }

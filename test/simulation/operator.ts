@@ -15,19 +15,19 @@ type Change = Extract<
 >;
 
 /** A request that is not answered is given up. */
-const giveUpMs = 3000;
+const requestTimeoutMs = 3000;
 /** How often the operator looks who belongs to the cluster, once everything has healed. */
-const lookMs = 100;
+const pollMs = 100;
 /** Never more members than Raft is run with here. */
 const membersMax = 7;
 
 /** A learner lags when it has just been added: its promotion is asked for again, so often. */
 const notInSync = "etcdserver: can only promote a learner member which is in sync with leader";
-const tryAgainMs = 300;
+const retryDelayMs = 300;
 const triesMax = 5;
 
 /** What a change of membership may be answered with. */
-const refusals: ReadonlySet<string> = new Set([
+const expectedErrors: ReadonlySet<string> = new Set([
   "etcdserver: re-configuration failed due to not enough started members",
   "etcdserver: unhealthy cluster",
   "etcdserver: too many learner members in cluster",
@@ -48,7 +48,7 @@ export class Operator {
   /** Numbers of members, so that none is used twice. */
   #added = 0;
   done = 0;
-  refused = 0;
+  rejected = 0;
 
   constructor(world: World) {
     this.#world = world;
@@ -58,7 +58,7 @@ export class Operator {
   change(change: Change, at: SimulatedMember): void {
     if (change.kind === "rejoin") {
       const member = this.#world.members.find(({ removed }) => removed);
-      if (member !== undefined) this.#world.happened.note(change.kind);
+      if (member !== undefined) this.#world.faultCounts.note(change.kind);
       member?.rejoin();
       return;
     }
@@ -72,9 +72,9 @@ export class Operator {
    * From now on all that belong to the cluster run. A change whose answer was lost may still wait in the log, to be
    * committed or applied at any time; as soon as a second voter is, the first can do nothing without it.
    */
-  lookAfter(): void {
+  startReconciling(): void {
     this.#startMissing();
-    this.#world.timeline.after(lookMs, () => this.lookAfter());
+    this.#world.timeline.after(pollMs, () => this.startReconciling());
   }
 
   /** Members that the cluster has taken, but whose operator never heard of it, start, too. */
@@ -84,7 +84,7 @@ export class Operator {
     const view = newest?.cluster.view;
     for (const member of view?.members.values() ?? []) this.#start(member);
     // One that sends nothing would not be told; the real transport's connections would be refused.
-    for (const member of this.#world.members) if (view?.removed.has(member.id) === true) member.leave();
+    for (const member of this.#world.members) if (view?.removed.has(member.id) === true) member.onRemoved();
   }
 
   #request(change: Exclude<Change, { kind: "rejoin" }>, process: MemberProcess, triesLeft = triesMax): void {
@@ -93,9 +93,9 @@ export class Operator {
     let over = false;
     const done = (outcome: ConfChangeOutcome): void => {
       over = true;
-      this.#ended(change, target, outcome);
-      const mayTryAgain = outcome.error?.message === notInSync && triesLeft > 0;
-      if (mayTryAgain) process.main.run(tryAgainMs, () => this.#request(change, process, triesLeft - 1));
+      this.#checkOutcome(change, target, outcome);
+      const shouldRetry = outcome.error?.message === notInSync && triesLeft > 0;
+      if (shouldRetry) process.main.run(retryDelayMs, () => this.#request(change, process, triesLeft - 1));
     };
     const begin = (): (() => void) => {
       switch (change.kind) {
@@ -114,14 +114,14 @@ export class Operator {
         case "promoteMember":
           return reconfiguration.promote(target, done);
         case "moveLeader":
-          return transfer.move(target, (error) =>
+          return transfer.moveLeader(target, (error) =>
             done({ members: error === null ? [] : null, error } as ConfChangeOutcome),
           );
       }
     };
-    const giveUp = begin();
-    process.main.run(giveUpMs, () => {
-      if (!over) giveUp();
+    const cancel = begin();
+    process.main.run(requestTimeoutMs, () => {
+      if (!over) cancel();
     });
   }
 
@@ -133,16 +133,16 @@ export class Operator {
     return candidates[target % candidates.length]!.id;
   }
 
-  #ended(change: Change, target: bigint, { members, error }: ConfChangeOutcome): void {
+  #checkOutcome(change: Change, target: bigint, { members, error }: ConfChangeOutcome): void {
     this.#world.trace?.note(null, "change", `${change.kind}: ${error?.message ?? "done"}`);
     if (error !== null) {
-      this.refused++;
-      if (!refusals.has(error.message))
+      this.rejected++;
+      if (!expectedErrors.has(error.message))
         this.#world.fail("only etcd's errors are returned", `${change.kind}: ${error.message}`);
       return;
     }
     this.done++;
-    this.#world.happened.note(change.kind);
+    this.#world.faultCounts.note(change.kind);
     const found = members.find(({ id }) => id === target);
     const isRight =
       change.kind === "removeMember"

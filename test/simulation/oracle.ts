@@ -27,7 +27,7 @@ interface Stored {
 }
 
 /** A key's states, by the revision from which each holds; null: deleted. */
-type Track = { readonly from: number; readonly stored: Stored | null }[];
+type KeyHistory = { readonly from: number; readonly stored: Stored | null }[];
 
 const textOf = (bytes: Uint8Array): string =>
   Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString("latin1");
@@ -73,7 +73,7 @@ export interface OracleEvent {
   readonly key: string;
   readonly isDelete: boolean;
   /** The key after the change, in one line; and before it, "" when it was not there. */
-  readonly shown: string;
+  readonly formatted: string;
   readonly before: string;
 }
 
@@ -98,12 +98,12 @@ type Puts = readonly { readonly key: Uint8Array; readonly value: Uint8Array }[];
 /** The shortest TTL, in seconds. */
 const leaseTtlMin = 2;
 /** What a refused request is answered. */
-export const refused = "rejected";
+export const rejectedText = "rejected";
 
 export class Oracle {
-  readonly #tracks = new Map<string, Track>();
+  readonly #histories = new Map<string, KeyHistory>();
   /** By index: what the entry's request is answered, and at which revision. */
-  readonly #answers = new Map<number, { readonly text: string; readonly revision: number }>();
+  readonly #responses = new Map<number, { readonly text: string; readonly revision: number }>();
   revision = 1;
   compactRevision = -1;
   /** All changes, in order. */
@@ -122,7 +122,7 @@ export class Oracle {
     let text: string;
     if (request.put !== undefined) {
       const { key, value, prevKv, lease } = request.put;
-      if ((lease !== 0n && !this.leases.has(lease)) || this.#isTooMuch([request.put])) text = refused;
+      if ((lease !== 0n && !this.leases.has(lease)) || this.#exceedsQuota([request.put])) text = rejectedText;
       else text = this.#put(textOf(key), { value: textOf(value), prevKv, lease }, main);
     } else if (request.deleteRange !== undefined) {
       text = this.#delete(textOf(request.deleteRange.key), main);
@@ -135,45 +135,51 @@ export class Oracle {
     } else if (request.compaction !== undefined) {
       text = this.#compact(request.compaction.revision);
     } else return;
-    this.#answers.set(index, { text, revision: this.revision });
+    this.#responses.set(index, { text, revision: this.revision });
   }
 
   /** What the request of entry `index` must be answered. */
-  answerOf(index: number): { readonly text: string; readonly revision: number } | undefined {
-    return this.#answers.get(index);
+  expectedResponse(index: number): { readonly text: string; readonly revision: number } | undefined {
+    return this.#responses.get(index);
   }
 
   /** What a range of one key must show at a revision. */
   rangeAt(key: string, revision: number): string {
-    const shown = this.#show(key, revision);
+    const shown = this.#describeAt(key, revision);
     return `range(${shown === "" ? 0 : 1}:${shown})`;
   }
 
   /** What a range of all keys must show now. */
   all(): string {
-    const shown = [...this.#tracks.keys()].sort().map((key) => this.#show(key, this.revision));
+    const shown = [...this.#histories.keys()].sort().map((key) => this.#describeAt(key, this.revision));
     const there = shown.filter((each) => each !== "");
     return `range(${there.length}:${there.join()})`;
   }
 
   #at(key: string, revision: number): Stored | null {
-    return this.#tracks.get(key)?.findLast(({ from }) => from <= revision)?.stored ?? null;
+    return this.#histories.get(key)?.findLast(({ from }) => from <= revision)?.stored ?? null;
   }
 
-  #show(key: string, revision: number): string {
+  #describeAt(key: string, revision: number): string {
     const stored = this.#at(key, revision);
     return stored === null ? "" : describeStored(key, stored);
   }
 
   #set(key: string, from: number, stored: Stored | null): void {
     const before = this.#at(key, from);
-    const shown = stored === null ? `${key} deleted at ${from}` : describeStored(key, stored);
-    this.events.push({ revision: from, key, isDelete: stored === null, shown, before: this.#show(key, from) });
+    const formatted = stored === null ? `${key} deleted at ${from}` : describeStored(key, stored);
+    this.events.push({
+      revision: from,
+      key,
+      isDelete: stored === null,
+      formatted,
+      before: this.#describeAt(key, from),
+    });
     if (before !== null) this.leases.get(before.lease)?.keys.delete(key);
     if (stored !== null) this.leases.get(stored.lease)?.keys.add(key);
-    const track = this.#tracks.get(key);
-    if (track === undefined) this.#tracks.set(key, [{ from, stored }]);
-    else track.push({ from, stored });
+    const history = this.#histories.get(key);
+    if (history === undefined) this.#histories.set(key, [{ from, stored }]);
+    else history.push({ from, stored });
     this.revision = from;
   }
 
@@ -183,21 +189,21 @@ export class Oracle {
     main: number,
   ): string {
     const before = this.#at(key, main);
-    const text = `put(${prevKv ? this.#show(key, main) : ""})`;
+    const text = `put(${prevKv ? this.#describeAt(key, main) : ""})`;
     const create = before?.create ?? main;
     this.#set(key, main, { value, create, mod: main, version: (before?.version ?? 0) + 1, lease });
     return text;
   }
 
   #delete(key: string, main: number): string {
-    const shown = this.#show(key, main);
+    const shown = this.#describeAt(key, main);
     if (shown === "") return "delete(0:)";
     this.#set(key, main, null);
     return `delete(1:${shown})`;
   }
 
   #grant(index: number, id: bigint, ttl: number): string {
-    if (this.leases.has(id)) return refused;
+    if (this.leases.has(id)) return rejectedText;
     const granted = Math.max(ttl, leaseTtlMin);
     this.leases.set(id, { ttl: granted, index, keys: new Set() });
     return `grant(${id}:${granted})`;
@@ -206,14 +212,14 @@ export class Oracle {
   /** A lease's keys go in one revision, in the order of their names. */
   #revoke(id: bigint, main: number): string {
     const lease = this.leases.get(id);
-    if (lease === undefined) return refused;
+    if (lease === undefined) return rejectedText;
     for (const key of [...lease.keys].sort()) this.#delete(key, main);
     this.leases.delete(id);
     return "revoke()";
   }
 
   #compact(revision: number): string {
-    if (revision <= this.compactRevision || revision > this.revision) return refused;
+    if (revision <= this.compactRevision || revision > this.revision) return rejectedText;
     this.compactRevision = revision;
     return "compact()";
   }
@@ -222,7 +228,7 @@ export class Oracle {
     const succeeded = compare.every((each) => this.#holds(each));
     const ops = succeeded ? success : failure;
     const puts = ops.flatMap(({ request }) => (request?.case === "requestPut" ? [request.value] : []));
-    if (this.#isTooMuch(puts)) return refused;
+    if (this.#exceedsQuota(puts)) return rejectedText;
     const parts = ops.map((op) => this.#op(op, main));
     return `txn(${succeeded}:${parts.join()})`;
   }
@@ -235,9 +241,9 @@ export class Oracle {
   }
 
   /** The puts would take some prefix beyond its quota. */
-  #isTooMuch(puts: Puts): boolean {
+  #exceedsQuota(puts: Puts): boolean {
     const live = new Map<string, number>();
-    for (const key of this.#tracks.keys()) {
+    for (const key of this.#histories.keys()) {
       const stored = this.#at(key, this.revision);
       if (stored !== null) live.set(key, key.length + stored.value.length);
     }

@@ -6,10 +6,10 @@
 import { fail } from "node:assert/strict";
 import type { Member } from "../../src/state/membership/index.js";
 import type {
-  PeerAnswerDone,
+  PeerRpcCallback,
   PeerHandler,
   PeerNetwork,
-  PeerQuestion,
+  PeerRpcRequest,
   PeerTopic,
   SnapshotBytes,
 } from "../../src/peer/index.js";
@@ -53,7 +53,7 @@ export class SimulatedPeers implements PeerNetwork {
     const { member } = this.#process;
     for (const message of messages) {
       member.world.checker.sent(member, message);
-      member.world.network.send(member, this.#wire.carry(message));
+      member.world.network.send(member, this.#wire.roundTrip(message));
     }
   }
 
@@ -62,7 +62,7 @@ export class SimulatedPeers implements PeerNetwork {
     if (!(file instanceof SimulatedFile)) fail("expected a simulated snapshot file");
     member.world.checker.sent(member, message);
     let isOver = false;
-    member.world.network.sendSnapshot(member, this.#wire.carrySnapshot(message), file, (delivered) =>
+    member.world.network.sendSnapshot(member, this.#wire.roundTripSnapshot(message), file, (delivered) =>
       main.run(0, () => {
         if (isOver) return;
         isOver = true;
@@ -72,29 +72,31 @@ export class SimulatedPeers implements PeerNetwork {
   }
 
   /** Its disks know no files. */
-  takesLmdb(): boolean {
+  acceptsLmdb(): boolean {
     return false;
   }
 
-  ask<T extends PeerTopic>({ id }: Member, question: PeerQuestion<T>, done: PeerAnswerDone<T>): void {
+  sendRequest<T extends PeerTopic>({ id }: Member, request: PeerRpcRequest<T>, done: PeerRpcCallback<T>): void {
     const { main, member } = this.#process;
     const { world } = member;
     let isOver = false;
-    const end: PeerAnswerDone<T> = (answer) => {
+    const end: PeerRpcCallback<T> = (response) => {
       if (isOver) return;
       isOver = true;
-      done(answer);
+      done(response);
     };
     /** After so long without an answer a request is given up. */
     main.run(world.config.electionTimeout, () => end(null));
     const to = world.memberOf(id);
     if (to === undefined) return;
-    world.network.carry(member, to, () => {
+    world.network.transmit(member, to, () => {
       const at = to.process;
       const handler = at?.peers.handler ?? null;
       if (at === null || handler === null) return;
       at.main.run(0, () =>
-        handler.answer(question, (answer) => world.network.carry(to, member, () => main.run(0, () => end(answer)))),
+        handler.handleRequest(request, (response) =>
+          world.network.transmit(to, member, () => main.run(0, () => end(response))),
+        ),
       );
     });
   }

@@ -31,13 +31,13 @@ import { snapshotPath } from "../../src/storage/snap/index.js";
 import { Wal, type WalAppend } from "../../src/storage/wal/index.js";
 import { ApplySide } from "./apply-side.js";
 import { parseReplies } from "./calls.js";
-import { logDoors } from "./log-door.js";
+import { simulatedWalFactory } from "./log-door.js";
 import { observeInstall } from "./install-steps.js";
 import { SimulatedMailbox } from "./mailbox.js";
 import { MemberCalls, methods } from "./member-calls.js";
 import type { SimulatedMember } from "./member.js";
 import { SimulatedFile, SimulatedPeers } from "./peers.js";
-import { observeState, wholeDigest } from "./state-digest.js";
+import { observeState, backendDigest } from "./state-digest.js";
 import { Thread } from "./timeline.js";
 
 type Ready = Extract<FromApply, { type: "ready" }>;
@@ -91,7 +91,7 @@ export class MemberProcess {
   kill(): void {
     for (const thread of [this.main, this.applier, this.#walWriter, this.#flusher]) thread.kill();
     this.calls.kill();
-    this.member.world.network.ended(this.member);
+    this.member.world.network.onProcessExit(this.member);
   }
 
   /** Stops in order, as EtcdServer does, once the core is there; `done` when everything is closed. */
@@ -99,7 +99,7 @@ export class MemberProcess {
     const [core, wal, applyThread] = [this.#core!, this.#wal!, this.#applyThread!];
     this.#stopping = true;
     this.calls.stop();
-    core.end();
+    core.stop();
     const stopAll = async (): Promise<void> => {
       await applyThread.handle({ type: "stop" });
       await wal.close();
@@ -116,11 +116,11 @@ export class MemberProcess {
     const log = new ReplayedLog();
     let ready: Ready;
     if (member.bootstrapped) {
-      this.#wal = await Wal.open(this.#walOptions(), this.#doors());
+      this.#wal = await Wal.open(this.#walOptions(), this.#walFactory());
       member.recovered();
       await this.#wal.replay(log);
       ready = await this.#startApply(log.mark);
-      member.checkHalvesFit(log, ready.consistentIndex);
+      member.verifyWalMatchesBackend(log, ready.consistentIndex);
     } else {
       member.wipe();
       ready = await this.#startApply({ index: 0, term: 0 });
@@ -136,7 +136,7 @@ export class MemberProcess {
     const wal = await Wal.create(
       this.#walOptions(),
       encodeLogMetadata({ identity: member.identity, pairId: new Uint8Array(pairIdBytes) }),
-      this.#doors(),
+      this.#walFactory(),
     );
     this.#wal = wal;
     if (member.joins) return;
@@ -161,18 +161,18 @@ export class MemberProcess {
     };
   }
 
-  #doors(): ReturnType<typeof logDoors> {
-    const { disk, manner, world } = this.member;
-    return logDoors({
+  #walFactory(): ReturnType<typeof simulatedWalFactory> {
+    const { disk, behavior, world } = this.member;
+    return simulatedWalFactory({
       disk,
-      manner,
+      behavior,
       timeline: world.timeline,
-      chance: world.diskChance,
+      random: world.diskRandom,
       writer: this.#walWriter,
       owner: this.main,
-      point: (point) => this.member.faultPoint(point),
+      faultPoint: (point) => this.member.faultPoint(point),
       synced: () => {},
-      happened: (what) => world.happened.note(what),
+      noteFault: (what) => world.faultCounts.note(what),
       released: (index) => world.checker.released(this.member, index, this.member.backend.flushedIndex),
     });
   }
@@ -186,13 +186,13 @@ export class MemberProcess {
       if (message.type === "ready") ready = message;
       else this.#posted(message);
     };
-    const toApply = new SimulatedMailbox(this.applier, world.threadChance, () => this.#applyThread?.wake());
+    const toApply = new SimulatedMailbox(this.applier, world.threadRandom, () => this.#applyThread?.wake());
     const apply = new ApplySide(toApply, {
-      handed: (batch, callIds) => this.#handed(batch, callIds),
+      onEntriesSent: (batch, callIds) => this.#onEntriesSent(batch, callIds),
       progress: () => this.#core?.onProgress(),
-      leases: (view, start) => this.#core?.leases.events(view, start),
+      leases: (view, start) => this.#core?.leases.handleEvents(view, start),
     });
-    const toMain = new SimulatedMailbox(this.main, world.threadChance, apply.received);
+    const toMain = new SimulatedMailbox(this.main, world.threadRandom, apply.received);
     apply.toMain = toMain;
     this.#apply = apply;
     this.#applyThread = await ApplyThread.start(
@@ -203,10 +203,10 @@ export class MemberProcess {
         toMain,
         reply: (bytes, length) => this.calls.replied(parseReplies(bytes, length)),
         crc32c,
-        schedule: (run) => this.applier.run(world.threadChance.around(member.applyTurnMs), run),
+        schedule: (run) => this.applier.run(world.threadRandom.around(member.applyTurnMs), run),
         sleep: (milliseconds) => new Promise((resolve) => this.applier.run(milliseconds, resolve)),
         after: (milliseconds, run) => this.applier.run(milliseconds, run),
-        prng: world.raftChance.prng,
+        prng: world.raftRandom.prng,
         clock: { now: this.#nowMs },
         registry: new Registry(),
         logger: silentLogger,
@@ -251,13 +251,13 @@ export class MemberProcess {
       world.checker.flushed(member, backend.flushedIndex);
       member.faultPoint("afterFlush");
       const report = { changes: 1, bytes: 1, seconds: 0.01, writeSeconds: 0.005, flushedIndex: backend.flushedIndex };
-      this.applier.run(world.diskChance.around(3), () => onCommit(report));
+      this.applier.run(world.diskRandom.around(3), () => onCommit(report));
     };
     observeInstall(member, backend, this.applier);
     const schedule = (): void => {
       if (scheduled) return;
       scheduled = true;
-      this.#flusher.run(member.manner.flushMs * (0.5 + world.diskChance.fraction()), flush);
+      this.#flusher.run(member.behavior.flushMs * (0.5 + world.diskRandom.fraction()), flush);
     };
     observeState(backend, (index, term, digest) => {
       world.checker.applied(member, index, term, digest);
@@ -280,7 +280,7 @@ export class MemberProcess {
     if (type === "log" || type === "metrics" || type === "stopped" || type === "flushed" || type === "hashes") return;
     if (message.type === "confChange") checker.confChanged(this.member, message);
     const { now } = world.timeline;
-    this.#lastPost = Math.max(this.#lastPost, now + world.threadChance.around(0.05));
+    this.#lastPost = Math.max(this.#lastPost, now + world.threadRandom.around(0.05));
     this.main.run(this.#lastPost - now, () => {
       if (message.type === "confChange") this.#confChangedIndex = message.index;
       this.#core?.onApplyEvent(message);
@@ -290,20 +290,20 @@ export class MemberProcess {
   /** Apply cannot go on; it may be as it should, where it has met damage. */
   #applyFailed({ message, stack }: Extract<FromApply, { type: "fatal" }>): void {
     const { member } = this;
-    if (member.storeDamage !== null && message.includes("fails its checksum")) member.refuse(this);
+    if (member.storeCorruption !== null && message.includes("fails its checksum")) member.stopOnCorruption(this);
     else throw new Error(`apply failed: ${stack}`);
   }
 
-  #handed(batch: EntryBatch, callIds: Uint32Array): void {
+  #onEntriesSent(batch: EntryBatch, callIds: Uint32Array): void {
     this.member.world.checker.handedToApply(this.member, batch);
-    this.calls.handed(batch, callIds);
+    this.calls.onEntriesSent(batch, callIds);
   }
 
   #run(log: ReplayedLog, ready: Ready): void {
     const { member } = this;
     const { world, identity } = member;
     const wal = this.#wal!;
-    const removed = (): void => member.leave();
+    const removed = (): void => member.onRemoved();
     Object.assign(this.#apply!.progress, { appliedIndex: ready.consistentIndex, flushedIndex: ready.consistentIndex });
     this.#core = new MemberCore(
       {
@@ -324,7 +324,7 @@ export class MemberProcess {
         snapshots: this.#snapshots,
         replies: this.calls.replies,
         logger: silentLogger,
-        prng: world.raftChance.prng,
+        prng: world.raftRandom.prng,
         limits: world.scenario.limits,
         leaseCheckpointMs: world.scenario.leaseCheckpointMs ?? 0,
         nowMs: this.#nowMs,
@@ -337,11 +337,11 @@ export class MemberProcess {
       },
       { log, ready, logBytesMax: world.scenario.logBytesMax },
     );
-    this.calls.begin(this.#core);
+    this.calls.start(this.#core);
     this.peers.attach(
-      new WatchedPeerService(this, { core: this.#core, identity, snapshots: this.#snapshots, removed }),
+      new ObservedPeerService(this, { core: this.#core, identity, snapshots: this.#snapshots, removed }),
     );
-    this.#core.begin();
+    this.#core.start();
     this.#tick();
     this.calls.wake();
     member.started();
@@ -370,11 +370,11 @@ export class MemberProcess {
   }
 
   #openStore(message: Message): OpenSnapshot {
-    const { backend, storeDamage } = this.member;
+    const { backend, storeCorruption } = this.member;
     // What the store's disk holds now, as EtcdServer does.
     const file = backend.crashed();
     // Building the file reads everything.
-    if (storeDamage !== null) wholeDigest(file, smallBuckets);
+    if (storeCorruption !== null) backendDigest(file, smallBuckets);
     const confState = parseConfState(file.get(Bucket.Meta, metaKey.confState)!);
     const snapshot = { ...message.snapshot!, index: file.consistentIndex, term: file.term, confState };
     return { message: { ...message, snapshot }, size: 0, bytes: new SimulatedFile(file), drop: () => {} };
@@ -394,10 +394,10 @@ export class MemberProcess {
     },
     keep: ({ snapshot }, file) => {
       const { member } = this;
-      const { manner, world } = member;
+      const { behavior, world } = member;
       if (!(file instanceof SimulatedFile)) throw new Error("expected a simulated snapshot file");
       return new Promise((resolve) => {
-        this.#flusher.run(10 * manner.syncMs * (0.5 + world.diskChance.fraction()), () => {
+        this.#flusher.run(10 * behavior.syncMs * (0.5 + world.diskRandom.fraction()), () => {
           member.snapshots.set(snapshotPath("", snapshot!.index), file.backend);
           member.faultPoint("snapshotStored");
           if (!this.#flusher.alive) return;
@@ -435,7 +435,7 @@ export class MemberProcess {
 }
 
 /** The member's own, under the world's eyes. */
-class WatchedPeerService extends PeerService {
+class ObservedPeerService extends PeerService {
   readonly #process: MemberProcess;
 
   constructor(process: MemberProcess, options: PeerServiceOptions) {

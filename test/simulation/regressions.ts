@@ -9,7 +9,7 @@ import { runScenario } from "./run-scenario.js";
 import type { Scenario } from "./scenario.js";
 
 /** A scenario that once failed. */
-interface KeptScenario {
+interface RegressionScenario {
   /** What it showed. */
   readonly name: string;
   /** How it failed. */
@@ -17,14 +17,14 @@ interface KeptScenario {
   readonly scenario: Scenario;
 }
 
-const kept = JSON.parse(
+const regressions = JSON.parse(
   readFileSync(join(packageRoot(), "test", "simulation", "seeds.json"), "utf8"),
-) as readonly KeptScenario[];
+) as readonly RegressionScenario[];
 
-for (const { name, scenario } of kept) {
+for (const { name, scenario } of regressions) {
   const { failure } = await runScenario(scenario);
   if (failure === null) continue;
   process.exitCode = 1;
   process.stdout.write(`${name}: ${failure.message}\n`);
 }
-process.stdout.write(`${kept.length} regression scenarios`);
+process.stdout.write(`${regressions.length} regression scenarios`);

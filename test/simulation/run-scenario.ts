@@ -6,7 +6,7 @@ import { World, type Outcome } from "./world.js";
 let current: World | null = null;
 
 /** What throws in a microtask or a promise belongs to the run in hand. */
-function takeStrayErrors(): void {
+function captureUncaughtErrors(): void {
   for (const name of ["uncaughtException", "unhandledRejection"] as const) {
     if (process.listenerCount(name) > 0) continue;
     process.on(name, (error: unknown) => {
@@ -22,7 +22,7 @@ export async function runScenario(
   traced = false,
 ): Promise<Outcome & { readonly trace: Trace | null }> {
   if (current !== null) throw new Error("another scenario is already running");
-  takeStrayErrors();
+  captureUncaughtErrors();
   const trace = traced ? new Trace() : null;
   current = new World(scenario, trace);
   try {

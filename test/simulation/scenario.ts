@@ -5,7 +5,7 @@
  */
 import type { RaftLimits } from "../../src/server/index.js";
 import type { FaultPoint } from "./log-door.js";
-import type { Weather } from "./network.js";
+import type { NetworkConditions } from "./network.js";
 
 /** A member by its number; `leader`: whoever leads when the fault begins. */
 export const leader = -1;
@@ -39,7 +39,7 @@ export type Fault =
       readonly forMs: number;
       readonly links: readonly (readonly [number, number])[];
     }
-  | { readonly kind: "weather"; readonly atMs: number; readonly forMs: number; readonly weather: Weather }
+  | { readonly kind: "weather"; readonly atMs: number; readonly forMs: number; readonly weather: NetworkConditions }
   /** Writes and syncs take so long. */
   | {
       readonly kind: "slowDisk";
@@ -125,7 +125,7 @@ export interface Operation {
 }
 
 /** A client's lease. */
-export interface LeaseLife {
+export interface LeaseSpec {
   readonly atMs: number;
   readonly member: number;
   /** Seconds. */
@@ -144,7 +144,7 @@ export interface LeaseLife {
 }
 
 /** A client's watch. */
-export interface WatchLife {
+export interface WatchSpec {
   readonly atMs: number;
   readonly member: number;
   readonly key: string;
@@ -202,13 +202,13 @@ export interface Scenario {
   readonly limits: RaftLimits;
   /** Faults happen until then; afterwards everything heals. */
   readonly durationMs: number;
-  readonly weather: Weather;
+  readonly weather: NetworkConditions;
   /** A member notices up to so long later that another's process has ended, each in its own time; absent: all at once. */
   readonly noticeMs?: number;
   readonly faults: readonly Fault[];
   readonly operations: readonly Operation[];
-  readonly leases?: readonly LeaseLife[];
-  readonly watches?: readonly WatchLife[];
+  readonly leases?: readonly LeaseSpec[];
+  readonly watches?: readonly WatchSpec[];
   readonly compactions?: readonly CompactionCall[];
   /** Only where the membership stays as it is, since a change of it can refuse one of these. */
   readonly tenantCalls?: readonly TenantCall[];

@@ -29,17 +29,17 @@ export interface SeedSummary {
   events: number;
   readonly counts: Record<string, number>;
   /** What the faults have done, by kind. */
-  readonly happened: Record<string, number>;
+  readonly faultCounts: Record<string, number>;
   readonly failures: SeedFailure[];
 }
 
 /** A failure of the process rather than of a check. */
-export const processEnded = "worker exited";
+export const workerExited = "worker exited";
 
 /** Seeds that a worker gets at a time. */
 const chunkSize = 10;
 
-class Run {
+class SeedRunner {
   readonly #run: SeedRun;
   readonly #summary: SeedSummary = {
     done: 0,
@@ -47,7 +47,7 @@ class Run {
     cpuMs: 0,
     events: 0,
     counts: {},
-    happened: {},
+    faultCounts: {},
     failures: [],
   };
   readonly #finished: (summary: SeedSummary) => void;
@@ -79,7 +79,7 @@ class Run {
     this.#workers.add(worker);
     let expected: number[] = [];
     let results = 0;
-    const give = (): void => {
+    const sendNextTask = (): void => {
       const end = this.#run.firstSeed + this.#run.count;
       if (this.#next >= end || this.#over) {
         worker.disconnect();
@@ -97,13 +97,13 @@ class Run {
     worker.on("message", (result: SeedResult) => {
       expected.shift();
       results++;
-      this.#take(result);
-      if (expected.length === 0) give();
+      this.#recordResult(result);
+      if (expected.length === 0) sendNextTask();
     });
     worker.on("exit", (code, signal) => {
       this.#workers.delete(worker);
       if (expected.length > 0 && !this.#over) {
-        this.#lost(expected, `worker exited with ${code ?? signal}`);
+        this.#recordWorkerExit(expected, `worker exited with ${code ?? signal}`);
         // One that cannot even begin would do no better the next time.
         if (results === 0) this.#end();
         else if (this.#next < this.#run.firstSeed + this.#run.count) this.#startWorker();
@@ -112,23 +112,23 @@ class Run {
       process.off("exit", this.#killWorkers);
       this.#finished(this.#summary);
     });
-    give();
+    sendNextTask();
   }
 
   /** The worker died in the first of these seeds. */
-  #lost(seeds: readonly number[], message: string): void {
-    this.#summary.failures.push({ seed: seeds[0]!, kind: processEnded, message });
+  #recordWorkerExit(seeds: readonly number[], message: string): void {
+    this.#summary.failures.push({ seed: seeds[0]!, kind: workerExited, message });
     this.#summary.done += seeds.length;
   }
 
-  #take({ seed, failure, simulatedMs, cpuMs, events, counts, happened }: SeedResult): void {
+  #recordResult({ seed, failure, simulatedMs, cpuMs, events, counts, faultCounts }: SeedResult): void {
     const summary = this.#summary;
     summary.done++;
     summary.simulatedMs += simulatedMs;
     summary.cpuMs += cpuMs;
     summary.events += events;
     addTo(summary.counts, counts);
-    addTo(summary.happened, happened);
+    addTo(summary.faultCounts, faultCounts);
     if (failure !== null) summary.failures.push({ seed, ...failure });
     this.#run.onResult?.(summary);
     if (failure !== null && this.#run.untilFailure === true) this.#end();
@@ -146,5 +146,5 @@ function addTo(sums: Record<string, number>, counts: Readonly<Record<string, num
 
 /** Resolves when all seeds are done. */
 export function runSeeds(run: SeedRun): Promise<SeedSummary> {
-  return new Promise((resolve) => void new Run(run, resolve));
+  return new Promise((resolve) => void new SeedRunner(run, resolve));
 }

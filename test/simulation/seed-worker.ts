@@ -1,5 +1,5 @@
 /** A process of the runner's: runs the seeds that it is sent, one after another, and tells what came of each. */
-import { drawScenario, longRun, shortRun } from "./draw-scenario.js";
+import { generateScenario, longRun, shortRun } from "./draw-scenario.js";
 import { runScenario } from "./run-scenario.js";
 
 /** Runner → worker. */
@@ -19,17 +19,17 @@ export interface SeedResult {
   readonly events: number;
   readonly counts: Readonly<Record<string, number>>;
   /** What the faults have done, by kind. */
-  readonly happened: Readonly<Record<string, number>>;
+  readonly faultCounts: Readonly<Record<string, number>>;
 }
 
 async function runSeed(seed: number, isLong: boolean): Promise<SeedResult> {
-  const began = process.cpuUsage();
-  const { failure, simulatedMs, events, counts, happened } = await runScenario(
-    drawScenario(seed, isLong ? longRun : shortRun),
+  const cpuBefore = process.cpuUsage();
+  const { failure, simulatedMs, events, counts, faultCounts } = await runScenario(
+    generateScenario(seed, isLong ? longRun : shortRun),
   );
-  const { user, system } = process.cpuUsage(began);
-  const told = failure === null ? null : { kind: failure.kind, message: failure.message };
-  return { seed, failure: told, simulatedMs, cpuMs: (user + system) / 1000, events, counts, happened };
+  const { user, system } = process.cpuUsage(cpuBefore);
+  const reported = failure === null ? null : { kind: failure.kind, message: failure.message };
+  return { seed, failure: reported, simulatedMs, cpuMs: (user + system) / 1000, events, counts, faultCounts };
 }
 
 async function runTask({ firstSeed, count, isLong }: SeedTask): Promise<void> {

@@ -2,7 +2,7 @@
  * Makes a failing scenario as small as it will go and still fail in the same way: fewer faults, operations,
  * leases, watches, compactions and members, less time, fair weather. Delta debugging (Zeller and Hildebrandt, 2002) on the scenario's lists.
  */
-import { fairWeather } from "./network.js";
+import { healthyNetwork } from "./network.js";
 import type { Scenario } from "./scenario.js";
 
 /** What of a scenario is left out piece by piece. Steps of the membership are faults. */
@@ -12,7 +12,7 @@ type List = (typeof lists)[number];
 const itemsOf = (scenario: Scenario, list: List): readonly { readonly atMs: number }[] => scenario[list] ?? [];
 
 /** The plainest that a lease or a watch can be. */
-const plainer = [
+const simplestFields = [
   { list: "leases", fields: { keys: [], keepAliveForMs: 0, revokeAfterMs: null, value: "v", chooses: false } },
   {
     list: "watches",
@@ -40,7 +40,7 @@ interface ShrinkLimits {
   readonly progress?: (scenario: Scenario, runs: number) => void;
 }
 
-class Shrinking {
+class Shrinker {
   #best: Scenario;
   readonly #stillFails: StillFails;
   readonly #limits: ShrinkLimits;
@@ -53,7 +53,7 @@ class Shrinking {
   }
 
   async run(): Promise<Scenario> {
-    for (let before = ""; before !== JSON.stringify(this.#best) && this.#mayGoOn;) {
+    for (let before = ""; before !== JSON.stringify(this.#best) && this.#hasRunsLeft;) {
       before = JSON.stringify(this.#best);
       await this.#shorten();
       for (const list of lists) await this.#drop(list);
@@ -62,13 +62,13 @@ class Shrinking {
     return this.#best;
   }
 
-  get #mayGoOn(): boolean {
+  get #hasRunsLeft(): boolean {
     return this.#runs < this.#limits.runsMax;
   }
 
   /** Takes the candidate if it fails, too. */
   async #try(candidate: Scenario): Promise<boolean> {
-    if (!this.#mayGoOn) return false;
+    if (!this.#hasRunsLeft) return false;
     this.#runs++;
     if (!(await this.#stillFails(candidate))) return false;
     this.#best = candidate;
@@ -90,7 +90,7 @@ class Shrinking {
   async #drop(list: List): Promise<void> {
     const count = (): number => itemsOf(this.#best, list).length;
     for (let size = Math.ceil(count() / 2); size >= 1; size = size === 1 ? 0 : Math.ceil(size / 2)) {
-      for (let at = 0; at < count() && this.#mayGoOn;) {
+      for (let at = 0; at < count() && this.#hasRunsLeft;) {
         const items = itemsOf(this.#best, list);
         const left = [...items.slice(0, at), ...items.slice(at + size)];
         // The list keeps its type: items are only left out.
@@ -101,7 +101,7 @@ class Shrinking {
 
   async #simplify(): Promise<void> {
     const best = this.#best;
-    await this.#try({ ...best, weather: fairWeather });
+    await this.#try({ ...best, weather: healthyNetwork });
     await this.#try({ ...this.#best, watchProgressMs: 0 });
     await this.#without("autoCompaction");
     await this.#without("strict");
@@ -109,7 +109,7 @@ class Shrinking {
     await this.#without("noticeMs");
     for (let members = 1; members < best.members; members++) if (await this.#try({ ...this.#best, members })) break;
     await this.#try({ ...this.#best, operations: this.#best.operations.map((each) => ({ ...each, client: 0 })) });
-    for (const change of plainer) await this.#plainer(change);
+    for (const change of simplestFields) await this.#simplifyFields(change);
   }
 
   async #without(name: "autoCompaction" | "strict" | "leaseCheckpointMs" | "noticeMs"): Promise<void> {
@@ -118,7 +118,7 @@ class Shrinking {
   }
 
   /** Takes from each lease and watch what it can do without. */
-  async #plainer({ list, fields }: (typeof plainer)[number]): Promise<void> {
+  async #simplifyFields({ list, fields }: (typeof simplestFields)[number]): Promise<void> {
     for (let i = 0; i < itemsOf(this.#best, list).length; i++) {
       for (const [name, value] of Object.entries(fields)) {
         const items = [...itemsOf(this.#best, list)];
@@ -134,5 +134,5 @@ class Shrinking {
 
 /** The smallest scenario found that `stillFails`; `scenario` itself must. */
 export function shrink(scenario: Scenario, stillFails: StillFails, limits: ShrinkLimits): Promise<Scenario> {
-  return new Shrinking(scenario, stillFails, limits).run();
+  return new Shrinker(scenario, stillFails, limits).run();
 }

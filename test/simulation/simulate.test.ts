@@ -6,7 +6,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { before, test } from "node:test";
-import { drawScenario, shortRun } from "./draw-scenario.js";
+import { generateScenario, shortRun } from "./draw-scenario.js";
 import { MutatedTree } from "./mutated-tree.js";
 import { mutations } from "./mutations.js";
 import type { Scenario } from "./scenario.js";
@@ -55,9 +55,12 @@ test("a failure is reported, shrunk, saved with an SVG, and can be replayed", { 
   assert.equal(path, join(tree.root, ".build", "simulation", `seed-${seed}`));
   assert.ok(many.lines.some((line) => line.startsWith(`FAILED seed ${seed}: `)));
 
-  const kept = JSON.parse(readFileSync(`${path}.json`, "utf8")) as Scenario;
-  const whole = drawScenario(seed, shortRun);
-  assert.ok(sizeOf(kept) < sizeOf(whole), `shrunk to ${sizeOf(kept)} of ${sizeOf(whole)} faults and operations`);
+  const saved = JSON.parse(readFileSync(`${path}.json`, "utf8")) as Scenario;
+  const original = generateScenario(seed, shortRun);
+  assert.ok(
+    sizeOf(saved) < sizeOf(original),
+    `shrunk to ${sizeOf(saved)} of ${sizeOf(original)} faults and operations`,
+  );
   const drawing = readFileSync(`${path}.svg`, "utf8");
   assert.match(drawing, /^<svg /);
   assert.ok(drawing.trimEnd().endsWith("</svg>"));
@@ -72,14 +75,14 @@ test("a failure is reported, shrunk, saved with an SVG, and can be replayed", { 
 });
 
 test("usage errors are reported without a stack trace", async () => {
-  for (const [args, said] of [
+  for (const [args, message] of [
     [["--seeds", "none"], '--seeds must be an integer from 1 to 1000000000, not "none"'],
     [["--nonsense"], "Unknown option '--nonsense'"],
     [["--scenario", "/nowhere.json"], "cannot use the scenario /nowhere.json"],
   ] as const) {
     const { code, stderr, lines } = await simulate(args);
     assert.equal(code, 2);
-    assert.ok(stderr.startsWith(`simulate: ${said}`), stderr);
+    assert.ok(stderr.startsWith(`simulate: ${message}`), stderr);
     assert.ok(stderr.includes("usage: npm run simulate") && !stderr.includes("    at "), stderr);
     assert.deepEqual(lines, [""]);
   }

@@ -7,8 +7,8 @@ import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { packageRoot } from "../../src/platform/base/index.js";
-import { drawScenario, longRun, shortRun } from "./draw-scenario.js";
-import { drawSvg } from "./draw-svg.js";
+import { generateScenario, longRun, shortRun } from "./draw-scenario.js";
+import { renderSvg } from "./draw-svg.js";
 import { runScenario } from "./run-scenario.js";
 import type { Scenario } from "./scenario.js";
 import { runSeeds, type SeedSummary } from "./seed-runner.js";
@@ -47,7 +47,7 @@ function commit(): string {
   }
 }
 
-function summaryLines({ done, simulatedMs, cpuMs, events, counts, happened, failures }: SeedSummary): string[] {
+function summaryLines({ done, simulatedMs, cpuMs, events, counts, faultCounts, failures }: SeedSummary): string[] {
   const hours = (simulatedMs / 3_600_000).toFixed(2);
   const perSeed = (cpuMs / Math.max(1, done)).toFixed(0);
   const counted = (each: Readonly<Record<string, number>>): string =>
@@ -57,7 +57,7 @@ function summaryLines({ done, simulatedMs, cpuMs, events, counts, happened, fail
   return [
     `${done} seeds, ${hours} simulated hours, ${perSeed} ms CPU per seed, ${events} events`,
     counted(counts),
-    `faults: ${counted(happened)}`,
+    `faults: ${counted(faultCounts)}`,
     failures.length === 0 ? "all passed" : `FAILED: ${failures.map(({ seed }) => seed).join(", ")}`,
   ];
 }
@@ -66,10 +66,10 @@ function summaryLines({ done, simulatedMs, cpuMs, events, counts, happened, fail
 function progress(total: number): (summary: SeedSummary) => void {
   const isTty = process.stdout.isTTY;
   let printed = Date.now();
-  let told = 0;
+  let failuresPrinted = 0;
   return ({ done, simulatedMs, failures }) => {
-    for (; told < failures.length; told++) {
-      const { seed, message } = failures[told]!;
+    for (; failuresPrinted < failures.length; failuresPrinted++) {
+      const { seed, message } = failures[failuresPrinted]!;
       print(`${isTty ? "\r" : ""}FAILED seed ${seed}: ${message.split("\n")[0]}`);
     }
     const now = Date.now();
@@ -82,12 +82,12 @@ function progress(total: number): (summary: SeedSummary) => void {
 }
 
 /** Keeps what shows a failure. */
-async function keep(scenario: Scenario, name: string): Promise<void> {
+async function saveFailure(scenario: Scenario, name: string): Promise<void> {
   mkdirSync(outDir, { recursive: true });
   const { trace } = await runScenario(scenario, true);
   const path = join(outDir, name);
   writeFileSync(`${path}.json`, `${JSON.stringify(scenario, null, 2)}\n`);
-  writeFileSync(`${path}.svg`, drawSvg(scenario, trace!));
+  writeFileSync(`${path}.svg`, renderSvg(scenario, trace!));
   print(`saved ${path}.json and ${path}.svg`);
 }
 
@@ -118,8 +118,8 @@ async function runOne(scenario: Scenario, mayShrink: boolean): Promise<boolean> 
         progress: (smaller, runs) => print(`  ${runs}: ${sizeOf(smaller)}`),
       },
     );
-    await keep(small, `seed-${scenario.seed}`);
-  } else await keep(scenario, `seed-${scenario.seed}`);
+    await saveFailure(small, `seed-${scenario.seed}`);
+  } else await saveFailure(scenario, `seed-${scenario.seed}`);
   return false;
 }
 
@@ -137,7 +137,7 @@ interface Options {
 /** What was asked for makes no sense; told without a stack. */
 class UsageError extends Error {}
 
-function wholeNumber(name: string, text: string, lo: number, hi: number): number {
+function parseInteger(name: string, text: string, lo: number, hi: number): number {
   const value = Number(text);
   if (text.trim() === "" || !Number.isInteger(value) || value < lo || value > hi)
     throw new UsageError(`${name} must be an integer from ${lo} to ${hi}, not "${text}"`);
@@ -150,13 +150,13 @@ function optionsOf(args: readonly string[], env: NodeJS.ProcessEnv): Options | n
   const isMissing = (text: string | undefined): text is undefined => text === undefined;
   const seed = env["SEED"];
   return {
-    count: wholeNumber("--seeds", values.seeds, 1, 1e9),
-    first: isMissing(values.first) ? null : wholeNumber("--first", values.first, 0, seedMax),
+    count: parseInteger("--seeds", values.seeds, 1, 1e9),
+    first: isMissing(values.first) ? null : parseInteger("--first", values.first, 0, seedMax),
     isLong: values.long,
-    workers: isMissing(values.workers) ? null : wholeNumber("--workers", values.workers, 1, 1024),
+    workers: isMissing(values.workers) ? null : parseInteger("--workers", values.workers, 1, 1024),
     scenario: values.scenario ?? null,
     mayShrink: !values["no-shrink"],
-    seed: isMissing(seed) ? null : wholeNumber("SEED", seed, 0, seedMax),
+    seed: isMissing(seed) ? null : parseInteger("SEED", seed, 0, seedMax),
   };
 }
 
@@ -206,7 +206,7 @@ async function runMany({ count, first, isLong, workers, mayShrink }: Options): P
   // One of each kind, the first.
   const kinds = new Map(summary.failures.toReversed().map((failure) => [failure.kind, failure]));
   for (const { seed } of kinds.values())
-    await runOne(drawScenario(seed, isLong ? longRun : shortRun), mayShrink && !isLong);
+    await runOne(generateScenario(seed, isLong ? longRun : shortRun), mayShrink && !isLong);
   return summary.failures.length === 0;
 }
 
@@ -224,7 +224,7 @@ async function main(): Promise<boolean> {
   }
   if (seed === null) return runMany(options);
   print(`seed ${seed}, commit ${commit()}`);
-  return runOne(drawScenario(seed, isLong ? longRun : shortRun), mayShrink);
+  return runOne(generateScenario(seed, isLong ? longRun : shortRun), mayShrink);
 }
 
 try {

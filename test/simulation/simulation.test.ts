@@ -4,13 +4,13 @@ import { execFile } from "node:child_process";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { happenings } from "./happened.js";
+import { faultEffects } from "./happened.js";
 import { runSeeds, type SeedSummary } from "./seed-runner.js";
 
 const seeds = Number(process.env["SIMULATION_SEEDS"] ?? 1000);
 
 test(`${seeds} seeds pass`, async (t) => {
-  const { failures, simulatedMs, done, happened } = await runSeeds({
+  const { failures, simulatedMs, done, faultCounts } = await runSeeds({
     firstSeed: 1,
     count: seeds,
     isLong: false,
@@ -24,7 +24,7 @@ test(`${seeds} seeds pass`, async (t) => {
   // Fewer seeds need not have everything.
   if (seeds >= 1000)
     assert.deepEqual(
-      happenings.filter((what) => (happened[what] ?? 0) === 0),
+      faultEffects.filter((what) => (faultCounts[what] ?? 0) === 0),
       [],
       "faults that never took effect",
     );

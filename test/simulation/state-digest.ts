@@ -56,16 +56,16 @@ export function observeState(
   };
   backend.endEntry = (index, term, confState) => {
     if (confState !== undefined) note(confState);
-    const ofEntry = digest;
+    const entryDigest = digest;
     // The backend itself stores index and term now, by `put`.
     endEntry.call(backend, index, term, confState);
     digest = start;
-    ended(index, term, ofEntry);
+    ended(index, term, entryDigest);
   };
 }
 
 /** A digest of all that a backend holds. */
-export function wholeDigest(backend: Backend, buckets: readonly SmallBucket[]): number {
+export function backendDigest(backend: Backend, buckets: readonly SmallBucket[]): number {
   let digest = start;
   for (const bucket of buckets) {
     for (const { key, value } of backend.entries(bucket)) {

@@ -10,26 +10,31 @@ import type { MemberProcess } from "./process.js";
 import type { World } from "./world.js";
 
 /** Mean one-way delay between a client and a member. */
-const wayMs = 0.3;
+const oneWayMs = 0.3;
 const nothing = new Uint8Array(0);
 
 /** What a unary call comes to: a reply, or nothing within its time; `refused`: it has certainly not been done. */
-type Answered = { readonly reply: Reply } | { readonly reply: null; readonly refused: boolean };
+type CallOutcome = { readonly reply: Reply } | { readonly reply: null; readonly rejected: boolean };
 
 export interface UnaryCall extends Pick<ServerCall, "kind" | "field" | "message"> {
   readonly timeoutMs: number;
   /** The reply leaves the member. */
-  readonly left?: (reply: Reply, index: number) => void;
+  readonly onReplySent?: (reply: Reply, index: number) => void;
 }
 
 /** Sends a call to a member; `done` hears of its outcome once. */
-export function callUnary(world: World, member: SimulatedMember, call: UnaryCall, done: (a: Answered) => void): void {
-  const { timeline, netChance } = world;
+export function callUnary(
+  world: World,
+  member: SimulatedMember,
+  call: UnaryCall,
+  done: (a: CallOutcome) => void,
+): void {
+  const { timeline, netRandom } = world;
   let isOver = false;
-  const end = (answered: Answered): void => {
+  const end = (outcome: CallOutcome): void => {
     if (isOver) return;
     isOver = true;
-    done(answered);
+    done(outcome);
   };
   const sent: ServerCall = {
     kind: call.kind,
@@ -37,17 +42,17 @@ export function callUnary(world: World, member: SimulatedMember, call: UnaryCall
     message: call.message,
     method: 0,
     index: 0,
-    answered: (reply) => {
-      if (reply !== null) call.left?.(reply, sent.index);
-      timeline.after(netChance.around(wayMs), () => end(reply === null ? { reply, refused: false } : { reply }));
+    onReply: (reply) => {
+      if (reply !== null) call.onReplySent?.(reply, sent.index);
+      timeline.after(netRandom.around(oneWayMs), () => end(reply === null ? { reply, rejected: false } : { reply }));
     },
   };
-  timeline.after(netChance.around(wayMs), () => {
+  timeline.after(netRandom.around(oneWayMs), () => {
     const { process } = member;
-    if (process === null) end({ reply: null, refused: true });
+    if (process === null) end({ reply: null, rejected: true });
     else process.calls.call(sent);
   });
-  timeline.after(call.timeoutMs, () => end({ reply: null, refused: false }));
+  timeline.after(call.timeoutMs, () => end({ reply: null, rejected: false }));
 }
 
 interface StreamHandlers {
@@ -115,14 +120,14 @@ export class StreamCall {
     this.#callId = process.calls.openStream({
       kind: this.#kind,
       needsLeader: this.#needsLeader,
-      message: (bytes, asks) => this.#toClient(() => this.#received(bytes, asks)),
+      message: (bytes, wantsAck) => this.#toClient(() => this.#received(bytes, wantsAck)),
       ended: (reply) => this.#toClient(() => this.#end(reply)),
     });
   }
 
-  #received(bytes: Uint8Array, asks: boolean): void {
+  #received(bytes: Uint8Array, wantsAck: boolean): void {
     if (this.#closed) return;
-    if (asks) this.#toMember(() => this.#process?.calls.streamRecord(this.#callId, CallKind.Writable, nothing));
+    if (wantsAck) this.#toMember(() => this.#process?.calls.streamRecord(this.#callId, CallKind.Writable, nothing));
     this.#handlers.message(bytes);
   }
 
@@ -133,14 +138,14 @@ export class StreamCall {
   }
 
   #toMember(run: () => void): void {
-    const { timeline, netChance } = this.#world;
-    this.#toMemberAt = Math.max(this.#toMemberAt, timeline.now + netChance.around(wayMs));
+    const { timeline, netRandom } = this.#world;
+    this.#toMemberAt = Math.max(this.#toMemberAt, timeline.now + netRandom.around(oneWayMs));
     timeline.at(this.#toMemberAt, run);
   }
 
   #toClient(run: () => void): void {
-    const { timeline, netChance } = this.#world;
-    this.#toClientAt = Math.max(this.#toClientAt, timeline.now + netChance.around(wayMs));
+    const { timeline, netRandom } = this.#world;
+    this.#toClientAt = Math.max(this.#toClientAt, timeline.now + netRandom.around(oneWayMs));
     timeline.at(this.#toClientAt, () => {
       this.#unread.push(run);
       if (this.#unread.length === 1) this.#read();
@@ -148,13 +153,13 @@ export class StreamCall {
   }
 
   #read(): void {
-    const take = (): void => {
+    const processNext = (): void => {
       this.#unread[0]!();
       this.#unread.shift();
       if (this.#unread.length > 0) this.#read();
     };
     const readMs = this.#readMs();
-    if (readMs === 0) take();
-    else this.#world.timeline.after(readMs, take);
+    if (readMs === 0) processNext();
+    else this.#world.timeline.after(readMs, processNext);
   }
 }

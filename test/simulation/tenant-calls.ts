@@ -10,7 +10,7 @@ import { callUnary } from "./streams.js";
 import type { World } from "./world.js";
 
 const timeoutMs = 3000;
-const tryAgainMs = 300;
+const retryDelayMs = 300;
 const triesMax = 8;
 
 export function scheduleTenantCalls(world: World, calls: readonly TenantCall[]): void {
@@ -20,16 +20,16 @@ export function scheduleTenantCalls(world: World, calls: readonly TenantCall[]):
 function change(world: World, call: TenantCall, triesLeft: number): void {
   const { keys, bytes, perSecond, remove } = call;
   const prefix = Buffer.from(call.prefix);
-  const tryAgain = (): void => {
-    if (triesLeft > 0) world.timeline.after(tryAgainMs, () => change(world, call, triesLeft - 1));
+  const retry = (): void => {
+    if (triesLeft > 0) world.timeline.after(retryDelayMs, () => change(world, call, triesLeft - 1));
   };
   const at = memberFor(world, call.member);
-  if (at === null) return tryAgain();
+  if (at === null) return retry();
   const setting = perSecond > 0 ? { rate: { prefix, perSecond } } : { quota: { prefix, keys, bytes } };
   const message = encodeTenantChangeRequest({ setting, remove });
   callUnary(world, at, { kind: "tenants", field: 0, message, timeoutMs }, ({ reply }) => {
     if (reply?.code === GrpcCode.OK)
-      world.happened.note(remove ? "setting for tenants removed" : "setting for tenants made");
-    else if (reply?.code !== GrpcCode.NotFound) tryAgain();
+      world.faultCounts.note(remove ? "setting for tenants removed" : "setting for tenants made");
+    else if (reply?.code !== GrpcCode.NotFound) retry();
   });
 }

@@ -123,15 +123,15 @@ export class Thread {
   /** What was held happens now, each as an event of its own. */
   #release(): void {
     if (this.#timeline.now < this.#pausedUntil) return;
-    for (const run of this.#held.splice(0)) this.#timeline.after(0, () => this.#turn(run));
+    for (const run of this.#held.splice(0)) this.#timeline.after(0, () => this.#runTask(run));
   }
 
   /** `run` happens on this thread after `delayMs`, or when it is not paused any more. */
   run(delayMs: number, run: () => void): void {
-    this.#timeline.after(delayMs, () => this.#turn(run));
+    this.#timeline.after(delayMs, () => this.#runTask(run));
   }
 
-  #turn(run: () => void): void {
+  #runTask(run: () => void): void {
     if (!this.#alive) return;
     if (this.#timeline.now < this.#pausedUntil) {
       this.#held.push(run);

@@ -13,7 +13,7 @@ import {
 import { isNoLeader } from "./calls.js";
 import { memberFor } from "./lease-clients.js";
 import { describeKeyValue, type OracleEvent } from "./oracle.js";
-import type { WatchLife } from "./scenario.js";
+import type { WatchSpec } from "./scenario.js";
 import { StreamCall } from "./streams.js";
 import type { World } from "./world.js";
 
@@ -33,10 +33,10 @@ export class WatchClients {
     this.#world = world;
   }
 
-  schedule(lives: readonly WatchLife[]): void {
-    for (const life of lives) {
-      this.#world.timeline.at(life.atMs, () => {
-        const watcher = new WatchClient(this.#world, life);
+  schedule(specs: readonly WatchSpec[]): void {
+    for (const spec of specs) {
+      this.#world.timeline.at(spec.atMs, () => {
+        const watcher = new WatchClient(this.#world, spec);
         this.#watchers.push(watcher);
         watcher.open();
       });
@@ -72,58 +72,58 @@ export class WatchClients {
 
 class WatchClient {
   readonly #world: World;
-  readonly #life: WatchLife;
+  readonly #spec: WatchSpec;
   #stream: StreamCall | null = null;
   #watchId = noWatchId;
   #created = false;
   #cancelled = false;
   /** The next event is of this revision or a later one; 0: from wherever the creation is answered. */
-  #next: number;
+  #nextRevision: number;
   /** The place in the oracle's events from which to look. */
-  #at = 0;
+  #eventCursor = 0;
   received = 0;
   progressed = 0;
   resumed = 0;
   /** Streams that were refused, or ended, as their member knew no leader. */
   leaderless = 0;
 
-  constructor(world: World, life: WatchLife) {
+  constructor(world: World, spec: WatchSpec) {
     this.#world = world;
-    this.#life = life;
-    const { toldRevision } = world.clients;
-    this.#next = life.start === null ? 0 : Math.max(1, toldRevision + life.start);
-    if (life.cancelAfterMs !== null) world.timeline.after(life.cancelAfterMs, () => this.#cancel());
-    if (life.progressEveryMs !== null) this.#askProgress(life.progressEveryMs);
+    this.#spec = spec;
+    const { observedRevision } = world.clients;
+    this.#nextRevision = spec.start === null ? 0 : Math.max(1, observedRevision + spec.start);
+    if (spec.cancelAfterMs !== null) world.timeline.after(spec.cancelAfterMs, () => this.#cancel());
+    if (spec.progressEveryMs !== null) this.#requestProgress(spec.progressEveryMs);
   }
 
   /** No event is missing; or it is over. */
   get isComplete(): boolean {
-    return this.#cancelled || (this.#created && this.#missing() === null);
+    return this.#cancelled || (this.#created && this.#nextExpected() === null);
   }
 
   describe(): string {
-    const { key, rangeEnd } = this.#life;
-    const missing = this.#missing();
-    return `watch of ${key} to ${rangeEnd} from ${this.#next}: ${this.#created ? "" : "not created; "}${missing?.shown.slice(0, 80) ?? ""}`;
+    const { key, rangeEnd } = this.#spec;
+    const missing = this.#nextExpected();
+    return `watch of ${key} to ${rangeEnd} from ${this.#nextRevision}: ${this.#created ? "" : "not created; "}${missing?.formatted.slice(0, 80) ?? ""}`;
   }
 
   open(): void {
     if (this.#cancelled) return;
-    const at = memberFor(this.#world, this.#life.member + this.resumed);
-    if (at === null) return this.#again();
-    const readMs = (): number => (this.#world.healed ? 0 : this.#life.slowMs);
+    const at = memberFor(this.#world, this.#spec.member + this.resumed);
+    if (at === null) return this.#reconnect();
+    const readMs = (): number => (this.#world.healed ? 0 : this.#spec.slowMs);
     this.#created = false;
     const stream = new StreamCall(
       this.#world,
       at,
-      { kind: "watch", needsLeader: this.#life.needsLeader === true, readMs },
+      { kind: "watch", needsLeader: this.#spec.needsLeader === true, readMs },
       {
         message: (bytes) => {
           if (this.#stream === stream) this.#received(decodeWatchResponse(bytes), at.name);
         },
         ended: (reply) => {
           if (isNoLeader(reply)) this.leaderless++;
-          if (this.#stream === stream) this.#again();
+          if (this.#stream === stream) this.#reconnect();
         },
       },
     );
@@ -132,12 +132,12 @@ class WatchClient {
   }
 
   #createRequest(): WatchRequestInit {
-    const { key, rangeEnd, prevKv, noPut, noDelete, progressNotify, watchId } = this.#life;
+    const { key, rangeEnd, prevKv, noPut, noDelete, progressNotify, watchId } = this.#spec;
     const filters = [...(noPut ? [filterNoPut] : []), ...(noDelete ? [filterNoDelete] : [])];
     const value = {
       key: bytesOf(key),
       rangeEnd: bytesOf(rangeEnd),
-      startRevision: this.#next,
+      startRevision: this.#nextRevision,
       filters,
       prevKv,
       progressNotify,
@@ -148,13 +148,13 @@ class WatchClient {
   }
 
   /** The stream is gone: another, a little later. */
-  #again(): void {
+  #reconnect(): void {
     this.#stream = null;
     this.#created = false;
     // The rest of a revision that came in fragments is not known to the member.
-    this.#at = 0;
+    this.#eventCursor = 0;
     this.resumed++;
-    this.#world.timeline.after(this.#world.netChance.around(50), () => this.open());
+    this.#world.timeline.after(this.#world.netRandom.around(50), () => this.open());
   }
 
   #cancel(): void {
@@ -165,11 +165,11 @@ class WatchClient {
     this.#cancelled = true;
   }
 
-  #askProgress(everyMs: number): void {
+  #requestProgress(everyMs: number): void {
     this.#world.timeline.after(everyMs, () => {
       if (this.#cancelled || this.#world.healed) return;
       this.#stream?.send(encodeWatchRequest({ requestUnion: { case: "progressRequest", value: {} } }));
-      this.#askProgress(everyMs);
+      this.#requestProgress(everyMs);
     });
   }
 
@@ -184,74 +184,77 @@ class WatchClient {
     for (const event of response.events) this.#event(event, from);
     const last = response.events.at(-1)!.kv!.modRevision;
     if (response.fragment) return;
-    if (this.#missing()?.revision === last) this.#fail(from, "received an incomplete revision");
-    this.#next = last + 1;
+    if (this.#nextExpected()?.revision === last) this.#fail(from, "received an incomplete revision");
+    this.#nextRevision = last + 1;
   }
 
   #wasCreated(response: WatchResponse, revision: number, from: string): void {
     if (response.canceled) this.#fail(from, `creation rejected: ${response.cancelReason}`);
     this.#created = true;
     this.#watchId = response.watchId;
-    if (this.#life.watchId !== 0 && response.watchId !== BigInt(this.#life.watchId)) this.#fail(from, "wrong watch ID");
-    if (this.#next === 0) this.#next = revision + 1;
+    if (this.#spec.watchId !== 0 && response.watchId !== BigInt(this.#spec.watchId)) this.#fail(from, "wrong watch ID");
+    if (this.#nextRevision === 0) this.#nextRevision = revision + 1;
   }
 
   #wasCancelled({ compactRevision }: WatchResponse, from: string): void {
     if (this.#cancelled) return;
     const { oracle } = this.#world.checker;
-    if (compactRevision === 0 || compactRevision > oracle.compactRevision || this.#next > compactRevision)
-      this.#fail(from, `canceled at ${this.#next}, compacted to ${compactRevision}`);
+    if (compactRevision === 0 || compactRevision > oracle.compactRevision || this.#nextRevision > compactRevision)
+      this.#fail(from, `canceled at ${this.#nextRevision}, compacted to ${compactRevision}`);
     // What is gone is gone: it goes on with what there is, on a new stream.
-    this.#next = compactRevision + 1;
+    this.#nextRevision = compactRevision + 1;
     this.#stream?.close();
-    this.#again();
+    this.#reconnect();
   }
 
   #progress(revision: number, from: string): void {
     this.progressed++;
-    const missing = this.#missing();
+    const missing = this.#nextExpected();
     if (missing !== null && missing.revision <= revision) {
-      this.#fail(from, `progress to ${revision} before ${missing.shown.slice(0, 80)}`);
+      this.#fail(from, `progress to ${revision} before ${missing.formatted.slice(0, 80)}`);
     }
-    this.#next = Math.max(this.#next, revision + 1);
+    this.#nextRevision = Math.max(this.#nextRevision, revision + 1);
   }
 
   #event(event: Event, from: string): void {
-    const expected = this.#missing();
-    const shown = describeEvent(event);
-    if (expected === null || shown !== expected.shown)
-      this.#fail(from, `${shown.slice(0, 80)}, not ${expected?.shown.slice(0, 80) ?? "nothing"}`);
+    const expected = this.#nextExpected();
+    const formatted = describeEvent(event);
+    if (expected === null || formatted !== expected.formatted)
+      this.#fail(from, `${formatted.slice(0, 80)}, not ${expected?.formatted.slice(0, 80) ?? "nothing"}`);
     const before = event.prevKv === undefined ? "" : describeKeyValue(event.prevKv);
     // Of a key whose former state is compacted there may be none.
-    const isRight = this.#life.prevKv
+    const isRight = this.#spec.prevKv
       ? before === expected.before ||
         (before === "" && expected.revision <= this.#world.checker.oracle.compactRevision + 1)
       : before === "";
-    if (!isRight) this.#fail(from, `${shown} was ${before}, not ${expected.before}`);
+    if (!isRight) this.#fail(from, `${formatted} was ${before}, not ${expected.before}`);
     this.received++;
-    this.#next = expected.revision;
-    this.#at++;
+    this.#nextRevision = expected.revision;
+    this.#eventCursor++;
   }
 
   /** The first event that it has not had and should have; null: none. Moves `#at` there. */
-  #missing(): OracleEvent | null {
+  #nextExpected(): OracleEvent | null {
     const { events } = this.#world.checker.oracle;
-    if (this.#next === 0) return null;
-    while (this.#at < events.length && !this.#wants(events[this.#at]!)) this.#at++;
-    return events[this.#at] ?? null;
+    if (this.#nextRevision === 0) return null;
+    while (this.#eventCursor < events.length && !this.#wants(events[this.#eventCursor]!)) this.#eventCursor++;
+    return events[this.#eventCursor] ?? null;
   }
 
   #wants({ revision, key, isDelete }: OracleEvent): boolean {
-    const { key: first, rangeEnd, noPut, noDelete } = this.#life;
-    if (revision < this.#next || (isDelete ? noDelete : noPut)) return false;
+    const { key: first, rangeEnd, noPut, noDelete } = this.#spec;
+    if (revision < this.#nextRevision || (isDelete ? noDelete : noPut)) return false;
     if (rangeEnd === "") return key === first;
     return key >= first && (rangeEnd === "\0" || key < rangeEnd);
   }
 
   #fail(from: string, what: string): never {
-    const { key, rangeEnd } = this.#life;
+    const { key, rangeEnd } = this.#spec;
     const range = rangeEnd === "" ? key : `${key} to ${JSON.stringify(rangeEnd)}`;
-    return this.#world.fail("watchers see each event once in order", `${from}, ${range} at ${this.#next}: ${what}`);
+    return this.#world.fail(
+      "watchers see each event once in order",
+      `${from}, ${range} at ${this.#nextRevision}: ${what}`,
+    );
   }
 }
 

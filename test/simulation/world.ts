@@ -8,27 +8,33 @@ import { clusterIdOf, memberIdOf, type Member } from "../../src/state/membership
 import type { Message, StepResult } from "../../src/raft/index.js";
 import { smallBuckets } from "../../src/storage/backend/index.js";
 import { checkAllKeys } from "./all-keys.js";
-import { Chance } from "./chance.js";
+import { Random } from "./chance.js";
 import { Checker, SimulationFailure } from "./checker.js";
 import { Clients } from "./clients.js";
 import { FaultInjector } from "./faults.js";
-import { Happened } from "./happened.js";
+import { FaultCounts } from "./happened.js";
 import { checkKvHistory, describeCall, type KvCall } from "./kv-model.js";
 import { LeaseChecks } from "./lease-checks.js";
 import { LeaseClients } from "./lease-clients.js";
 import type { Call } from "./linearizability.js";
-import { goodManner, SimulatedMember } from "./member.js";
+import { healthyDisk, SimulatedMember } from "./member.js";
 import { Network } from "./network.js";
 import { Operator } from "./operator.js";
 import type { Scenario } from "./scenario.js";
-import { wholeDigest } from "./state-digest.js";
+import { backendDigest } from "./state-digest.js";
 import { scheduleTenantCalls } from "./tenant-calls.js";
 import { Timeline } from "./timeline.js";
 import type { Trace } from "./trace.js";
 import { WatchClients } from "./watch-clients.js";
 
 /** What may become of a message between honest members. */
-const harmless: ReadonlySet<StepResult> = new Set(["ok", "unknownPeer", "noLeader", "notMember", "leaderTransfer"]);
+const allowedStepResults: ReadonlySet<StepResult> = new Set([
+  "ok",
+  "unknownPeer",
+  "noLeader",
+  "notMember",
+  "leaderTransfer",
+]);
 
 /** So long after everything has healed, requests must have ended; etcd's own limit of them is 7 s. */
 const finishMs = 30_000;
@@ -39,9 +45,9 @@ const startedMs = 100;
 /** A new write succeeds within this, at every member. */
 const writeMs = 30_000;
 /** Watchers have all events within this, members have removed what is compacted. */
-const followMs = 15_000;
+const catchUpMs = 15_000;
 /** A lease ends so long after its time. */
-const endMs = 5_000;
+const expirySlackMs = 5_000;
 /** All members have applied everything within this. */
 const convergeMs = 20_000;
 
@@ -52,7 +58,7 @@ export interface Outcome {
   readonly events: number;
   readonly counts: Readonly<Record<string, number>>;
   /** What the faults have done, by kind. */
-  readonly happened: Readonly<Record<string, number>>;
+  readonly faultCounts: Readonly<Record<string, number>>;
 }
 
 export class World {
@@ -69,14 +75,14 @@ export class World {
   readonly leaseChecks = new LeaseChecks(this);
   readonly leaseClients = new LeaseClients(this);
   readonly watchClients = new WatchClients(this);
-  readonly netChance: Chance;
-  readonly diskChance: Chance;
-  readonly threadChance: Chance;
-  readonly raftChance: Chance;
-  readonly faultChance: Chance;
+  readonly netRandom: Random;
+  readonly diskRandom: Random;
+  readonly threadRandom: Random;
+  readonly raftRandom: Random;
+  readonly faultRandom: Random;
   readonly trace: Trace | null;
   readonly #faults: FaultInjector;
-  readonly happened = new Happened();
+  readonly faultCounts = new FaultCounts();
   readonly #byId = new Map<bigint, SimulatedMember>();
   /** The faults are over. */
   healed = false;
@@ -90,13 +96,13 @@ export class World {
   constructor(scenario: Scenario, trace: Trace | null = null) {
     this.scenario = scenario;
     this.trace = trace;
-    const streams = [0, 1, 2, 3, 4].map((stream) => new Chance(scenario.seed, stream));
-    [this.netChance, this.diskChance, this.threadChance, this.raftChance, this.faultChance] = streams as [
-      Chance,
-      Chance,
-      Chance,
-      Chance,
-      Chance,
+    const streams = [0, 1, 2, 3, 4].map((stream) => new Random(scenario.seed, stream));
+    [this.netRandom, this.diskRandom, this.threadRandom, this.raftRandom, this.faultRandom] = streams as [
+      Random,
+      Random,
+      Random,
+      Random,
+      Random,
     ];
     this.config = configOf(scenario);
     this.founders = Array.from({ length: scenario.members }, (_, i) => founder(i));
@@ -108,7 +114,7 @@ export class World {
     this.checker.proposed = ({ id }, entry) =>
       this.leaseChecks.proposed(this.memberOf(id)!, entry, this.checker.leaderOf(entry.term));
     this.checker.committed = (index, term) => this.leaseChecks.committed(index, term);
-    this.network.weather = scenario.weather;
+    this.network.conditions = scenario.weather;
     this.clients = new Clients(this, scenario.operations);
     this.#faults = new FaultInjector(this);
     if (trace !== null) trace.now = () => this.timeline.now;
@@ -154,7 +160,7 @@ export class World {
 
   /** A message was taken by a member, or not. */
   received(member: SimulatedMember, message: Message, result: StepResult): void {
-    if (!harmless.has(result))
+    if (!allowedStepResults.has(result))
       this.fail("valid messages are accepted", `${member.name}: ${result} for type ${message.type}`);
   }
 
@@ -171,7 +177,7 @@ export class World {
     const counts = {
       ...clients.counts,
       changes: this.operator.done,
-      refusedChanges: this.operator.refused,
+      refusedChanges: this.operator.rejected,
       messages: network.sent,
       snapshots: network.snapshots,
       installs: this.installs,
@@ -187,8 +193,8 @@ export class World {
       checkpoints: this.leaseChecks.checkpoints,
       ...this.watchClients.counts,
     };
-    const happened = this.happened.counts;
-    return { failure: this.#failure, simulatedMs: timeline.now, events: timeline.count, counts, happened };
+    const faultCounts = this.faultCounts.counts;
+    return { failure: this.#failure, simulatedMs: timeline.now, events: timeline.count, counts, faultCounts };
   }
 
   async #runAll(): Promise<void> {
@@ -205,14 +211,14 @@ export class World {
     this.#heal();
     // Those that were down may know of members that nobody else does.
     await this.#until(this.timeline.now + startedMs, () => false);
-    await this.#expect("liveness: requests finish", finishMs, () => this.clients.done && this.#callsAnswered());
+    await this.#expect("liveness: requests finish", finishMs, () => this.clients.done && this.#noOpenCalls());
     await this.#writeEverywhere();
-    await this.#leasesEnd();
-    await this.#expect("liveness: watchers see everything", followMs, () => this.watchClients.done);
+    await this.#checkLeasesExpire();
+    await this.#expect("liveness: watchers see everything", catchUpMs, () => this.watchClients.done);
     await this.#expect("liveness: members converge", convergeMs, () => this.#converged());
-    await this.#expect("equal state", followMs, () => this.#areEqual());
+    await this.#expect("equal state", catchUpMs, () => this.#areEqual());
     await this.#checkKeys();
-    await this.#checkCalm();
+    await this.#checkStableLeader();
     this.#checkHistory();
   }
 
@@ -237,8 +243,8 @@ export class World {
   #describe(): string {
     const watches = this.watchClients.describe();
     const members = this.members
-      .map(({ name, process, refused, up }) => {
-        if (refused) return `${name} corrupt`;
+      .map(({ name, process, stoppedOnCorruption, up }) => {
+        if (stoppedOnCorruption) return `${name} corrupt`;
         if (process === null || !up) return `${name} down`;
         const { term, commitIndex, leader } = process.core!;
         const open = `${process.openCalls} calls open`;
@@ -254,21 +260,21 @@ export class World {
     this.healed = true;
     this.#faults.end();
     this.network.heal();
-    this.clients.leaveOut(this.timeline.now - backlogMs);
-    this.operator.lookAfter();
+    this.clients.dropOperationsBefore(this.timeline.now - backlogMs);
+    this.operator.startReconciling();
     for (const member of this.members) {
-      Object.assign(member.manner, goodManner);
+      Object.assign(member.behavior, healthyDisk);
       member.disk.misdirectNext = false;
       member.applyTurnMs = 0.05;
       member.clock.changeRate(this.timeline.now, 1);
-      member.armed = null;
+      member.pendingCrash = null;
       member.process?.main.resume();
       member.process?.applier.resume();
       member.start();
     }
   }
 
-  #callsAnswered(): boolean {
+  #noOpenCalls(): boolean {
     return this.members.every(({ process }) => process === null || process.openCalls === 0);
   }
 
@@ -276,8 +282,8 @@ export class World {
     const missing = new Set(this.members);
     this.members.forEach((member, i) => this.#writeAt(i, 0, () => missing.delete(member)));
     // A member may be removed yet by a change that was under way.
-    const isMissing = (member: SimulatedMember): boolean => missing.has(member) && this.#takesPart(member);
-    const withinMs = writeMs + this.#backlog() * goodManner.flushMs;
+    const isMissing = (member: SimulatedMember): boolean => missing.has(member) && this.#isActive(member);
+    const withinMs = writeMs + this.#backlog() * healthyDisk.flushMs;
     await this.#expect("liveness: a new write succeeds", withinMs, () => !this.members.some(isMissing));
   }
 
@@ -288,11 +294,11 @@ export class World {
   #backlog(): number {
     const { committedIndex } = this.checker;
     const behind = (member: SimulatedMember): number => committedIndex - (member.process?.appliedIndex ?? 0);
-    return Math.max(0, ...this.members.filter((member) => this.#takesPart(member)).map(behind));
+    return Math.max(0, ...this.members.filter((member) => this.#isActive(member)).map(behind));
   }
 
   #writeAt(member: number, attempt: number, done: () => void): void {
-    if (!this.#takesPart(this.members[member]!)) return;
+    if (!this.#isActive(this.members[member]!)) return;
     const value = `final-${member}-${attempt}`;
     const fields = { atMs: 0, client: -1, keys: [`final-${member}`], timeoutMs: 8000, needsLeader: member % 2 === 1 };
     this.clients.perform({ ...fields, member, kind: "put", value }, (success) => {
@@ -305,30 +311,30 @@ export class World {
     const { committedIndex } = this.checker;
     return this.members.every((member) => {
       const { up, process, backend } = member;
-      if (!this.#takesPart(member)) return true;
+      if (!this.#isActive(member)) return true;
       return up && process!.appliedIndex === committedIndex && backend.flushedIndex === committedIndex;
     });
   }
 
   /** Neither damaged nor removed. */
-  #takesPart({ refused, removed, id }: SimulatedMember): boolean {
-    if (refused || removed) return false;
+  #isActive({ stoppedOnCorruption, removed, id }: SimulatedMember): boolean {
+    if (stoppedOnCorruption || removed) return false;
     return this.members.every(({ process }) => process?.core?.cluster.view.removed.has(id) !== true);
   }
 
   /** All follow one who takes part: a removal that came late may have taken the leader itself away. */
   #agreeOnLeader(): boolean {
-    const active = this.members.filter((member) => this.#takesPart(member));
+    const active = this.members.filter((member) => this.#isActive(member));
     const leaders = new Set(active.map(({ process }) => process?.core?.leader ?? 0n));
     return active.length === 0 || (leaders.size === 1 && active.some(({ id }) => leaders.has(id)));
   }
 
   /** While nothing fails, the leader stays. */
-  async #checkCalm(): Promise<void> {
+  async #checkStableLeader(): Promise<void> {
     await this.#expect("liveness: members converge", convergeMs, () => this.#agreeOnLeader());
     // The newest term alone: a member that was taken late starts meanwhile.
     const newestTerm = (): number => {
-      const members = this.members.filter((member) => this.#takesPart(member));
+      const members = this.members.filter((member) => this.#isActive(member));
       return Math.max(...members.map(({ process }) => process?.core?.term ?? 0));
     };
     const before = newestTerm();
@@ -340,28 +346,28 @@ export class World {
   /** All that is stored is equal on all members, byte by byte, once each has removed what is compacted. */
   #areEqual(): boolean {
     // Whoever reads all of a damaged store, as HashKV does, meets the damage.
-    for (const member of this.members) if (member.storeDamage !== null && this.#takesPart(member)) readAll(member);
-    const [first, ...others] = this.members.filter((member) => this.#takesPart(member));
+    for (const member of this.members) if (member.storeCorruption !== null && this.#isActive(member)) readAll(member);
+    const [first, ...others] = this.members.filter((member) => this.#isActive(member));
     if (first === undefined) return true;
-    const expected = wholeDigest(first.backend, smallBuckets);
+    const expected = backendDigest(first.backend, smallBuckets);
     return others.every(
       (other) =>
-        describeMembers(other) === describeMembers(first) && wholeDigest(other.backend, smallBuckets) === expected,
+        describeMembers(other) === describeMembers(first) && backendDigest(other.backend, smallBuckets) === expected,
     );
   }
 
   async #checkKeys(): Promise<void> {
     let isDone = false;
-    const active = this.members.filter((member) => this.#takesPart(member));
+    const active = this.members.filter((member) => this.#isActive(member));
     checkAllKeys(this, active, () => (isDone = true));
-    await this.#expect("liveness: all keys are read", followMs, () => isDone);
+    await this.#expect("liveness: all keys are read", catchUpMs, () => isDone);
   }
 
   /** Nobody renews any more: all leases end in their time. */
-  async #leasesEnd(): Promise<void> {
+  async #checkLeasesExpire(): Promise<void> {
     const { leases } = this.checker.oracle;
     const ttlMax = Math.max(0, ...[...leases.values()].map(({ ttl }) => ttl));
-    const withinMs = 1000 * ttlMax + 2 * this.config.electionTimeout + endMs;
+    const withinMs = 1000 * ttlMax + 2 * this.config.electionTimeout + expirySlackMs;
     await this.#expect("liveness: leases end", withinMs, () => leases.size === 0);
   }
 
@@ -381,7 +387,7 @@ function settled(): Promise<void> {
 
 function readAll(member: SimulatedMember): void {
   try {
-    wholeDigest(member.backend, smallBuckets);
+    backendDigest(member.backend, smallBuckets);
   } catch (error) {
     member.processFailed(member.process!, error);
   }

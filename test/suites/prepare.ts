@@ -10,7 +10,7 @@ import {
   etcdRelease,
   etcdTests,
   etcdVersions,
-  nodeFolder,
+  nodeBinDir,
   nodeVersions,
   previousServer,
 } from "../support/index.js";
@@ -22,7 +22,7 @@ async function prepareEtcd(): Promise<void> {
 
 async function preparePrograms(): Promise<void> {
   const fetched = (async (): Promise<void> => {
-    for (const version of nodeVersions) await nodeFolder(version);
+    for (const version of nodeVersions) await nodeBinDir(version);
   })();
   // Build sequentially, because the programs share many compiled packages, in the order in which tests need them.
   for (const name of ["e2e", "common"] as const) await etcdTests(name);

@@ -2,7 +2,7 @@
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { callAt } from "./call.js";
-import { freePorts, Member, temporaryFolder } from "./member.js";
+import { freePorts, Member, temporaryDir } from "./member.js";
 import type { JsonObject } from "./proto.js";
 import { SmallDisk } from "./small-disk.js";
 import { until } from "./until.js";
@@ -20,14 +20,14 @@ interface Network {
 }
 
 /** What all members of a cluster have in common. */
-interface Shared {
+interface SharedSettings {
   readonly flags: readonly string[];
   readonly scheme: "http" | "https";
   readonly domain: string | undefined;
 }
 
 /** For clusters whose leader changes only on purpose: one on a machine that is busy elsewhere may be silent for seconds. */
-export const steady: readonly string[] = ["--election-timeout=5000"];
+export const stableLeaderFlags: readonly string[] = ["--election-timeout=5000"];
 
 /** One place in the cluster: who serves there may end and start again. */
 export class ClusterMember {
@@ -47,14 +47,14 @@ export class ClusterMember {
   constructor(
     name: string,
     [clientPort, ...peerPorts]: readonly [number, number, ...number[]],
-    folder: string,
-    { flags, scheme, domain }: Shared,
+    dir: string,
+    { flags, scheme, domain }: SharedSettings,
   ) {
     this.name = name;
     this.clientPort = clientPort;
     this.peerUrl = `${scheme}://${domain === undefined ? "127.0.0.1" : `${name}.${domain}`}:${peerPorts[0]}`;
     this.#listenUrl = `${scheme}://127.0.0.1:${peerPorts.at(-1)}`;
-    this.dataDir = join(folder, name);
+    this.dataDir = join(dir, name);
     this.#flags = flags;
   }
 
@@ -93,15 +93,15 @@ export class ClusterMember {
   }
 
   /** The same for what may be done twice, again until it is answered: a member without a leader, or time, gives calls up. */
-  async ask(path: string, request: JsonObject = {}): Promise<JsonObject> {
-    let answer: JsonObject = {};
-    const isAnswered = (): Promise<boolean> =>
+  async callWithRetry(path: string, request: JsonObject = {}): Promise<JsonObject> {
+    let response: JsonObject = {};
+    const tryCall = (): Promise<boolean> =>
       this.call(path, request).then(
-        (given) => ((answer = given), true),
+        (given) => ((response = given), true),
         () => false,
       );
-    await until(isAnswered, `${this.name} responds to ${path} ${JSON.stringify(request)}`);
-    return answer;
+    await until(tryCall, `${this.name} responds to ${path} ${JSON.stringify(request)}`);
+    return response;
   }
 
   /** ID, leader and so on, as numbers in texts. */
@@ -132,19 +132,19 @@ interface ClusterOptions {
 
 export class Cluster {
   readonly members: ClusterMember[] = [];
-  readonly #ends: (() => void)[] = [];
+  readonly #cleanups: (() => void)[] = [];
   #disk: SmallDisk | null = null;
   readonly #network: Network | undefined;
-  readonly #folder: { readonly path: string; remove(): Promise<void> };
-  readonly #about: Shared;
+  readonly #dir: { readonly path: string; remove(): Promise<void> };
+  readonly #settings: SharedSettings;
 
   private constructor(
-    folder: { readonly path: string; remove(): Promise<void> },
+    dir: { readonly path: string; remove(): Promise<void> },
     flags: readonly string[],
     { network, peerScheme: scheme = "http", peerDomain: domain }: ClusterOptions,
   ) {
-    this.#folder = folder;
-    this.#about = { flags, scheme, domain };
+    this.#dir = dir;
+    this.#settings = { flags, scheme, domain };
     this.#network = network;
   }
 
@@ -154,10 +154,10 @@ export class Cluster {
     flags: readonly string[] = [],
     options: ClusterOptions = {},
   ): Promise<Cluster> {
-    const cluster = new Cluster(await temporaryFolder(options.parent), flags, options);
+    const cluster = new Cluster(await temporaryDir(options.parent), flags, options);
     for (const _ of commands) {
-      const founder = await cluster.#place();
-      if (options.hasSmallDisk === true && cluster.members.length === 1) await cluster.#giveDisk(founder);
+      const founder = await cluster.#allocateMember();
+      if (options.hasSmallDisk === true && cluster.members.length === 1) await cluster.#mountSmallDisk(founder);
       await options.prepare?.(founder);
     }
     const all = cluster.#initialCluster();
@@ -185,10 +185,10 @@ export class Cluster {
 
   async #join(command: Command, isLearner: boolean): Promise<ClusterMember> {
     const [first] = this.members as [ClusterMember];
-    const added = await this.#place();
+    const added = await this.#allocateMember();
     const isThere = (peers: readonly JsonObject[]): boolean =>
       peers.some(({ peerURLs }) => (peerURLs as string[]).includes(added.peerUrl));
-    await this.#change(first, "MemberAdd", { peerURLs: [added.peerUrl], isLearner }, isThere);
+    await this.#changeMembership(first, "MemberAdd", { peerURLs: [added.peerUrl], isLearner }, isThere);
     await added.launch(command, this.#initialCluster(), "existing").ready();
     return added;
   }
@@ -198,20 +198,22 @@ export class Cluster {
     const id = await learner.id();
     const isVoter = (peers: readonly JsonObject[]): boolean =>
       peers.some((each) => each["ID"] === id && each["isLearner"] !== true);
-    await this.#change(by, "MemberPromote", { ID: id }, isVoter);
+    await this.#changeMembership(by, "MemberPromote", { ID: id }, isVoter);
   }
 
   /** Takes a member out by the API of another, and ends its process. */
   async remove(member: ClusterMember): Promise<void> {
-    await this.expel(member);
+    await this.removeWithoutKilling(member);
     await member.member!.kill();
   }
 
   /** Takes a member out by the API of another; its process should end by itself. */
-  async expel(member: ClusterMember): Promise<void> {
+  async removeWithoutKilling(member: ClusterMember): Promise<void> {
     const id = await member.id();
     const other = this.members.find((each) => each !== member)!;
-    await this.#change(other, "MemberRemove", { ID: id }, (peers) => peers.every((each) => each["ID"] !== id));
+    await this.#changeMembership(other, "MemberRemove", { ID: id }, (peers) =>
+      peers.every((each) => each["ID"] !== id),
+    );
     this.members.splice(this.members.indexOf(member), 1);
   }
 
@@ -220,24 +222,24 @@ export class Cluster {
    * and one without a leader leaves it open what came of the call. A change that meets another one is dropped without an
    * answer, as by etcd: the client's time-out ends the call.
    */
-  async #change(
+  async #changeMembership(
     at: ClusterMember,
     method: "MemberAdd" | "MemberPromote" | "MemberRemove",
     request: JsonObject,
     isDone: (members: readonly JsonObject[]) => boolean,
   ): Promise<void> {
-    let refusal = "";
+    let lastError = "";
     const tried = async (): Promise<boolean> => {
       try {
         await callAt(at.clientPort, `Cluster/${method}`, request, { "grpc-timeout": "5S" });
         return true;
       } catch (error) {
-        refusal = (error as Error).message;
+        lastError = (error as Error).message;
         const { members } = await at.call("Cluster/MemberList").catch(() => ({ members: [] }));
         return isDone(members as JsonObject[]) && (members as JsonObject[]).length > 0;
       }
     };
-    await until(tried, () => `${method}: ${refusal}`);
+    await until(tried, () => `${method}: ${lastError}`);
   }
 
   /** The one that leads, once all agree on it. */
@@ -245,9 +247,9 @@ export class Cluster {
     let leader: ClusterMember | undefined;
     await until(async () => {
       const running = this.members.filter(({ member }) => member !== null);
-      const said = await Promise.all(running.map((each) => each.status().catch(() => null)));
-      const leaders = new Set(said.map((status) => String(status?.["leader"] ?? 0)));
-      const ids = said.map((status) => String((status?.["header"] as JsonObject | undefined)?.["member_id"]));
+      const statuses = await Promise.all(running.map((each) => each.status().catch(() => null)));
+      const leaders = new Set(statuses.map((status) => String(status?.["leader"] ?? 0)));
+      const ids = statuses.map((status) => String((status?.["header"] as JsonObject | undefined)?.["member_id"]));
       leader = leaders.size === 1 ? running[ids.indexOf([...leaders][0]!)] : undefined;
       return leader !== undefined;
     }, "all members agree on a leader");
@@ -270,33 +272,33 @@ export class Cluster {
 
   /** HashKV of each member at `revision`, once all have applied it. */
   async hashes(revision: string): Promise<readonly string[]> {
-    const answers = this.members.map((each) => each.ask("Maintenance/HashKV", { revision }));
-    return (await Promise.all(answers)).map(({ hash }) => String(hash));
+    const responses = this.members.map((each) => each.callWithRetry("Maintenance/HashKV", { revision }));
+    return (await Promise.all(responses)).map(({ hash }) => String(hash));
   }
 
   /** Has `end` called by `stop`, also that of a test that has failed: clients that go on would keep its process. */
-  onStop(end: () => void): void {
-    this.#ends.push(end);
+  onStop(cleanup: () => void): void {
+    this.#cleanups.push(cleanup);
   }
 
   async stop(): Promise<void> {
-    for (const end of this.#ends) end();
+    for (const cleanup of this.#cleanups) cleanup();
     for (const { member } of this.members) await member?.kill();
     this.#network?.close();
     this.#disk?.unmount();
-    await this.#folder.remove();
+    await this.#dir.remove();
   }
 
-  async #place(): Promise<ClusterMember> {
+  async #allocateMember(): Promise<ClusterMember> {
     const ports = (await freePorts(this.#network === undefined ? 2 : 3)) as [number, number, ...number[]];
     await this.#network?.listen(`http://127.0.0.1:${ports[1]}`, ports[2]!);
     const name = `m${ports[0]}`;
-    const place = new ClusterMember(name, ports, this.#folder.path, this.#about);
-    this.members.push(place);
-    return place;
+    const member = new ClusterMember(name, ports, this.#dir.path, this.#settings);
+    this.members.push(member);
+    return member;
   }
 
-  async #giveDisk(founder: ClusterMember): Promise<void> {
+  async #mountSmallDisk(founder: ClusterMember): Promise<void> {
     await mkdir(founder.dataDir);
     const disk = SmallDisk.mount(founder.dataDir, diskMegabytes);
     if (typeof disk !== "string") this.#disk = founder.disk = disk;

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { temporaryFolder } from "./member.js";
+import { temporaryDir } from "./member.js";
 
 interface SrvRecord {
   readonly host: string;
@@ -89,9 +89,9 @@ const searchDomain = "test";
  * Skips the test where namespaces cannot be created.
  */
 export async function runWithOwnDns(t: TestContext, program: URL, ...args: readonly string[]): Promise<void> {
-  const folder = await temporaryFolder();
-  t.after(folder.remove);
-  const resolver = join(folder.path, "resolv.conf");
+  const dir = await temporaryDir();
+  t.after(dir.remove);
+  const resolver = join(dir.path, "resolv.conf");
   await writeFile(resolver, `nameserver 127.0.0.1\nsearch ${searchDomain}\n`);
   const script = 'ip link set lo up && mount --bind "$0" /etc/resolv.conf && exec "$@"';
   const inOwnNetwork = ["-n", "-m", "sh", "-c", script, resolver];

@@ -19,7 +19,7 @@ const run = promisify(execFile);
 /** The release that we are compared with. */
 export const etcdVersion = "3.7.5";
 /** The newest one of the minor version before, with which a cluster shares its members during an upgrade. */
-export const formerEtcdVersion = "3.6.17";
+export const previousEtcdVersion = "3.6.17";
 
 /** Paths of the built programs. */
 export interface EtcdBinaries {
@@ -44,10 +44,10 @@ export function failInCi(missing: string): void {
     throw new Error(`${missing}, and CI=true does not allow skipping the tests that need it`);
 }
 
-const binariesIn = (folder: string): EtcdBinaries => ({
-  etcd: join(folder, "etcd"),
-  etcdctl: join(folder, "etcdctl"),
-  etcdutl: join(folder, "etcdutl"),
+const binariesIn = (dir: string): EtcdBinaries => ({
+  etcd: join(dir, "etcd"),
+  etcdctl: join(dir, "etcdctl"),
+  etcdutl: join(dir, "etcdutl"),
 });
 
 const progress = (line: string): void => {
@@ -135,7 +135,7 @@ const goEnv = (): NodeJS.ProcessEnv => ({ ...process.env, GOFLAGS: "-mod=mod", C
 const buildFlags = ["-trimpath", "-gcflags=all=-dwarf=false", "-ldflags=-s -w"];
 
 /** For programs of hundreds of packages in other versions than etcd's: all but Go's own are compiled as fast as can be. */
-const hastyFlags = [...buildFlags, "-gcflags=all=-N -l -dwarf=false", "-gcflags=std=-dwarf=false"];
+const fastCompileFlags = [...buildFlags, "-gcflags=all=-N -l -dwarf=false", "-gcflags=std=-dwarf=false"];
 
 /** Runs a Go command; its own output goes to our stderr, so that a slow build is seen to move. */
 const go = async (args: readonly string[], cwd: string): Promise<void> => {
@@ -159,15 +159,15 @@ const install = async (from: string, to: string): Promise<void> => {
   await rename(from, to);
 };
 
-const buildEtcd = async (folder: string, version: string): Promise<void> => {
-  const work = await mkdtemp(join(folder, "build-"));
+const buildEtcd = async (dir: string, version: string): Promise<void> => {
+  const work = await mkdtemp(join(dir, "build-"));
   try {
     await go(["mod", "init", "etcd-cache"], work);
     const modules = ["server", "etcdctl", "etcdutl"].map((name) => `go.etcd.io/etcd/${name}/v3`);
     await go(["get", ...modules.map((module) => `${module}@v${version}`)], work);
     const out = join(work, "out");
     await go(["build", ...buildFlags, "-o", `${out}/`, ...modules], work);
-    const { etcd, etcdctl, etcdutl } = binariesIn(folder);
+    const { etcd, etcdctl, etcdutl } = binariesIn(dir);
     await install(join(out, "etcdctl"), etcdctl);
     await install(join(out, "etcdutl"), etcdutl);
     await install(join(out, "server"), etcd);
@@ -179,17 +179,17 @@ const buildEtcd = async (folder: string, version: string): Promise<void> => {
 /** The programs of a real etcd, built when they are not there yet. */
 export const etcdBinaries = async (version = etcdVersion): Promise<CacheResult> => {
   requireExtendedTier("a real etcd");
-  const folder = join(cacheRoot(), `bin-${version}`);
-  const binaries = binariesIn(folder);
+  const dir = join(cacheRoot(), `bin-${version}`);
+  const binaries = binariesIn(dir);
   if (await isComplete(binaries, version)) return { kind: "ready", binaries };
   if (!(await hasGo())) return { kind: "skipped", reason: "skipped: Go is missing" };
-  await mkdir(folder, { recursive: true });
-  await withLock(join(folder, "build.lock"), async () => {
+  await mkdir(dir, { recursive: true });
+  await withLock(join(dir, "build.lock"), async () => {
     if (await isComplete(binaries, version)) return;
-    progress(`building etcd ${version} into ${folder}`);
-    await buildEtcd(folder, version);
+    progress(`building etcd ${version} into ${dir}`);
+    await buildEtcd(dir, version);
   });
-  if (!(await isComplete(binaries, version))) throw new Error(`the build in ${folder} is not etcd ${version}`);
+  if (!(await isComplete(binaries, version))) throw new Error(`the build in ${dir} is not etcd ${version}`);
   return { kind: "ready", binaries };
 };
 
@@ -208,11 +208,11 @@ const cachedGoProgram = async (
   build: (work: string, target: string) => Promise<void>,
 ): Promise<string | null> => {
   requireExtendedTier("Go");
-  const folder = join(cacheRoot(), "bin");
-  const target = join(folder, `${name}-${await sourceHash(source)}`);
+  const dir = join(cacheRoot(), "bin");
+  const target = join(dir, `${name}-${await sourceHash(source)}`);
   if (existsSync(target)) return target;
   if (!(await hasGo())) return null;
-  await mkdir(folder, { recursive: true });
+  await mkdir(dir, { recursive: true });
   await withLock(`${target}.lock`, async () => {
     if (existsSync(target)) return;
     const work = await mkdtemp(join(tmpdir(), "etcd-ts-go-"));
@@ -233,7 +233,7 @@ export const goProgram = (name: string, source: string, flags = buildFlags): Pro
 
 /** A small Prometheus, which tells the alerts that fire; null when Go is missing. */
 export const alertsProgram = (): Promise<string | null> =>
-  goProgram("alerts", join(packageRoot, "test", "e2e", "alerts"), hastyFlags);
+  goProgram("alerts", join(packageRoot, "test", "e2e", "alerts"), fastCompileFlags);
 
 /** A package of a Go module whose own tests are to run. */
 interface GoTestPackage {
@@ -242,7 +242,7 @@ interface GoTestPackage {
   readonly package: string;
   readonly flags: readonly string[];
   /** Changes the copy of the module in `module`; `source` is that of our own files. */
-  readonly change: (module: string, source: string) => Promise<void>;
+  readonly patch: (module: string, source: string) => Promise<void>;
 }
 
 /** Another module's own tests as a program, with a few changes; null when Go is missing. */
@@ -254,7 +254,7 @@ const goTestProgram = (name: string, source: string, tests: GoTestPackage): Prom
     const copy = join(work, "module");
     await cp(stdout.trim(), copy, { recursive: true });
     await run("chmod", ["-R", "u+w", copy]);
-    await tests.change(copy, work);
+    await tests.patch(copy, work);
     await go(["mod", "edit", `-replace=${tests.module}=./module`], work);
     await go(["test", "-c", "-vet=off", ...tests.flags, "-o", target, `${tests.module}/${tests.package}`], work);
   });
@@ -267,8 +267,8 @@ export const apiserverTests = (part: "storage" | "factory"): Promise<string | nu
   goTestProgram(`apiserver-${part}`, join(packageRoot, "test", "e2e", "apiserver"), {
     module: "k8s.io/apiserver",
     package: part === "storage" ? "pkg/storage/etcd3" : "pkg/storage/storagebackend/factory",
-    flags: hastyFlags,
-    change: async (module, source) => {
+    flags: fastCompileFlags,
+    patch: async (module, source) => {
       await cp(join(source, "testserver/test_server.go"), join(module, "pkg/storage/etcd3/testserver/test_server.go"));
       const own = "factory/secure_cluster_test.go";
       await cp(join(source, own), join(module, "pkg/storage/storagebackend", own));
@@ -304,19 +304,19 @@ export const etcdctlGuide = async (): Promise<string> =>
  * Its members are of two kinds, of which the tests may replace or kill any. Those that need TLS between members or
  * failpoints within the program are left out, and a slow machine does not fail them.
  */
-const editRobustness = async (folder: string): Promise<void> => {
-  const scenarios = join(folder, "scenarios", "scenarios.go");
+const editRobustness = async (dir: string): Promise<void> => {
+  const scenarios = join(dir, "scenarios", "scenarios.go");
   const text = await readFile(scenarios, "utf8");
   await writeFile(scenarios, text.replaceAll(/With(GoFailEnabled|PeerProxy)\(true\)/g, "With$1(false)"));
   await edit(scenarios, ["Weight: 60}", "Weight: 0}"]);
-  await edit(join(folder, "traffic", "traffic.go"), ['t.Errorf("Requiring minimal', 't.Logf("Requiring minimal']);
+  await edit(join(dir, "traffic", "traffic.go"), ['t.Errorf("Requiring minimal', 't.Logf("Requiring minimal']);
 };
 
 /** A test has 10 s for the start of its members as well: a busy machine takes longer. */
-const giveTime = async (folder: string): Promise<void> => {
-  for (const name of await readdir(folder)) {
-    const text = await readFile(join(folder, name), "utf8");
-    await writeFile(join(folder, name), text.replaceAll("(t.Context(), 10*time.Second)", "(t.Context(), time.Minute)"));
+const extendTimeouts = async (dir: string): Promise<void> => {
+  for (const name of await readdir(dir)) {
+    const text = await readFile(join(dir, name), "utf8");
+    await writeFile(join(dir, name), text.replaceAll("(t.Context(), 10*time.Second)", "(t.Context(), time.Minute)"));
   }
 };
 
@@ -330,9 +330,9 @@ export const etcdTests = (name: "e2e" | "common" | "robustness"): Promise<string
     module: "go.etcd.io/etcd/tests/v3",
     package: name,
     flags: [...buildFlags, "-tags=e2e"],
-    change: async (module) => {
+    patch: async (module) => {
       if (name === "robustness") await editRobustness(join(module, "robustness"));
-      if (name === "common") await giveTime(join(module, name));
+      if (name === "common") await extendTimeouts(join(module, name));
       if (name !== "robustness") return;
       await edit(
         join(module, "framework", "e2e", "cluster.go"),

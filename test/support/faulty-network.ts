@@ -6,7 +6,7 @@
 import { connect, createServer, type Server, type Socket } from "node:net";
 
 /** The way from one member to another, each named by its peer URL. */
-interface Way {
+interface Link {
   readonly from: string;
   readonly to: string;
 }
@@ -16,21 +16,21 @@ const heldBytesMax = 1 << 20;
 const headBytesMax = 1 << 16;
 
 /** One direction of one connection. */
-class Lane {
+class Forwarder {
   /** null: the sender has closed. */
   readonly #waiting: { readonly bytes: Buffer | null; readonly dueMs: number }[] = [];
   readonly #source: Socket;
   readonly #target: Socket;
   readonly #network: FaultyNetwork;
-  readonly #way: Way | null;
+  readonly #link: Link | null;
   #bytes = 0;
   #timer: NodeJS.Timeout | null = null;
 
-  constructor(source: Socket, target: Socket, network: FaultyNetwork, way: Way | null) {
+  constructor(source: Socket, target: Socket, network: FaultyNetwork, link: Link | null) {
     this.#source = source;
     this.#target = target;
     this.#network = network;
-    this.#way = way;
+    this.#link = link;
     source.on("data", (bytes: Buffer) => this.add(bytes));
     source.once("close", () => this.add(null));
     target.on("drain", () => this.pump());
@@ -45,7 +45,7 @@ class Lane {
 
   /** Passes on what may go. */
   pump(): void {
-    const isOpen = this.#way === null || !this.#network.isCut(this.#way);
+    const isOpen = this.#link === null || !this.#network.isCut(this.#link);
     while (isOpen && !this.#target.writableNeedDrain && this.#waiting.length > 0) {
       const [{ bytes, dueMs }] = this.#waiting as [{ bytes: Buffer | null; dueMs: number }];
       const waitMs = dueMs - performance.now();
@@ -74,7 +74,7 @@ export class FaultyNetwork {
     string,
     { readonly server: Server; readonly port: number; readonly clients: Set<Socket> }
   >();
-  readonly #lanes = new Set<Lane>();
+  readonly #forwarders = new Set<Forwarder>();
   readonly #sockets = new Set<Socket>();
   readonly #cuts = new Set<string>();
 
@@ -94,7 +94,7 @@ export class FaultyNetwork {
   }
 
   /** Closes and refuses the connections to `url` until `during` settles. Those that its member dials keep working. */
-  async refuse(url: string, during: () => Promise<unknown>): Promise<void> {
+  async refuseConnections(url: string, during: () => Promise<unknown>): Promise<void> {
     const { server, port, clients } = this.#proxies.get(url)!;
     server.close();
     for (const socket of clients) socket.destroy();
@@ -111,10 +111,10 @@ export class FaultyNetwork {
   heal(): void {
     this.#cuts.clear();
     this.delayMs = 0;
-    for (const lane of this.#lanes) lane.pump();
+    for (const forwarder of this.#forwarders) forwarder.pump();
   }
 
-  isCut({ from, to }: Way): boolean {
+  isCut({ from, to }: Link): boolean {
     return this.#cuts.has(`${from} ${to}`);
   }
 
@@ -138,13 +138,13 @@ export class FaultyNetwork {
       if (!head.includes("\r\n\r\n") && head.length < headBytesMax) return;
       client.off("data", onHead);
       const [, from] = /\r\nx-peerurls: *([^,\r]+)/i.exec(head.toString("latin1")) ?? [];
-      const there = new Lane(client, member, this, from === undefined ? null : { from, to });
-      const back = new Lane(member, client, this, from === undefined ? null : { from: to, to: from });
-      for (const lane of [there, back]) this.#lanes.add(lane);
+      const toMember = new Forwarder(client, member, this, from === undefined ? null : { from, to });
+      const toClient = new Forwarder(member, client, this, from === undefined ? null : { from: to, to: from });
+      for (const forwarder of [toMember, toClient]) this.#forwarders.add(forwarder);
       // An end that is held back is still to be passed on.
-      member.once("close", () => this.#lanes.delete(there));
-      client.once("close", () => this.#lanes.delete(back));
-      there.add(head);
+      member.once("close", () => this.#forwarders.delete(toMember));
+      client.once("close", () => this.#forwarders.delete(toClient));
+      toMember.add(head);
     };
     client.on("data", onHead);
     // Before it is known who has connected, nothing holds back that one side has closed.

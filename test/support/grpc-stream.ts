@@ -4,7 +4,7 @@ import { frame } from "./grpc.js";
 import { hangMs } from "./until.js";
 
 /** A request for progress may come too early to be answered. */
-const askEveryMs = 100;
+const retryIntervalMs = 100;
 
 export class GrpcStream {
   /** Messages that have come and were not taken. */
@@ -12,9 +12,9 @@ export class GrpcStream {
   readonly #session: http2.ClientHttp2Session;
   readonly #stream: http2.ClientHttp2Stream;
   /** What has come of a message that is not whole, and how long that must be for a further look. */
-  #rest: Buffer[] = [];
-  #restBytes = 0;
-  #wanted = 5;
+  #partial: Buffer[] = [];
+  #partialBytes = 0;
+  #bytesNeeded = 5;
   #wake: (() => void) | null = null;
   /** grpc-status and grpc-message once the stream has ended. */
   #end: { status: number; message: string } | null = null;
@@ -30,7 +30,7 @@ export class GrpcStream {
       ...headers,
     });
     this.#stream.on("error", () => {});
-    this.#stream.on("data", (chunk: Buffer) => this.#take(chunk));
+    this.#stream.on("data", (chunk: Buffer) => this.#onData(chunk));
     const ended = (fields: http2.IncomingHttpHeaders): void => {
       const status = fields["grpc-status"];
       if (status === undefined) return;
@@ -47,16 +47,16 @@ export class GrpcStream {
   }
 
   /** All that has come since the last call. */
-  take(): Buffer[] {
+  drainMessages(): Buffer[] {
     return this.#arrived.splice(0);
   }
 
   /** Waits for messages and takes all that have come. `ask` is called first, and again for as long as none comes. */
-  async next(ask: () => void = () => {}): Promise<Buffer[]> {
+  async next(sendRequest: () => void = () => {}): Promise<Buffer[]> {
     for (const end = performance.now() + hangMs; this.#end === null && performance.now() < end;) {
-      ask();
-      await this.changed(askEveryMs);
-      if (this.#arrived.length > 0) return this.take();
+      sendRequest();
+      await this.changed(retryIntervalMs);
+      if (this.#arrived.length > 0) return this.drainMessages();
     }
     throw new Error(
       this.#end === null ? `no message within ${hangMs / 1000} s` : `ended: ${JSON.stringify(this.#end)}`,
@@ -94,19 +94,19 @@ export class GrpcStream {
     this.#session.destroy();
   }
 
-  #take(chunk: Buffer): void {
-    this.#rest.push(chunk);
-    this.#restBytes += chunk.length;
-    if (this.#restBytes < this.#wanted) return;
-    let rest = Buffer.concat(this.#rest);
+  #onData(chunk: Buffer): void {
+    this.#partial.push(chunk);
+    this.#partialBytes += chunk.length;
+    if (this.#partialBytes < this.#bytesNeeded) return;
+    let rest = Buffer.concat(this.#partial);
     for (;;) {
-      this.#wanted = rest.length < 5 ? 5 : 5 + rest.readUInt32BE(1);
-      if (rest.length < this.#wanted) break;
-      this.#arrived.push(Buffer.from(rest.subarray(5, this.#wanted)));
-      rest = rest.subarray(this.#wanted);
+      this.#bytesNeeded = rest.length < 5 ? 5 : 5 + rest.readUInt32BE(1);
+      if (rest.length < this.#bytesNeeded) break;
+      this.#arrived.push(Buffer.from(rest.subarray(5, this.#bytesNeeded)));
+      rest = rest.subarray(this.#bytesNeeded);
     }
-    this.#rest = [rest];
-    this.#restBytes = rest.length;
+    this.#partial = [rest];
+    this.#partialBytes = rest.length;
     this.#wake?.();
   }
 }

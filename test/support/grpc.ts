@@ -86,7 +86,7 @@ const requestHeaders = (call: RawCall): http2.OutgoingHttpHeaders => {
 };
 
 /** Gathers one stream's answer. */
-class Gathering {
+class ResponseCollector {
   #headers: Record<string, string> = {};
   #trailers: Record<string, string> = {};
   readonly #chunks: Buffer[] = [];
@@ -96,7 +96,7 @@ class Gathering {
   }
 
   /** The grpc-status is there. */
-  get isAnswered(): boolean {
+  get hasStatus(): boolean {
     return this.#trailers["grpc-status"] !== undefined || this.#headers["grpc-status"] !== undefined;
   }
 
@@ -131,7 +131,7 @@ class Gathering {
   }
 }
 
-const pieceBytes = 32 * 1024;
+const chunkBytes = 32 * 1024;
 
 /**
  * A long body goes out piece by piece and stops when the server has answered: Node loses the answer
@@ -140,7 +140,7 @@ const pieceBytes = 32 * 1024;
  */
 const sendBody = (stream: http2.ClientHttp2Stream, body: Uint8Array, from: number): void => {
   if (stream.closed || stream.destroyed || stream.readableEnded) return;
-  const to = Math.min(body.length, from + pieceBytes);
+  const to = Math.min(body.length, from + chunkBytes);
   if (to === body.length) stream.end(body.subarray(from));
   else stream.write(body.subarray(from, to), () => sendBody(stream, body, to));
 };
@@ -164,7 +164,7 @@ export class GrpcClient {
   raw(call: RawCall): Promise<GrpcReply> {
     return new Promise((resolve, reject) => {
       const session = this.#connected();
-      const gathering = new Gathering();
+      const collector = new ResponseCollector();
       const stream = session.request(requestHeaders(call));
       const onSessionError = (error: Error): void => fail(error);
       const guard = setTimeout(() => {
@@ -182,24 +182,24 @@ export class GrpcClient {
       session.once("error", onSessionError);
       // A server may answer before it has read the request, and never read the rest; Node then tells of
       // the end before it tells of the headers, and never of the close.
-      const settleIfAnswered = (): void => {
-        if (!stream.readableEnded || !gathering.isAnswered) return;
+      const settleIfComplete = (): void => {
+        if (!stream.readableEnded || !collector.hasStatus) return;
         settle();
         if (!stream.writableFinished) stream.close(http2.constants.NGHTTP2_CANCEL);
-        resolve(gathering.finish(0));
+        resolve(collector.finish(0));
       };
       stream.on("response", (headers: http2.IncomingHttpHeaders) => {
-        gathering.onHeaders(headers);
-        settleIfAnswered();
+        collector.onHeaders(headers);
+        settleIfComplete();
       });
       stream.on("trailers", (headers: http2.IncomingHttpHeaders) => {
-        gathering.onTrailers(headers);
-        settleIfAnswered();
+        collector.onTrailers(headers);
+        settleIfComplete();
       });
-      stream.once("end", settleIfAnswered);
+      stream.once("end", settleIfComplete);
       stream.on("data", (chunk: Buffer) => {
-        gathering.onData(chunk);
-        if (call.messagesMax !== undefined && gathering.messageCount() >= call.messagesMax) {
+        collector.onData(chunk);
+        if (call.messagesMax !== undefined && collector.messageCount() >= call.messagesMax) {
           stream.close(http2.constants.NGHTTP2_CANCEL);
         }
       });
@@ -207,8 +207,8 @@ export class GrpcClient {
       stream.on("error", () => {});
       stream.once("close", () => {
         settle();
-        if (session.destroyed && !gathering.hasHeaders) reject(new Error("connection closed before a response"));
-        else resolve(gathering.finish(stream.rstCode ?? 0));
+        if (session.destroyed && !collector.hasHeaders) reject(new Error("connection closed before a response"));
+        else resolve(collector.finish(stream.rstCode ?? 0));
       });
       sendBody(stream, call.body, 0);
     });

@@ -101,7 +101,7 @@ export class HttpClient {
     try {
       return await this.#attempt(request);
     } catch (error) {
-      if (!reused || !(error instanceof ClosedBeforeAnswer)) throw error;
+      if (!reused || !(error instanceof ClosedBeforeResponseError)) throw error;
       return this.#attempt(request);
     }
   }
@@ -142,7 +142,9 @@ export class HttpClient {
       const onClosed = (): void => {
         if (check(true)) return;
         fail(
-          chunks.length === 0 ? new ClosedBeforeAnswer() : new Error("connection closed in the middle of a response"),
+          chunks.length === 0
+            ? new ClosedBeforeResponseError()
+            : new Error("connection closed in the middle of a response"),
         );
       };
       socket.once("error", onClosed);
@@ -152,7 +154,7 @@ export class HttpClient {
   }
 }
 
-class ClosedBeforeAnswer extends Error {
+class ClosedBeforeResponseError extends Error {
   constructor() {
     super("connection closed before a response");
   }

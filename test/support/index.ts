@@ -10,7 +10,7 @@ export {
   etcdTestFixtures,
   etcdTests,
   etcdVersion,
-  formerEtcdVersion,
+  previousEtcdVersion,
   goProgram,
   type CacheResult,
   type EtcdBinaries,
@@ -18,7 +18,7 @@ export {
 export { extendedTest, test } from "../../src/platform/base/test-tier.test-support.js";
 export { etcdTest, testWithBoth } from "./etcd-test.js";
 export { callAt, callOn, putWithLease } from "./call.js";
-export { Cluster, ClusterMember, steady } from "./cluster.js";
+export { Cluster, ClusterMember, stableLeaderFlags } from "./cluster.js";
 export { condaPackage } from "./conda-cache.js";
 export { runWithOwnDns, serveDns } from "./dns-server.js";
 export { FaultyNetwork } from "./faulty-network.js";
@@ -28,11 +28,11 @@ export { HttpClient, type HttpReply, type HttpRequest } from "./http.js";
 export { LineStream } from "./line-stream.js";
 export {
   freePorts,
-  longRequests,
+  longTimeoutFlags,
   Member,
-  optionsAlike,
+  optionsWithFixedIds,
   ourCommand,
-  temporaryFolder,
+  temporaryDir,
   type MemberOptions,
 } from "./member.js";
 export { metricBecomes, readMetric } from "./metric.js";
@@ -50,9 +50,9 @@ export {
   uint32,
 } from "./raw-http2.js";
 export { installWithoutOptional } from "./plain-install.js";
-export { nodeFolder, nodeVersions } from "./node-cache.js";
+export { nodeBinDir, nodeVersions } from "./node-cache.js";
 export { npmEnvironment } from "./npm-environment.js";
-export { ownMemory, sleepCount, socketCount } from "./process-figures.js";
+export { anonymousMemoryBytes, sleepCount, socketCount } from "./process-figures.js";
 export { pythonWith } from "./python-cache.js";
 export { chooseSeed, newSeed, Prng } from "./prng.js";
 export {
@@ -67,7 +67,7 @@ export {
   type JsonObject,
 } from "./proto.js";
 export { readStatus, waitForStorageVersion } from "./status.js";
-export { SmallDisk, StandingDisk } from "./small-disk.js";
+export { SmallDisk, FreezableDisk } from "./small-disk.js";
 export { hasStrace, TracedMember, type SystemCall } from "./strace.js";
 export { hangMs, patience, until } from "./until.js";
 export {

@@ -84,11 +84,11 @@ export class LineStream {
     });
   }
 
-  #until(holds: () => boolean): Promise<void> {
+  #until(condition: () => boolean): Promise<void> {
     return new Promise((resolve, reject) => {
       const guard = setTimeout(() => reject(new Error("timed out waiting for the response")), hangMs);
       this.#wake = () => {
-        if (!holds()) return;
+        if (!condition()) return;
         clearTimeout(guard);
         this.#wake = () => {};
         resolve();

@@ -41,7 +41,7 @@ export interface MemberOptions {
  * For a member of ours that is alone, and leads whatever its election timeout is: on a slow disk no request is given up, as
  * each has two election timeouts and 5 s. No lease is shorter than 75 s then.
  */
-export const longRequests: readonly string[] = ["--election-timeout=50000"];
+export const longTimeoutFlags: readonly string[] = ["--election-timeout=50000"];
 
 const logLinesMax = 5_000;
 
@@ -64,7 +64,7 @@ for (const signal of ["SIGTERM", "SIGINT", "SIGHUP"] as const) {
  */
 const portMin = 10_240;
 const portMax = 32_767;
-const portsEach = 256;
+const portsPerProcess = 256;
 
 /** Listens on `port`; null when it is taken. */
 const listenOn = (port: number): Promise<Server | null> =>
@@ -75,11 +75,11 @@ const listenOn = (port: number): Promise<Server | null> =>
   });
 
 /** The first of this process's ports, on which it listens to its end: that is what makes the others its own. */
-const takePorts = async (): Promise<number> => {
-  const shares = Math.floor((portMax + 1 - portMin) / portsEach);
-  const from = process.pid % shares;
-  for (let i = 0; i < shares; i++) {
-    const first = portMin + ((from + i) % shares) * portsEach;
+const reservePortBlock = async (): Promise<number> => {
+  const blockCount = Math.floor((portMax + 1 - portMin) / portsPerProcess);
+  const from = process.pid % blockCount;
+  for (let i = 0; i < blockCount; i++) {
+    const first = portMin + ((from + i) % blockCount) * portsPerProcess;
     const holder = await listenOn(first);
     if (holder === null) continue;
     holder.unref();
@@ -89,15 +89,15 @@ const takePorts = async (): Promise<number> => {
 };
 
 let firstPort: Promise<number> | undefined;
-let portsGiven = 0;
+let portsAllocated = 0;
 
 /** `count` free ports, all different; a process gives none of them twice for long. */
 export const freePorts = async (count: number): Promise<number[]> => {
-  const first = await (firstPort ??= takePorts());
+  const first = await (firstPort ??= reservePortBlock());
   const ports: number[] = [];
-  for (let tries = 0; ports.length < count && tries < portsEach; tries++) {
+  for (let tries = 0; ports.length < count && tries < portsPerProcess; tries++) {
     // Another call may go on to the next one while this one waits.
-    const port = first + 1 + (portsGiven++ % (portsEach - 1));
+    const port = first + 1 + (portsAllocated++ % (portsPerProcess - 1));
     const server = await listenOn(port);
     if (server === null) continue;
     await new Promise((resolve) => server.close(resolve));
@@ -108,7 +108,7 @@ export const freePorts = async (count: number): Promise<number[]> => {
 };
 
 /** A temporary folder and how to remove it. */
-export const temporaryFolder = async (
+export const temporaryDir = async (
   parent = process.env["ETCD_TS_TEST_TMP"] ?? tmpdir(),
 ): Promise<{ path: string; remove: () => Promise<void> }> => {
   const path = await mkdtemp(join(parent, "etcd-ts-test-"));
@@ -131,7 +131,7 @@ export const ourCommand = (): readonly string[] => {
  * Options of a new member on free ports which tells the same URLs to the outside as every other one made so: members
  * whose IDs, and all that follows from them, are equal.
  */
-export const optionsAlike = async (
+export const optionsWithFixedIds = async (
   command: readonly string[],
   dataDir: string,
   flags: readonly string[] = [],
@@ -237,9 +237,9 @@ export class Member {
     const matches = (line: string): boolean => line.includes(text);
     const past = this.#lines.find(matches);
     if (past !== undefined) return Promise.resolve(past);
-    if (this.#exit !== null) return Promise.reject(this.#endedWithout(text));
+    if (this.#exit !== null) return Promise.reject(this.#missingLogError(text));
     return new Promise((resolve, reject) => {
-      const timer = setTimeout(() => settle(() => reject(this.#endedWithout(`${text} within ${msMax} ms`))), msMax);
+      const timer = setTimeout(() => settle(() => reject(this.#missingLogError(`${text} within ${msMax} ms`))), msMax);
       const settle = (then: () => void): void => {
         clearTimeout(timer);
         this.#waiters.delete(waiter);
@@ -248,7 +248,7 @@ export class Member {
       const waiter: Waiter = {
         matches,
         resolve: (line) => settle(() => resolve(line)),
-        reject: () => settle(() => reject(this.#endedWithout(text))),
+        reject: () => settle(() => reject(this.#missingLogError(text))),
       };
       this.#waiters.add(waiter);
     });
@@ -285,13 +285,13 @@ export class Member {
    * Stops a member of ours with nothing left to be done. A stop that takes longer than a second is cut off, and leaves the
    * rest to the next start: then it starts again, and stops.
    */
-  async stopWhole(triesLeft = 5): Promise<void> {
+  async stopCleanly(triesLeft = 5): Promise<void> {
     await this.stop();
     if (this.#lines.some((line) => line.includes("closed etcd server"))) return;
     if (triesLeft === 0) throw new Error("no shutdown ran to completion");
-    const again = new Member(this.options, this.#args);
-    await again.ready();
-    await again.stopWhole(triesLeft - 1);
+    const restarted = new Member(this.options, this.#args);
+    await restarted.ready();
+    await restarted.stopCleanly(triesLeft - 1);
   }
 
   /** kill -9. */
@@ -315,7 +315,7 @@ export class Member {
     resolve(exit);
   }
 
-  #endedWithout(text: string): Error {
+  #missingLogError(text: string): Error {
     const tail = this.#lines.slice(-15).join("\n");
     const state = this.#exit === null ? "is still running" : `exited (${this.#exit.code ?? this.#exit.signal})`;
     return new Error(`${this.options.command.join(" ")} ${state} without logging: ${text}\n${tail}`);

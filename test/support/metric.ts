@@ -16,6 +16,6 @@ export const readMetric = async (port: number, pattern: string): Promise<number>
 /** Returns once the metric has this value; no event tells of it. */
 export const metricBecomes = async (port: number, name: string, value: number): Promise<void> => {
   let seen = Number.NaN;
-  const isThere = async (): Promise<boolean> => (seen = await readMetric(port, name)) === value;
-  await until(isThere, () => `${name} is ${seen}, not ${value}`);
+  const hasValue = async (): Promise<boolean> => (seen = await readMetric(port, name)) === value;
+  await until(hasValue, () => `${name} is ${seen}, not ${value}`);
 };

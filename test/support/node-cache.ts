@@ -18,12 +18,12 @@ const fetchMsMax = 600_000;
 export const nodeVersions = ["20.19.0", "22.24.0", "24.24.0", "26.15.0"] as const;
 
 /** The folder with the program `node`; null when there is no package for this platform. */
-export const nodeFolder = async (version: string): Promise<string | null> => {
+export const nodeBinDir = async (version: string): Promise<string | null> => {
   requireExtendedTier("another version of Node");
   if (process.platform !== "linux" || (process.arch !== "x64" && process.arch !== "arm64")) return null;
   const target = join(cacheRoot(), `node-${version}`);
-  const folder = join(target, "package", "bin");
-  if (existsSync(folder)) return folder;
+  const binDir = join(target, "package", "bin");
+  if (existsSync(binDir)) return binDir;
   await mkdir(cacheRoot(), { recursive: true });
   const work = await mkdtemp(join(cacheRoot(), "node-fetch-"));
   try {
@@ -37,10 +37,10 @@ export const nodeFolder = async (version: string): Promise<string | null> => {
     await rm(join(work, `${name}-${version}.tgz`));
     // Another run may have been first; its program is the same.
     await rename(work, target).catch((error: unknown) => {
-      if (!existsSync(folder)) throw error;
+      if (!existsSync(binDir)) throw error;
     });
   } finally {
     await rm(work, { recursive: true, force: true });
   }
-  return folder;
+  return binDir;
 };

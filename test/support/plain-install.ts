@@ -4,15 +4,15 @@ import { dirname, join } from "node:path";
 import { packageRoot } from "./package-root.js";
 
 /** Lays the package into `folder` with its regular dependencies alone; returns its `etcd` command. */
-export const installWithoutOptional = (folder: string): string => {
+export const installWithoutOptional = (dir: string): string => {
   const manifest = readFileSync(join(packageRoot, "package.json"), "utf8");
   const { dependencies } = JSON.parse(manifest) as { dependencies: Record<string, string> };
   for (const path of ["package.json", "dist/bin", "dist/bundle", "dist/revision"]) {
-    cpSync(join(packageRoot, path), join(folder, path), { recursive: true });
+    cpSync(join(packageRoot, path), join(dir, path), { recursive: true });
   }
   for (const path of ["native", ...Object.keys(dependencies).map((name) => join("node_modules", name))]) {
-    mkdirSync(dirname(join(folder, path)), { recursive: true });
-    symlinkSync(join(packageRoot, path), join(folder, path));
+    mkdirSync(dirname(join(dir, path)), { recursive: true });
+    symlinkSync(join(packageRoot, path), join(dir, path));
   }
-  return join(folder, "dist", "bin", "etcd");
+  return join(dir, "dist", "bin", "etcd");
 };

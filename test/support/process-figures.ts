@@ -2,22 +2,22 @@
 import { readdirSync, readFileSync, readlinkSync } from "node:fs";
 
 /** Bytes of memory that are the process's own: pages of mapped files come and go as the system sees fit. */
-export const ownMemory = (pid: number): number => {
+export const anonymousMemoryBytes = (pid: number): number => {
   const status = readFileSync(`/proc/${pid}/status`, "utf8");
   return Number(/^RssAnon:\s+(\d+) kB$/m.exec(status)?.[1]) * 1024;
 };
 
 /** Open sockets; one may close while they are counted. */
 export const socketCount = (pid: number): number => {
-  const folder = `/proc/${pid}/fd`;
+  const dir = `/proc/${pid}/fd`;
   const isSocket = (name: string): boolean => {
     try {
-      return readlinkSync(`${folder}/${name}`).startsWith("socket:");
+      return readlinkSync(`${dir}/${name}`).startsWith("socket:");
     } catch {
       return false;
     }
   };
-  return readdirSync(folder).filter(isSocket).length;
+  return readdirSync(dir).filter(isSocket).length;
 };
 
 /**

@@ -26,19 +26,19 @@ export const isJsonList = (value: Json | undefined): value is readonly Json[] =>
 export const isJsonObject = (value: Json | undefined): value is JsonObject =>
   typeof value === "object" && value !== null && !Array.isArray(value);
 
-const protoFiles = (folder: string): string[] =>
-  readdirSync(folder, { recursive: true, encoding: "utf8" })
+const protoFiles = (dir: string): string[] =>
+  readdirSync(dir, { recursive: true, encoding: "utf8" })
     .filter((name) => name.endsWith(".proto"))
-    .map((name) => join(folder, name));
+    .map((name) => join(dir, name));
 
 const loadRoot = (): protobuf.Root => {
-  const folder = join(packageRoot, "src", "proto");
-  const files = protoFiles(folder);
+  const dir = join(packageRoot, "src", "proto");
+  const files = protoFiles(dir);
   const root = new protobuf.Root();
   // Imports may name etcd's own paths ("etcd/api/mvccpb/kv.proto"): all files are loaded anyhow.
   root.resolvePath = (_origin, target) => {
     if (files.includes(target)) return target;
-    const here = files.find((file) => relative(folder, file) === target || basename(file) === basename(target));
+    const here = files.find((file) => relative(dir, file) === target || basename(file) === basename(target));
     return here ?? null;
   };
   root.loadSync(files, { keepCase: true });

@@ -19,7 +19,7 @@ type PythonResult =
   | { readonly kind: "ready"; readonly python: string }
   | { readonly kind: "skipped"; readonly reason: string };
 
-const works = async (program: string, args: readonly string[]): Promise<boolean> => {
+const succeeds = async (program: string, args: readonly string[]): Promise<boolean> => {
   try {
     await run(program, args);
     return true;
@@ -31,24 +31,24 @@ const works = async (program: string, args: readonly string[]): Promise<boolean>
 /** An environment with exactly these packages, as "name==version"; all that they need must be among them. */
 export const pythonWith = async (packages: readonly string[]): Promise<PythonResult> => {
   requireExtendedTier("Python");
-  if (!(await works("python3", ["-m", "venv", "--help"])))
+  if (!(await succeeds("python3", ["-m", "venv", "--help"])))
     return { kind: "skipped", reason: "skipped: python3 is missing" };
-  if (!(await works("python3", ["-m", "pip", "--version"])))
+  if (!(await succeeds("python3", ["-m", "pip", "--version"])))
     return { kind: "skipped", reason: "skipped: pip is missing" };
-  const folder = cacheRoot();
+  const dir = cacheRoot();
   const { stdout } = await run("python3", ["-c", "import sys; print(sys.version, sys.executable)"]);
   const hash = createHash("sha256")
     .update([stdout, ...packages].join("\n"))
     .digest("hex")
     .slice(0, 16);
-  const target = join(folder, `python-${hash}`);
+  const target = join(dir, `python-${hash}`);
   const python = join(target, "bin", "python");
   if (existsSync(python)) return { kind: "ready", python };
-  await mkdir(folder, { recursive: true });
-  const work = await mkdtemp(join(folder, "python-build-"));
+  await mkdir(dir, { recursive: true });
+  const work = await mkdtemp(join(dir, "python-build-"));
   try {
     // Some systems have both and yet no package to make an environment with.
-    if (!(await works("python3", ["-m", "venv", work]))) {
+    if (!(await succeeds("python3", ["-m", "venv", work]))) {
       return { kind: "skipped", reason: "skipped: python3 -m venv does not work here" };
     }
     const install = ["-m", "pip", "install", "--quiet", "--no-deps", "--only-binary=:all:", ...packages];

@@ -110,7 +110,7 @@ export class RawHttp2 {
     this.socket = net.connect(port, "127.0.0.1");
     this.socket.setNoDelay(true);
     this.socket.on("error", () => {});
-    this.socket.on("data", (chunk: Buffer) => this.#take(chunk));
+    this.socket.on("data", (chunk: Buffer) => this.#onData(chunk));
     for (const event of ["end", "close"] as const)
       this.socket.on(event, () => {
         this.closed = true;
@@ -125,7 +125,7 @@ export class RawHttp2 {
   }
 
   /** Sends a part at a time, as the server takes it; ends early when it has closed. */
-  async sendSlowly(bytes: Uint8Array): Promise<void> {
+  async sendWithBackpressure(bytes: Uint8Array): Promise<void> {
     if (this.closed || this.socket.destroyed || this.socket.write(bytes)) return;
     await new Promise<void>((resolve) => {
       const done = (): void => {
@@ -139,15 +139,15 @@ export class RawHttp2 {
   }
 
   /** Resolves once `fits` holds, or the server has closed. */
-  async until(fits: () => boolean): Promise<void> {
-    while (!fits() && !this.closed) await new Promise<void>((resolve) => this.#waiting.add(resolve));
+  async until(condition: () => boolean): Promise<void> {
+    while (!condition() && !this.closed) await new Promise<void>((resolve) => this.#waiting.add(resolve));
   }
 
   destroy(): void {
     this.socket.destroy();
   }
 
-  #take(chunk: Buffer): void {
+  #onData(chunk: Buffer): void {
     let rest: Buffer = this.#rest.length === 0 ? chunk : Buffer.concat([this.#rest, chunk]);
     while (rest.length >= headerBytes) {
       const end = headerBytes + rest.readUIntBE(0, 3);

@@ -4,7 +4,7 @@ import { mkdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { requireExtendedTier } from "../../src/platform/base/test-tier.test-support.js";
-import { cached, etcdBinaries, etcdVersion, failInCi, formerEtcdVersion, type CacheResult } from "./etcd-cache.js";
+import { cached, etcdBinaries, etcdVersion, failInCi, previousEtcdVersion, type CacheResult } from "./etcd-cache.js";
 import { condaPackage } from "./conda-cache.js";
 import { npmEnvironment } from "./npm-environment.js";
 import { packageRoot } from "./package-root.js";
@@ -15,7 +15,7 @@ const run = promisify(execFile);
 export const etcd34Version = "3.4.16";
 export const etcd35Version = "3.5.36";
 /** One release of each minor version whose data directories etcd-ts meets. */
-export const etcdVersions: readonly string[] = [etcd34Version, etcd35Version, formerEtcdVersion, etcdVersion];
+export const etcdVersions: readonly string[] = [etcd34Version, etcd35Version, previousEtcdVersion, etcdVersion];
 
 const succeeds = (program: string, args: readonly string[]): Promise<boolean> =>
   run(program, args, { cwd: packageRoot }).then(

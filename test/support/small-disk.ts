@@ -25,7 +25,7 @@ export class SmallDisk {
   }
 
   /** Makes it so small that only so much is free. */
-  leave(freeMegabytes: number): void {
+  setFreeSpace(freeMegabytes: number): void {
     const { blocks, bfree, bsize } = statfsSync(this.path);
     this.resize(Math.ceil(((blocks - bfree) * bsize) / 2 ** 20) + freeMegabytes);
   }
@@ -37,10 +37,10 @@ export class SmallDisk {
 }
 
 /** After so long a disk that stands still goes on by itself: no process on it could be ended, whatever became of the test. */
-const standsSecondsMax = 120;
+const freezeSecondsMax = 120;
 
 /** A file system of its own on which every write and flush waits for as long as the test wants. */
-export class StandingDisk {
+export class FreezableDisk {
   readonly path: string;
   #guard: ChildProcess | null = null;
 
@@ -49,23 +49,23 @@ export class StandingDisk {
   }
 
   /** At the folder `path`, which is there, and in the file `image`, which is made; a string says why there is none. */
-  static mount(path: string, image: string, megabytes: number): StandingDisk | string {
+  static mount(path: string, image: string, megabytes: number): FreezableDisk | string {
     const script = `truncate -s ${megabytes}M "$1" && mkfs.ext4 -q "$1" && mount -o loop "$1" "$0" && fsfreeze --version`;
     const made = spawnSync("sh", ["-c", script, path, image], { encoding: "utf8" });
-    if (made.status === 0) return new StandingDisk(path);
+    if (made.status === 0) return new FreezableDisk(path);
     spawnSync("umount", [path]);
     return `cannot mount an ext4 image: ${made.error?.message ?? made.stderr.trim()}`;
   }
 
-  stand(): void {
+  freeze(): void {
     const frozen = spawnSync("fsfreeze", ["-f", this.path], { encoding: "utf8" });
     if (frozen.status !== 0) throw new Error(frozen.stderr);
-    const script = `sleep ${standsSecondsMax}; exec fsfreeze -u "$0"`;
+    const script = `sleep ${freezeSecondsMax}; exec fsfreeze -u "$0"`;
     this.#guard = spawn("sh", ["-c", script, this.path], { stdio: "ignore", detached: true });
     this.#guard.unref();
   }
 
-  goOn(): void {
+  thaw(): void {
     if (this.#guard === null) return;
     spawnSync("fsfreeze", ["-u", this.path]);
     // With the `sleep` that it waits for.
@@ -74,7 +74,7 @@ export class StandingDisk {
   }
 
   unmount(): void {
-    this.goOn();
+    this.thaw();
     spawnSync("umount", ["-l", this.path]);
   }
 }

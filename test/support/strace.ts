@@ -67,8 +67,8 @@ export class TracedMember {
   }
 
   /** Returns once `holds`; the trace is a file, and no event tells that it has grown. */
-  until(holds: () => boolean): Promise<void> {
-    return until(holds, "the expected system calls appear in the trace");
+  until(condition: () => boolean): Promise<void> {
+    return until(condition, "the expected system calls appear in the trace");
   }
 
   /** kill -9 of the member itself: strace takes no signals. */

@@ -12,8 +12,11 @@ export const hangMs = 300_000 * patience;
 const pollMs = 20;
 
 /** Returns once `holds`; `what` names it in the error of a test that hangs. */
-export const until = async (holds: () => boolean | Promise<boolean>, what: string | (() => string)): Promise<void> => {
-  for (const end = performance.now() + hangMs; !(await holds()); await delay(pollMs)) {
+export const until = async (
+  condition: () => boolean | Promise<boolean>,
+  what: string | (() => string),
+): Promise<void> => {
+  for (const end = performance.now() + hangMs; !(await condition()); await delay(pollMs)) {
     if (performance.now() > end)
       throw new Error(`timed out after ${hangMs / 1000} s: ${typeof what === "string" ? what : what()}`);
   }

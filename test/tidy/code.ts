@@ -1,12 +1,12 @@
 /** TypeScript text taken apart as far as the tidy rules need it: code without comments and strings, and imports. */
 
 /** Tokens that hide code-like text: comments, strings, templates, and regular expressions after an operator. */
-const hidden =
+const nonCodeTokens =
   /\/\/[^\n]*|\/\*[\s\S]*?\*\/|"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'|`(?:[^`\\]|\\.)*`|(?<=(?:[=(,:;!&|?{}[+]|return|=>)\s*)\/(?![*/])(?:[^/\\\n[]|\\.|\[(?:[^\]\\\n]|\\.)*\])+\//g;
 
 /** The text with comments, strings and regular expressions blanked out; line numbers stay. */
 export function codeOnly(text: string): string {
-  return text.replace(hidden, (token) => token.replace(/[^\n]/g, " "));
+  return text.replace(nonCodeTokens, (token) => token.replace(/[^\n]/g, " "));
 }
 
 interface Import {

@@ -9,8 +9,8 @@
  * wait for.
  */
 
-export interface FolderRule {
-  readonly folders: readonly string[];
+export interface DirectoryRule {
+  readonly dirs: readonly string[];
   /** npm packages; Node's own modules are free except in `pure` folders. */
   readonly packages?: readonly string[];
   /** No I/O, no clock, no async: neither Node's modules nor promises. */
@@ -19,7 +19,7 @@ export interface FolderRule {
 
 const state = ["proto", "proto/errors", "platform/metrics", "storage/backend"];
 
-const aboveServer = [
+const serverDependencies = [
   "proto",
   "proto/errors",
   "platform/metrics",
@@ -47,27 +47,27 @@ const aboveServer = [
 ];
 
 /** A folder not yet there may be listed; one that is there and is not listed is a finding. */
-export const importTable: Readonly<Record<string, FolderRule>> = {
-  "platform/base": { folders: [], packages: ["pino"] },
-  proto: { folders: [] },
-  "proto/errors": { folders: [] },
-  "platform/metrics": { folders: [], packages: ["prom-client"] },
-  "platform/config": { folders: [], packages: ["yaml"] },
-  "platform/native": { folders: [] },
-  raft: { folders: ["proto"], pure: true },
-  "storage/bolt": { folders: [] },
-  "storage/wal": { folders: ["proto", "platform/metrics", "platform/native"] },
-  "storage/etcd-log": { folders: ["proto", "platform/native"] },
-  "storage/snap": { folders: ["proto", "platform/native", "storage/bolt", "storage/backend"] },
-  "storage/backend": { folders: ["platform/metrics", "platform/native"], packages: ["lmdb"] },
-  "storage/mvcc": { folders: state },
-  "state/lease": { folders: state },
+export const importTable: Readonly<Record<string, DirectoryRule>> = {
+  "platform/base": { dirs: [], packages: ["pino"] },
+  proto: { dirs: [] },
+  "proto/errors": { dirs: [] },
+  "platform/metrics": { dirs: [], packages: ["prom-client"] },
+  "platform/config": { dirs: [], packages: ["yaml"] },
+  "platform/native": { dirs: [] },
+  raft: { dirs: ["proto"], pure: true },
+  "storage/bolt": { dirs: [] },
+  "storage/wal": { dirs: ["proto", "platform/metrics", "platform/native"] },
+  "storage/etcd-log": { dirs: ["proto", "platform/native"] },
+  "storage/snap": { dirs: ["proto", "platform/native", "storage/bolt", "storage/backend"] },
+  "storage/backend": { dirs: ["platform/metrics", "platform/native"], packages: ["lmdb"] },
+  "storage/mvcc": { dirs: state },
+  "state/lease": { dirs: state },
   // config: the options of tokens stand in one flag's text.
-  "state/auth": { folders: [...state, "platform/config"] },
-  "state/membership": { folders: ["proto", "proto/errors", "storage/backend"] },
+  "state/auth": { dirs: [...state, "platform/config"] },
+  "state/membership": { dirs: ["proto", "proto/errors", "storage/backend"] },
   // tls: certificates for the tests of the S3 store.
   backup: {
-    folders: ["platform/native", "platform/tls", "storage/bolt", "storage/backend", "storage/snap"],
+    dirs: ["platform/native", "platform/tls", "storage/bolt", "storage/backend", "storage/snap"],
     packages: [
       "@aws-sdk/client-s3",
       "@smithy/node-http-handler",
@@ -77,7 +77,7 @@ export const importTable: Readonly<Record<string, FolderRule>> = {
     ],
   },
   jobs: {
-    folders: [
+    dirs: [
       "proto",
       "proto/errors",
       "platform/metrics",
@@ -90,7 +90,7 @@ export const importTable: Readonly<Record<string, FolderRule>> = {
     packages: ["piscina"],
   },
   apply: {
-    folders: [
+    dirs: [
       ...state,
       "platform/native",
       "storage/mvcc",
@@ -102,21 +102,13 @@ export const importTable: Readonly<Record<string, FolderRule>> = {
     ],
   },
   peer: {
-    folders: [
-      "proto",
-      "proto/errors",
-      "platform/metrics",
-      "platform/native",
-      "raft",
-      "state/membership",
-      "platform/tls",
-    ],
+    dirs: ["proto", "proto/errors", "platform/metrics", "platform/native", "raft", "state/membership", "platform/tls"],
   },
-  server: { folders: aboveServer },
-  "platform/tls": { folders: ["platform/config", "platform/metrics", "platform/native"] },
+  server: { dirs: serverDependencies },
+  "platform/tls": { dirs: ["platform/config", "platform/metrics", "platform/native"] },
   api: {
     // client: spans go to a collector by gRPC.
-    folders: [
+    dirs: [
       "proto",
       "proto/errors",
       "platform/metrics",
@@ -131,12 +123,12 @@ export const importTable: Readonly<Record<string, FolderRule>> = {
     packages: ["@btc-vision/uwebsockets.js", "@rjweb/uws", "ws"],
   },
   // native: TLS, and the call of a command that makes no other.
-  client: { folders: ["proto", "proto/errors", "platform/native"] },
-  "tools/cli": { folders: [] },
+  client: { dirs: ["proto", "proto/errors", "platform/native"] },
+  "tools/cli": { dirs: [] },
   // config: how URLs of members are read, which is all of it that comes into the command's bundle.
-  "tools/etcdctl": { folders: ["proto", "proto/errors", "platform/config", "client", "tools/cli"], packages: ["diff"] },
+  "tools/etcdctl": { dirs: ["proto", "proto/errors", "platform/config", "client", "tools/cli"], packages: ["diff"] },
   "tools/proxy": {
-    folders: [
+    dirs: [
       "proto",
       "proto/errors",
       "platform/metrics",
@@ -149,7 +141,7 @@ export const importTable: Readonly<Record<string, FolderRule>> = {
   },
   "tools/etcdutl": {
     // The server knows what a member's folder has to hold.
-    folders: [
+    dirs: [
       "tools/cli",
       "proto",
       "platform/native",
@@ -165,7 +157,7 @@ export const importTable: Readonly<Record<string, FolderRule>> = {
     packages: ["yauzl"],
   },
   bin: {
-    folders: [
+    dirs: [
       "platform/config",
       "state/membership",
       "platform/metrics",
@@ -186,7 +178,7 @@ export const importTable: Readonly<Record<string, FolderRule>> = {
  * Rooms within a folder, from the lowest to the highest: a room imports itself and those before it. What stands at the
  * folder's top imports them all, and none of them imports that.
  */
-export const roomOrder: Readonly<Record<string, readonly string[]>> = {
+export const layerOrder: Readonly<Record<string, readonly string[]>> = {
   apply: ["messages", "requests", "leases", "read", "write", "watch", "maintenance"],
 };
 
@@ -194,7 +186,7 @@ export const roomOrder: Readonly<Record<string, readonly string[]>> = {
  * Single imports past an index.ts. The generator cannot load the index.ts that re-exports what it is to generate; the
  * list of served RPCs goes into the docs, and is nobody else's business.
  */
-export const allowedInside: ReadonlySet<string> = new Set([
+export const allowedDeepImports: ReadonlySet<string> = new Set([
   "scripts/proto/decoder.ts → src/proto/descriptor.ts",
   "scripts/proto/plan.ts → src/proto/descriptor.ts",
   "scripts/generate-docs.ts → src/api/grpc/methods.ts",

@@ -1,18 +1,18 @@
 /** The import table held against a tree, and cycles between folders and between files. */
 import { importsOf, packageOf, targetOf } from "./code.js";
-import { allowedInside, type FolderRule } from "./import-table.js";
+import { allowedDeepImports, type DirectoryRule } from "./import-table.js";
 import type { Tree } from "./tree.js";
 
-type Table = Readonly<Record<string, FolderRule>>;
+type Table = Readonly<Record<string, DirectoryRule>>;
 
 const isTest = (path: string): boolean => /\.test(-support)?\.ts$/.test(path);
 
 const isCode = (path: string): boolean => /^(src|test|bench|scripts)\/.*\.ts$/.test(path);
 
 /** The folder of the table that a file of src/ belongs to: the longest that fits. */
-function folderOf(path: string, table: Table): string | undefined {
-  const folders = Object.keys(table).filter((folder) => path.startsWith(`src/${folder}/`));
-  return folders.sort((a, b) => b.length - a.length)[0];
+function tableDirOf(path: string, table: Table): string | undefined {
+  const dirs = Object.keys(table).filter((dir) => path.startsWith(`src/${dir}/`));
+  return dirs.sort((a, b) => b.length - a.length)[0];
 }
 
 /** Every import that the table does not allow. */
@@ -22,34 +22,34 @@ export function importFindings(tree: Tree, table: Table): string[] {
     if (!isCode(path)) continue;
     for (const { specifier } of importsOf(text)) {
       const target = targetOf(path, specifier);
-      const why = target === undefined ? packageFinding(path, specifier, table) : fileFinding(path, target, table);
-      if (why !== undefined) findings.push(`${path}: ${specifier}: ${why}`);
+      const problem = target === undefined ? packageFinding(path, specifier, table) : fileFinding(path, target, table);
+      if (problem !== undefined) findings.push(`${path}: ${specifier}: ${problem}`);
     }
-    if (path.startsWith("src/") && folderOf(path, table) === undefined)
+    if (path.startsWith("src/") && tableDirOf(path, table) === undefined)
       findings.push(`${path}: its directory is not in the import table`);
   }
   return findings;
 }
 
 function packageFinding(path: string, specifier: string, table: Table): string | undefined {
-  const folder = path.startsWith("src/") ? folderOf(path, table) : undefined;
-  if (folder === undefined) return undefined;
-  const { packages = [], pure = false } = table[folder]!;
-  if (specifier.startsWith("node:")) return pure && !isTest(path) ? `${folder} must not do I/O` : undefined;
-  return packages.includes(packageOf(specifier)) ? undefined : `not an allowed package for ${folder}`;
+  const dir = path.startsWith("src/") ? tableDirOf(path, table) : undefined;
+  if (dir === undefined) return undefined;
+  const { packages = [], pure = false } = table[dir]!;
+  if (specifier.startsWith("node:")) return pure && !isTest(path) ? `${dir} must not do I/O` : undefined;
+  return packages.includes(packageOf(specifier)) ? undefined : `not an allowed package for ${dir}`;
 }
 
 function fileFinding(path: string, target: string, table: Table): string | undefined {
-  const from = path.startsWith("src/") ? folderOf(path, table) : undefined;
+  const from = path.startsWith("src/") ? tableDirOf(path, table) : undefined;
   const top = target.slice(0, target.indexOf("/"));
   if (top !== "src") {
     if (path.startsWith("src/") || (top !== path.slice(0, path.indexOf("/")) && top !== "test"))
       return "cannot be imported from here";
     return top === "test" && path.startsWith("scripts/") ? "cannot be imported from here" : undefined;
   }
-  const to = folderOf(target, table);
+  const to = tableDirOf(target, table);
   if (to === undefined) return "its directory is not in the import table";
-  if (from === to || allowedInside.has(`${path} → ${target}`)) return undefined;
+  if (from === to || allowedDeepImports.has(`${path} → ${target}`)) return undefined;
   // From outside src/, the index.ts of a part such as api/http/ will do, and what is there for tests.
   if (from === undefined)
     return /\/index\.ts$|\.test-support\.ts$/.test(target)
@@ -57,34 +57,32 @@ function fileFinding(path: string, target: string, table: Table): string | undef
       : "only an index.js may be imported from outside";
   const isForTests = isTest(path) && target.endsWith(".test-support.ts");
   if (target !== `src/${to}/index.ts` && !isForTests) return `only src/${to}/index.js may be imported from outside`;
-  if (to === "platform/base" || table[from]!.folders.includes(to)) return undefined;
+  if (to === "platform/base" || table[from]!.dirs.includes(to)) return undefined;
   return `${from} may not import ${to}`;
 }
 
 /** The room of a file within `folder`; "" at its top. */
-function roomOf(path: string, folder: string): string {
-  const rest = path.slice(`src/${folder}/`.length);
+function layerOf(path: string, dir: string): string {
+  const rest = path.slice(`src/${dir}/`.length);
   return rest.includes("/") ? rest.slice(0, rest.indexOf("/")) : "";
 }
 
 /** Imports that climb from a room to a higher one, and rooms that have no place in the order. */
-export function roomFindings(tree: Tree, order: Readonly<Record<string, readonly string[]>>): string[] {
+export function layerFindings(tree: Tree, order: Readonly<Record<string, readonly string[]>>): string[] {
   const findings: string[] = [];
   for (const [path, text] of tree) {
-    const folder = Object.keys(order).find((name) => path.startsWith(`src/${name}/`));
-    if (folder === undefined || !isCode(path) || isTest(path)) continue;
-    const rooms = order[folder]!;
-    const from = roomOf(path, folder);
+    const dir = Object.keys(order).find((name) => path.startsWith(`src/${name}/`));
+    if (dir === undefined || !isCode(path) || isTest(path)) continue;
+    const layers = order[dir]!;
+    const from = layerOf(path, dir);
     if (from === "") continue;
-    if (!rooms.includes(from)) findings.push(`${path}: its layer is not in the layer order of ${folder}/`);
+    if (!layers.includes(from)) findings.push(`${path}: its layer is not in the layer order of ${dir}/`);
     for (const { specifier } of importsOf(text)) {
       const target = targetOf(path, specifier);
-      if (target === undefined || !target.startsWith(`src/${folder}/`)) continue;
-      const to = roomOf(target, folder);
-      if (to === "" || rooms.indexOf(to) > rooms.indexOf(from))
-        findings.push(
-          `${path}: ${specifier}: ${from}/ is a lower layer than ${to === "" ? `the top of ${folder}` : to}/`,
-        );
+      if (target === undefined || !target.startsWith(`src/${dir}/`)) continue;
+      const to = layerOf(target, dir);
+      if (to === "" || layers.indexOf(to) > layers.indexOf(from))
+        findings.push(`${path}: ${specifier}: ${from}/ is a lower layer than ${to === "" ? `the top of ${dir}` : to}/`);
     }
   }
   return findings;
@@ -122,7 +120,7 @@ function cycleIn(graph: Graph): string | undefined {
 
 /** Finds import cycles between directories of src/ and between files. Outside src/, type-only imports are ignored. */
 export function cycleFindings(tree: Tree, table: Table): string[] {
-  const folders: Graph = new Map();
+  const dirs: Graph = new Map();
   const files: Graph = new Map();
   for (const [path, text] of tree) {
     if (!isCode(path)) continue;
@@ -130,11 +128,11 @@ export function cycleFindings(tree: Tree, table: Table): string[] {
       const target = targetOf(path, specifier);
       if (target === undefined) continue;
       if (!isType || path.startsWith("src/")) addEdge(files, path, target);
-      const [from, to] = [folderOf(path, table), folderOf(target, table)];
-      if (from !== undefined && to !== undefined && from !== to) addEdge(folders, from, to);
+      const [from, to] = [tableDirOf(path, table), tableDirOf(target, table)];
+      if (from !== undefined && to !== undefined && from !== to) addEdge(dirs, from, to);
     }
   }
   const between = (what: string, cycle: string | undefined): string[] =>
     cycle === undefined ? [] : [`cycle between ${what}: ${cycle}`];
-  return [...between("directories", cycleIn(folders)), ...between("files", cycleIn(files))];
+  return [...between("directories", cycleIn(dirs)), ...between("files", cycleIn(files))];
 }

@@ -23,25 +23,25 @@ const isSource = (path: string): boolean => /^src\/.*\.ts$/.test(path);
 const isTest = (path: string): boolean => /\.test(-support)?\.ts$/.test(path);
 const isCode = (path: string): boolean => /^(src|test|bench|scripts)\/.*\.ts$/.test(path);
 
-function each(
+function findInFiles(
   tree: Tree,
-  isMeant: (path: string) => boolean,
+  appliesTo: (path: string) => boolean,
   find: (path: string, text: string) => string[],
 ): string[] {
   return [...tree]
-    .filter(([path]) => isMeant(path))
+    .filter(([path]) => appliesTo(path))
     .flatMap(([path, text]) => find(path, text).map((what) => `${path}: ${what}`));
 }
 
 /** Every source file opens with its contract: a doc comment in TypeScript, //! in Rust. */
-export function openingFindings(tree: Tree): string[] {
+export function headerFindings(tree: Tree): string[] {
   return [
-    ...each(
+    ...findInFiles(
       tree,
       (path) => isSource(path) && !isTest(path) && !tables.test(path),
       (_, text) => (text.startsWith("/**") ? [] : ["does not start with a doc comment"]),
     ),
-    ...each(
+    ...findInFiles(
       tree,
       (path) => /^native\/.*\/src\/.*\.rs$/.test(path),
       (_, text) => (text.startsWith("//!") ? [] : ["does not start with a //! comment"]),
@@ -59,7 +59,7 @@ const banned: readonly (readonly [RegExp, string])[] = [
  * generated is re-exported as a whole.
  */
 export function languageFindings(tree: Tree): string[] {
-  return each(tree, isCode, (_, text) => {
+  return findInFiles(tree, isCode, (_, text) => {
     const code = codeOnly(text);
     return banned
       .filter(([pattern]) => [...text.matchAll(pattern)].some(({ index }) => code[index] !== " "))
@@ -69,7 +69,7 @@ export function languageFindings(tree: Tree): string[] {
 
 /** raft/ is pure: it neither waits nor knows of promises. */
 export function pureFindings(tree: Tree): string[] {
-  return each(
+  return findInFiles(
     tree,
     (path) => path.startsWith("src/raft/") && isSource(path) && !isTest(path),
     (_, text) => (/(?<![#.\w])(?:async|await|Promise)\b(?!Storage)/.test(codeOnly(text)) ? ["async in raft/"] : []),
@@ -84,7 +84,7 @@ const comparison = /===(?!\s*(?:null|undefined)\b)|(?<!=)[<>]/;
  * says all when it fails: a flag, null, undefined, and `!==`, whose two sides were equal then.
  */
 export function assertionFindings(tree: Tree): string[] {
-  return each(
+  return findInFiles(
     tree,
     (path) => isSource(path) && !isTest(path),
     (_, text) =>
@@ -99,7 +99,7 @@ export function assertionFindings(tree: Tree): string[] {
 
 /** The environment and the arguments are read in one place. */
 export function environmentFindings(tree: Tree): string[] {
-  return each(
+  return findInFiles(
     tree,
     (path) => isSource(path) && !isTest(path) && !path.startsWith("src/bin/"),
     (_, text) => (/\bprocess\.(?:env|argv)\b/.test(codeOnly(text)) ? ["reads process.env or process.argv"] : []),
@@ -111,7 +111,7 @@ const machinePaths = new RegExp(`(?<![\\w.])/(?:${["work", "root", "home/\\w+", 
 
 /** What only exists on the machine where it was written. */
 export function machineFindings(tree: Tree): string[] {
-  return each(
+  return findInFiles(
     tree,
     () => true,
     (path, text) => [
@@ -125,7 +125,7 @@ export function machineFindings(tree: Tree): string[] {
 
 /** A TODO names its issue. */
 export function todoFindings(tree: Tree): string[] {
-  return each(
+  return findInFiles(
     tree,
     (path) => isCode(path) || path.endsWith(".rs"),
     (path, text) =>
@@ -155,12 +155,12 @@ export function pinFindings(tree: Tree): string[] {
 }
 
 /** What tidy needs to know of an option. */
-export interface OptionStanding {
+export interface OptionInfo {
   readonly noEffect?: string;
 }
 
 /** An option that is taken in earnest is read by something; one that says it has no effect is read by nothing. */
-export function optionFindings(tree: Tree, table: Readonly<Record<string, OptionStanding>>): string[] {
+export function optionFindings(tree: Tree, table: Readonly<Record<string, OptionInfo>>): string[] {
   const code = [...tree]
     .filter(
       ([path]) =>
@@ -182,8 +182,8 @@ const isCodePath = /^(?:src|test|scripts|native)\/[\w./-]+$/;
 const member = /^(\w+)(?:\.|::)(#?[a-z]\w*)$/;
 
 /** Whether some file declares the class, interface or Rust type, and has the member in it. */
-function hasMember(tree: Tree, holder: string, name: string): boolean {
-  const declares = new RegExp(`\\b(?:class|interface|impl) ${holder}\\b`);
+function hasMember(tree: Tree, typeName: string, name: string): boolean {
+  const declares = new RegExp(`\\b(?:class|interface|impl) ${typeName}\\b`);
   const names = new RegExp(`(?:^|[^\\w#])${name}\\b`);
   return [...tree].some(([path, text]) => /\.(ts|rs)$/.test(path) && declares.test(text) && names.test(text));
 }
@@ -191,17 +191,17 @@ function hasMember(tree: Tree, holder: string, name: string): boolean {
 /** Code that the docs name is there: files, folders, and members of classes as `Class.member`. */
 export function namedCodeFindings(tree: Tree): string[] {
   const paths = [...tree.keys()];
-  const isThere = (named: string): boolean => {
+  const exists = (named: string): boolean => {
     if (isCodePath.test(named)) return paths.some((path) => path === named || path.startsWith(named));
-    const [, holder, name] = member.exec(named) ?? [];
-    return holder === undefined || !/^[A-Z]/.test(holder) || hasMember(tree, holder, name!);
+    const [, typeName, name] = member.exec(named) ?? [];
+    return typeName === undefined || !/^[A-Z]/.test(typeName) || hasMember(tree, typeName, name!);
   };
-  return each(
+  return findInFiles(
     tree,
     (path) => /^docs\/.*\.md$/.test(path),
     (_, text) => {
       const named = [...text.matchAll(/`([^`\n]+)`/g)].map(([, span]) => span!);
-      return named.filter((span) => !isThere(span)).map((span) => `names ${span}, which does not exist`);
+      return named.filter((span) => !exists(span)).map((span) => `names ${span}, which does not exist`);
     },
   );
 }

@@ -5,12 +5,12 @@ import { join } from "node:path";
 
 export type Tree = ReadonlyMap<string, string>;
 
-const leftOut = /^(\.git|\.build|dist|node_modules|target|\.tmp)$|\.node$/;
+const ignored = /^(\.git|\.build|dist|node_modules|target|\.tmp)$|\.node$/;
 
-function walk(root: string, folder: string): string[] {
-  return readdirSync(join(root, folder), { withFileTypes: true }).flatMap((entry) => {
-    if (leftOut.test(entry.name)) return [];
-    const path = folder === "" ? entry.name : `${folder}/${entry.name}`;
+function walk(root: string, dir: string): string[] {
+  return readdirSync(join(root, dir), { withFileTypes: true }).flatMap((entry) => {
+    if (ignored.test(entry.name)) return [];
+    const path = dir === "" ? entry.name : `${dir}/${entry.name}`;
     return entry.isDirectory() ? walk(root, path) : [path];
   });
 }
@@ -27,8 +27,8 @@ function list(root: string, args: readonly string[]): string[] {
 /** Committed files, and code about to be; without git, all that is not built. */
 function paths(root: string): string[] {
   try {
-    const coming = list(root, ["--others", "--exclude-standard", "src", "test", "bench", "scripts", "native"]);
-    return [...new Set([...list(root, ["--cached"]), ...coming])].filter((path) => path !== "");
+    const untracked = list(root, ["--others", "--exclude-standard", "src", "test", "bench", "scripts", "native"]);
+    return [...new Set([...list(root, ["--cached"]), ...untracked])].filter((path) => path !== "");
   } catch {
     return walk(root, "");
   }

@@ -1,19 +1,19 @@
 import assert from "node:assert/strict";
 import { PassThrough } from "node:stream";
 import { test } from "node:test";
-import { mayLoad } from "./consent.js";
+import { confirmLoad } from "./consent.js";
 
-function terminal(answer: string, isTTY: boolean): { input: PassThrough; output: PassThrough; said: () => string } {
+function terminal(answer: string, isTTY: boolean): { input: PassThrough; output: PassThrough; written: () => string } {
   const input = Object.assign(new PassThrough(), { isTTY });
   input.end(answer);
   const output = new PassThrough();
-  return { input, output, said: () => String(output.read() ?? "") };
+  return { input, output, written: () => String(output.read() ?? "") };
 }
 
 test("loads an empty cluster without prompting", async () => {
   const quiet = terminal("", false);
-  assert.equal(await mayLoad(0, false, quiet), true);
-  assert.equal(quiet.said(), "");
+  assert.equal(await confirmLoad(0, false, quiet), true);
+  assert.equal(quiet.written(), "");
 });
 
 test("requires confirmation for a cluster that holds other data", async () => {
@@ -23,15 +23,15 @@ test("requires confirmation for a cluster that holds other data", async () => {
     ["\n", false],
     ["no\n", false],
   ] as const) {
-    const asked = terminal(answer, true);
-    assert.equal(await mayLoad(1234, false, asked), agreed, answer);
-    assert.match(asked.said(), /holds 1,234 keys.*Continue\?/s);
+    const prompt = terminal(answer, true);
+    assert.equal(await confirmLoad(1234, false, prompt), agreed, answer);
+    assert.match(prompt.written(), /holds 1,234 keys.*Continue\?/s);
   }
 });
 
 test("requires --yes without a terminal, and still prints the warning", async () => {
-  await assert.rejects(mayLoad(1, false, terminal("y\n", false)), /--yes/);
+  await assert.rejects(confirmLoad(1, false, terminal("y\n", false)), /--yes/);
   const agreed = terminal("", false);
-  assert.equal(await mayLoad(1, true, agreed), true);
-  assert.match(agreed.said(), /holds 1 keys/);
+  assert.equal(await confirmLoad(1, true, agreed), true);
+  assert.match(agreed.written(), /holds 1 keys/);
 });

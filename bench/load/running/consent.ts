@@ -8,9 +8,9 @@ interface Terminal {
 }
 
 /** Whether the load may begin; throws when there is nobody to ask. */
-export async function mayLoad(
+export async function confirmLoad(
   otherKeys: number,
-  isAgreed: boolean,
+  isConfirmed: boolean,
   { input, output }: Terminal = { input: process.stdin, output: process.stderr },
 ): Promise<boolean> {
   if (otherKeys === 0) return true;
@@ -18,7 +18,7 @@ export async function mayLoad(
     `This cluster holds ${otherKeys.toLocaleString("en-US")} keys that the benchmark did not write.\n` +
       "The load will slow down its other clients, and the benchmark's history stays in the database until the next compaction.\n",
   );
-  if (isAgreed) return true;
+  if (isConfirmed) return true;
   if (input.isTTY !== true) throw new Error("--yes is required to load a cluster that holds other data");
   // Without a terminal of its own, so that Ctrl-C ends the program here as anywhere.
   const lines = createInterface({ input, output, terminal: false });

@@ -8,51 +8,51 @@ import { join } from "node:path";
 import type { BenchOptions } from "../options.js";
 import { buildExamples } from "../programs.js";
 import { clusterScenarios, measureChecked, type Scenario } from "../scenarios.js";
-import { mayLoad } from "./consent.js";
+import { confirmLoad } from "./consent.js";
 import { resolveEndpoint } from "./endpoint.js";
 import { Interruption } from "./interruption.js";
-import { isNearlyFull, observed } from "./monitor.js";
-import { memberTable, reportRun, type Measured } from "./report.js";
+import { isNearlyFull, runMonitored } from "./monitor.js";
+import { memberTable, reportRun, type ScenarioMeasurement } from "./report.js";
 import { prefix, RunningCluster } from "./running-cluster.js";
 
 /** Loads it and prints what was found; false when the user would not have it. */
-export async function loadRunning(options: BenchOptions): Promise<boolean> {
+export async function benchRunningCluster(options: BenchOptions): Promise<boolean> {
   const cluster = await RunningCluster.connect(await Promise.all(options.endpoints.map(resolveEndpoint)));
   console.log(`${memberTable(cluster.members)}\n`);
-  const chosen = choose(cluster, options.only);
-  const otherKeys = await cluster.otherKeys();
-  cluster.isAlone = otherKeys === 0;
-  if (!(await mayLoad(otherKeys, options.yes))) return false;
+  const chosen = selectScenarios(cluster, options.only);
+  const otherKeys = await cluster.countOtherKeys();
+  cluster.isOnlyWriter = otherKeys === 0;
+  if (!(await confirmLoad(otherKeys, options.yes))) return false;
   const [load] = buildExamples(["load"]) as [string];
-  const folder = mkdtempSync(join(tmpdir(), "etcd-ts-bench-"));
-  const interruption = new Interruption(join(folder, "load"));
+  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-bench-"));
+  const interruption = new Interruption(join(dir, "load"));
   try {
-    const measured = await measureAll(cluster, chosen, { options, load, folder, interruption });
+    const measured = await measureAll(cluster, chosen, { options, load, dir, interruption });
     if (measured.length > 0) reportRun(cluster, measured);
   } finally {
     await clean(cluster, options.keys);
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(dir, { recursive: true, force: true });
     interruption.end();
   }
   return true;
 }
 
 /** Those whose places are among the endpoints. */
-function choose(cluster: RunningCluster, only: readonly string[]): Scenario[] {
+function selectScenarios(cluster: RunningCluster, only: readonly string[]): Scenario[] {
   const names = clusterScenarios.map(({ name }) => name);
   for (const name of only)
     if (!names.includes(name)) throw new Error(`--only: unknown name ${name}; expected one of ${names.join(", ")}`);
   const chosen = clusterScenarios.filter(({ name }) => only.length === 0 || only.includes(name));
-  for (const { title, place } of chosen) {
-    if (!cluster.has(place)) console.log(`skipped because no endpoint is a ${place}: ${title}`);
+  for (const { title, destination } of chosen) {
+    if (!cluster.has(destination)) console.log(`skipped because no endpoint is a ${destination}: ${title}`);
   }
-  return chosen.filter(({ place }) => cluster.has(place));
+  return chosen.filter(({ destination }) => cluster.has(destination));
 }
 
-interface Run {
+interface RunContext {
   readonly options: BenchOptions;
   readonly load: string;
-  readonly folder: string;
+  readonly dir: string;
   readonly interruption: Interruption;
 }
 
@@ -60,11 +60,11 @@ interface Run {
 async function measureAll(
   cluster: RunningCluster,
   chosen: readonly Scenario[],
-  { options, load, folder, interruption }: Run,
-): Promise<Measured[]> {
+  { options, load, dir, interruption }: RunContext,
+): Promise<ScenarioMeasurement[]> {
   const { whileFile } = interruption;
-  const tools = { load, h2load: false, folder, settings: { prefix, whileFile } };
-  const measured: Measured[] = [];
+  const tools = { load, h2load: false, dir, settings: { prefix, whileFile } };
+  const measured: ScenarioMeasurement[] = [];
   try {
     await cluster.put(`${prefix}000000000000`, new Uint8Array(options.valueBytes).fill(97));
     for (const scenario of chosen) {
@@ -73,13 +73,13 @@ async function measureAll(
         break;
       }
       console.error(`bench: ${scenario.title}`);
-      const { result, readings } = await observed(cluster, whileFile, () =>
+      const { result, readings } = await runMonitored(cluster, whileFile, () =>
         measureChecked(cluster, scenario, options, tools),
       );
       if (interruption.signal !== null) break;
       measured.push({ scenario, result, readings });
     }
-    if (interruption.signal === null && cluster.isAlone) await cluster.check();
+    if (interruption.signal === null && cluster.isOnlyWriter) await cluster.check();
   } catch (error) {
     // The load generator gets the signal, too, and ends.
     if (interruption.signal === null) throw error;
@@ -91,7 +91,7 @@ async function clean(cluster: RunningCluster, keys: number): Promise<void> {
   try {
     await cluster.clean(keys);
     // Where others keep a history, it is theirs to end.
-    if (cluster.isAlone) await cluster.call("KV/Compact", { revision: String(await cluster.revision()) });
+    if (cluster.isOnlyWriter) await cluster.call("KV/Compact", { revision: String(await cluster.revision()) });
     console.error(`bench: deleted all keys under ${prefix}`);
   } catch (error) {
     console.error(`bench: failed to delete the keys (${(error as Error).message}); run etcdctl del --prefix ${prefix}`);

@@ -1,7 +1,7 @@
 /** Reads every member's /metrics around a scenario, and ends the load before the database fills its quota. */
 import { rmSync, writeFileSync } from "node:fs";
 import { cpus } from "node:os";
-import { between, Metrics, walFsync, type Histogram } from "../metrics.js";
+import { histogramDelta, Metrics, walFsync, type Histogram } from "../metrics.js";
 import type { RunningCluster, RunningMember } from "./running-cluster.js";
 
 /** What a member did in the time of one scenario. */
@@ -33,22 +33,22 @@ export const isNearlyFull = ({ dbBytes, quotaBytes }: Pick<RunningMember, "dbByt
   dbBytes > quotaShareMax * (quotaBytes || quotaDefault);
 
 function readingOf(member: RunningMember, seconds: number, before: Metrics, after: Metrics): MemberReading {
-  const grown = (name: string): number => after.value(name) - before.value(name);
-  const during = (name: string): Histogram => between(before.histogram(name), after.histogram(name));
+  const increase = (name: string): number => after.value(name) - before.value(name);
+  const during = (name: string): Histogram => histogramDelta(before.histogram(name), after.histogram(name));
   return {
     member,
     seconds,
     fsyncs: during(walFsync),
     commits: during(commits),
     roundTrips: after.histogram(roundTrips),
-    cpuSeconds: grown(processCpu),
+    cpuSeconds: increase(processCpu),
     cores: after.value("go_sched_gomaxprocs_threads") || cpus().length,
-    leaderChanges: grown(leaderChanges),
+    leaderChanges: increase(leaderChanges),
   };
 }
 
 /** Runs `load`, which lasts no longer than the file is there. */
-export async function observed<T>(
+export async function runMonitored<T>(
   cluster: RunningCluster,
   whileFile: string,
   load: () => Promise<T>,
@@ -56,7 +56,7 @@ export async function observed<T>(
   const read = (): Promise<Metrics[]> =>
     Promise.all(cluster.members.map(({ host, port }) => Metrics.read(`http://${host}:${port}`)));
   const before = await read();
-  const began = performance.now();
+  const startMs = performance.now();
   writeFileSync(whileFile, "");
   let polling: Promise<void> = Promise.resolve();
   const timer = setInterval(() => {
@@ -71,7 +71,7 @@ export async function observed<T>(
   try {
     const result = await load();
     const after = await read();
-    const seconds = (performance.now() - began) / 1000;
+    const seconds = (performance.now() - startMs) / 1000;
     const readings = cluster.members.map((member, i) => readingOf(member, seconds, before[i]!, after[i]!));
     return { result, readings };
   } finally {

@@ -1,14 +1,14 @@
 /** What was found of a running cluster, as text and as one JSON line. */
 import type { LoadResult } from "../generators.js";
 import { quantile } from "../metrics.js";
-import { number, table } from "../report.js";
+import { formatNumber, table } from "../report.js";
 import type { Scenario } from "../scenarios.js";
 import { latencyOf } from "../statistics.js";
 import type { MemberReading } from "./monitor.js";
 import type { RunningCluster, RunningMember } from "./running-cluster.js";
-import { budgetsOf, latencyLimit, rateLimit, type Budget, type Finding } from "./verdict.js";
+import { budgetsOf, latencyBottleneck, throughputBottleneck, type Budget, type Diagnosis } from "./verdict.js";
 
-export interface Measured {
+export interface ScenarioMeasurement {
   readonly scenario: Scenario;
   readonly result: LoadResult;
   readonly readings: readonly MemberReading[];
@@ -19,22 +19,22 @@ export function memberTable(members: readonly RunningMember[]): string {
     name,
     version,
     isLeader ? "leader" : "follower",
-    number(dbBytes / 2 ** 20, 0),
+    formatNumber(dbBytes / 2 ** 20, 0),
   ];
   return table([["member", "version", "role", "database, MiB"], ...members.map(row)]);
 }
 
-function resultTable(measured: readonly Measured[]): string {
+function resultTable(measured: readonly ScenarioMeasurement[]): string {
   const head = ["scenario", "req/s", "mean ms", "p50 ms", "p99 ms", "failed", "fsync p99 ms", "cores per member"];
-  const row = ({ scenario, result, readings }: Measured): string[] => {
+  const row = ({ scenario, result, readings }: ScenarioMeasurement): string[] => {
     const { mean, p50, p99 } = latencyOf(result.latency!);
     const fsyncs = readings.map((reading) => quantile(reading.fsyncs, 0.99) * 1000);
     return [
       scenario.title,
-      number(result.requestsPerSecond, 0),
-      ...[mean, p50, p99].map((ms) => number(ms, 2)),
+      formatNumber(result.requestsPerSecond, 0),
+      ...[mean, p50, p99].map((ms) => formatNumber(ms, 2)),
       String(result.failed),
-      number(Math.max(...fsyncs.filter(Number.isFinite)), 1),
+      formatNumber(Math.max(...fsyncs.filter(Number.isFinite)), 1),
       readings.map(({ cpuSeconds, seconds }) => (cpuSeconds / seconds).toFixed(2)).join(" "),
     ];
   };
@@ -44,38 +44,39 @@ function resultTable(measured: readonly Measured[]): string {
 function budgetTable(budgets: readonly Budget[]): string {
   const row = ({ what, value, max, unit, met }: Budget): string[] => [
     what,
-    `${number(value, unit === "" ? 0 : 1)} ${unit}`.trim(),
+    `${formatNumber(value, unit === "" ? 0 : 1)} ${unit}`.trim(),
     `${max} ${unit}`.trim(),
     met ? "met" : "not met",
   ];
   return table([["budget", "measured", "limit", "status"], ...budgets.map(row)]);
 }
 
-const partsText = ({ parts }: Finding, say: (value: number) => string): string =>
+const partsText = ({ parts }: Diagnosis, format: (value: number) => string): string =>
   Object.entries(parts)
-    .map(([name, value]) => `${name} ${say(value)}`)
+    .map(([name, value]) => `${name} ${format(value)}`)
     .join(", ");
 
-export function reportRun(cluster: RunningCluster, measured: readonly Measured[]): void {
-  const of = (name: string): Measured | undefined => measured.find(({ scenario }) => scenario.name === name);
+export function reportRun(cluster: RunningCluster, measured: readonly ScenarioMeasurement[]): void {
+  const measurementOf = (name: string): ScenarioMeasurement | undefined =>
+    measured.find(({ scenario }) => scenario.name === name);
   console.log(`${resultTable(measured)}\n`);
-  const offered = of("put-2k")?.result.latency;
+  const offered = measurementOf("put-2k")?.result.latency;
   const budgets = budgetsOf(
     measured.flatMap(({ readings }) => readings),
     offered ? latencyOf(offered).p99 : Number.NaN,
   );
   console.log(`${budgetTable(budgets)}\n`);
-  const single = of("put-1x1");
-  const latency = single && latencyLimit(single.readings, latencyOf(single.result.latency!).mean);
+  const single = measurementOf("put-1x1");
+  const latency = single && latencyBottleneck(single.readings, latencyOf(single.result.latency!).mean);
   if (latency) {
     const parts = partsText(latency, (ms) => `${ms.toFixed(2)} ms`);
     console.log(`The latency of a single put is dominated by the ${latency.limit}: ${parts}.`);
   }
-  const many = of("put-100x10");
+  const many = measurementOf("put-100x10");
   const rate =
     many &&
-    rateLimit(many.readings, {
-      generatorShare: (many.result.ownCpuUs * many.result.requestsPerSecond) / 1e6,
+    throughputBottleneck(many.readings, {
+      generatorShare: (many.result.generatorCpuUs * many.result.requestsPerSecond) / 1e6,
       putMeanMs: latencyOf(many.result.latency!).mean,
     });
   if (rate) {

@@ -1,7 +1,7 @@
 /** A cluster that runs already, of ours or of etcd, as its endpoints show it. */
 import { setTimeout as delay } from "node:timers/promises";
 import { base64, type JsonObject } from "../../../test/support/index.js";
-import { callMember, Subject, type Place, type Target } from "../subject.js";
+import { callMember, SystemUnderTest, type Destination, type Target } from "../subject.js";
 import type { Endpoint } from "./endpoint.js";
 
 /** All that the bench writes is below it. */
@@ -17,14 +17,14 @@ export interface RunningMember extends Endpoint {
 }
 
 /** Keys of a delete: one of all keys would hold up the cluster's other clients. */
-const deletedAtOnce = 5000;
+const deleteBatchKeys = 5000;
 const retryMs = 500;
 /** A member that is there says so sooner. */
-const answerMsMax = 10_000;
+const statusTimeoutMs = 10_000;
 /** A cluster that has lost its leader has another one by then. */
-const cleanTriesMax = 60;
+const retriesMax = 60;
 
-export class RunningCluster extends Subject {
+export class RunningCluster extends SystemUnderTest {
   readonly name = "the cluster";
   readonly pids = [];
   readonly #endpoints: readonly Endpoint[];
@@ -43,21 +43,21 @@ export class RunningCluster extends Subject {
   }
 
   /** The one that leads, if it is among them. */
-  get #asked(): RunningMember {
+  get #preferredMember(): RunningMember {
     return this.members.find(({ isLeader }) => isLeader) ?? this.members[0]!;
   }
   override get host(): string {
-    return this.#asked.host;
+    return this.#preferredMember.host;
   }
   get port(): number {
-    return this.#asked.port;
+    return this.#preferredMember.port;
   }
 
   /** Asks all members who they are, and who leads. */
   async refresh(): Promise<void> {
-    const answers = await Promise.all(this.#endpoints.map(readStatus));
-    this.members = answers.map(({ member }) => member);
-    if (new Set(answers.map(({ clusterId }) => clusterId)).size > 1) {
+    const statuses = await Promise.all(this.#endpoints.map(readStatus));
+    this.members = statuses.map(({ member }) => member);
+    if (new Set(statuses.map(({ clusterId }) => clusterId)).size > 1) {
       throw new Error("--endpoints: the endpoints belong to different clusters");
     }
     if (new Set(this.members.map(({ id }) => id)).size < this.members.length) {
@@ -65,21 +65,22 @@ export class RunningCluster extends Subject {
     }
   }
 
-  has(place: Place): boolean {
-    return place === "all" || this.members.some(({ isLeader }) => isLeader === (place === "leader"));
+  has(destination: Destination): boolean {
+    return destination === "all" || this.members.some(({ isLeader }) => isLeader === (destination === "leader"));
   }
 
-  async target(place: Place): Promise<Target> {
+  async target(destination: Destination): Promise<Target> {
     await this.refresh();
     const { members } = this;
-    const loaded = place === "all" ? members : members.filter(({ isLeader }) => isLeader === (place === "leader"));
-    if (loaded.length === 0) throw new Error(`no endpoint is currently a ${place}`);
+    const loaded =
+      destination === "all" ? members : members.filter(({ isLeader }) => isLeader === (destination === "leader"));
+    if (loaded.length === 0) throw new Error(`no endpoint is currently a ${destination}`);
     const addresses = loaded.map(({ host, port }) => `${host}:${port}`);
-    return { address: (place === "all" ? addresses : addresses.slice(0, 1)).join(), pids: [] };
+    return { address: (destination === "all" ? addresses : addresses.slice(0, 1)).join(), pids: [] };
   }
 
   /** Keys that are not the bench's. */
-  async otherKeys(): Promise<number> {
+  async countOtherKeys(): Promise<number> {
     const count = async (from: string, to: string): Promise<number> => {
       const request = { key: base64(from), range_end: base64(to), count_only: true };
       return Number((await this.call("KV/Range", request))["count"] ?? 0);
@@ -91,7 +92,7 @@ export class RunningCluster extends Subject {
   async check(): Promise<void> {
     const revision = String(await this.revision());
     const hashes = await Promise.all(
-      this.members.map((member) => retried(() => callMember(member, "Maintenance/HashKV", { revision }))),
+      this.members.map((member) => withRetries(() => callMember(member, "Maintenance/HashKV", { revision }))),
     );
     if (new Set(hashes.map(({ hash }) => hash)).size > 1) throw new Error(`members differ at revision ${revision}`);
   }
@@ -99,13 +100,13 @@ export class RunningCluster extends Subject {
   /** Deletes what the bench has put: keys below `prefix` with numbers below `keys`, and then any other one there. */
   async clean(keys: number): Promise<void> {
     const key = (number: number): string => `${prefix}${String(number).padStart(12, "0")}`;
-    for (let from = 0; from < keys; from += deletedAtOnce) await this.#delete(key(from), key(from + deletedAtOnce));
+    for (let from = 0; from < keys; from += deleteBatchKeys) await this.#delete(key(from), key(from + deleteBatchKeys));
     await this.#delete(prefix, endOf(prefix));
   }
 
   async #delete(from: string, to: string): Promise<void> {
     // Whoever answers: a member may be gone by now.
-    await retried((tries) =>
+    await withRetries((tries) =>
       callMember(this.members[tries % this.members.length]!, "KV/DeleteRange", {
         key: base64(from),
         range_end: base64(to),
@@ -121,29 +122,29 @@ export class RunningCluster extends Subject {
 const endOf = (start: string): string =>
   `${start.slice(0, -1)}${String.fromCharCode(start.charCodeAt(start.length - 1) + 1)}`;
 
-async function retried<T>(call: (tries: number) => Promise<T>): Promise<T> {
+async function withRetries<T>(call: (tries: number) => Promise<T>): Promise<T> {
   for (let tries = 0; ; tries++) {
     try {
       return await call(tries);
     } catch (error) {
-      if (tries === cleanTriesMax) throw error;
+      if (tries === retriesMax) throw error;
       await delay(retryMs);
     }
   }
 }
 
 async function readStatus(endpoint: Endpoint): Promise<{ member: RunningMember; clusterId: string }> {
-  const answer = await callMember(endpoint, "Maintenance/Status", {}, answerMsMax).catch((error: Error) => {
+  const response = await callMember(endpoint, "Maintenance/Status", {}, statusTimeoutMs).catch((error: Error) => {
     throw new Error(`${endpoint.name} does not respond: ${error.message}`);
   });
-  const header = answer["header"] as JsonObject;
+  const header = response["header"] as JsonObject;
   const id = String(header["member_id"]);
-  const number = (name: string): number => Number(answer[name] ?? 0);
+  const number = (name: string): number => Number(response[name] ?? 0);
   const member = {
     ...endpoint,
     id,
-    isLeader: answer["leader"] === id,
-    version: String(answer["version"]),
+    isLeader: response["leader"] === id,
+    version: String(response["version"]),
     dbBytes: number("dbSize"),
     quotaBytes: number("dbSizeQuota"),
   };

@@ -42,16 +42,16 @@ export function budgetsOf(readings: readonly MemberReading[], putP99Ms: number):
   ];
 }
 
-type Limit = "disk" | "network" | "CPU" | "load generator" | "other work on the members' machines";
+type Bottleneck = "disk" | "network" | "CPU" | "load generator" | "other work on the members' machines";
 
 /** The parts of something, and the largest one. */
-export interface Finding {
-  readonly limit: Limit;
-  readonly parts: Readonly<Partial<Record<Limit, number>>>;
+export interface Diagnosis {
+  readonly limit: Bottleneck;
+  readonly parts: Readonly<Partial<Record<Bottleneck, number>>>;
 }
 
-const largest = (parts: Finding["parts"]): Finding => {
-  const [[limit]] = Object.entries(parts).sort(([, a], [, b]) => b - a) as [[Limit, number]];
+const largest = (parts: Diagnosis["parts"]): Diagnosis => {
+  const [[limit]] = Object.entries(parts).sort(([, a], [, b]) => b - a) as [[Bottleneck, number]];
   return { limit, parts };
 };
 
@@ -61,7 +61,7 @@ const meanMs = ({ sum, count }: Histogram): number => (count === 0 ? 0 : (1000 *
  * Where the time of one put at a time goes, in ms: it waits for a round trip and for a quorum's fsyncs; the rest is
  * work. A quorum without the slowest members is enough, hence the median.
  */
-export function latencyLimit(readings: readonly MemberReading[], putMeanMs: number): Finding {
+export function latencyBottleneck(readings: readonly MemberReading[], putMeanMs: number): Diagnosis {
   const middle = (pick: (reading: MemberReading) => Histogram): number => {
     const sorted = readings.map((reading) => meanMs(pick(reading))).sort((a, b) => a - b);
     return Math.min(putMeanMs, sorted[sorted.length >> 1]!);
@@ -83,10 +83,10 @@ const roundTripsMax = 5;
  * How busy the busiest of each is when as many puts come as get through, from 0 to 1; members on one machine share its
  * CPU. When none of it is busy, puts wait for the network, or the members for a CPU that others have.
  */
-export function rateLimit(
+export function throughputBottleneck(
   readings: readonly MemberReading[],
   { generatorShare, putMeanMs }: { readonly generatorShare: number; readonly putMeanMs: number },
-): Finding {
+): Diagnosis {
   const machines = new Map<string, number>();
   for (const { member, cpuSeconds, seconds, cores } of readings) {
     machines.set(member.host, (machines.get(member.host) ?? 0) + cpuSeconds / seconds / cores);

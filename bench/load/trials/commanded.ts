@@ -2,18 +2,18 @@
 import { spawn, type ChildProcessByStdio } from "node:child_process";
 import { createInterface } from "node:readline";
 import type { Readable, Writable } from "node:stream";
-import type { Arena, LoadArguments } from "./trial.js";
+import type { WorkloadContext, LoadArguments } from "./trial.js";
 
-const answerMs = 300_000;
+const responseTimeoutMs = 300_000;
 
-export class Commanded {
+export class InteractiveGenerator {
   readonly #child: ChildProcessByStdio<Writable, Readable, null>;
   readonly #lines: AsyncIterator<string>;
   readonly #name: string;
 
-  constructor(arena: Arena, settings: LoadArguments) {
-    this.#name = `${arena.server.name}: the load generator (${settings["call"]})`;
-    this.#child = spawn(arena.program, arena.arguments(settings), { stdio: ["pipe", "pipe", "inherit"] });
+  constructor(context: WorkloadContext, settings: LoadArguments) {
+    this.#name = `${context.server.name}: the load generator (${settings["call"]})`;
+    this.#child = spawn(context.program, context.arguments(settings), { stdio: ["pipe", "pipe", "inherit"] });
     this.#lines = createInterface({ input: this.#child.stdout })[Symbol.asyncIterator]();
   }
 
@@ -21,18 +21,18 @@ export class Commanded {
     return this.#child.pid!;
   }
 
-  async ask<Answer>(line: string): Promise<Answer> {
+  async sendCommand<Output>(line: string): Promise<Output> {
     this.#child.stdin.write(`${line}\n`);
-    return await this.answer();
+    return await this.readOutput();
   }
 
   /** The next line, for which nothing need be asked. */
-  async answer<Answer>(): Promise<Answer> {
-    const timer = setTimeout(() => this.close(), answerMs);
+  async readOutput<Output>(): Promise<Output> {
+    const timer = setTimeout(() => this.close(), responseTimeoutMs);
     const line: IteratorResult<string, unknown> = await this.#lines.next();
     clearTimeout(timer);
     if (line.done === true) throw new Error(`${this.#name} has exited`);
-    return JSON.parse(line.value) as Answer;
+    return JSON.parse(line.value) as Output;
   }
 
   close(): void {

@@ -5,24 +5,24 @@ import { outageMs, ratesAround } from "./failover-trials.js";
 const at = (ms: number): number => ms * 1000;
 
 test("measures the longest time without a response to a put scheduled after the failure", () => {
-  const answers = [
+  const timeline = [
     [at(90), at(95)],
     [at(99), at(130)],
     [at(101), at(400)],
     [at(400), at(410)],
     [at(500), at(510)],
   ] as const;
-  assert.equal(outageMs(answers, at(100), at(520)), 300);
+  assert.equal(outageMs(timeline, at(100), at(520)), 300);
 });
 
 test("ignores a pause that starts more than a second after the failure", () => {
-  const answers = [
+  const timeline = [
     [at(101), at(150)],
     [at(900), at(1050)],
     [at(1000), at(1200)],
     [at(1100), at(3000)],
   ] as const;
-  assert.equal(outageMs(answers, at(100), at(6100)), 900);
+  assert.equal(outageMs(timeline, at(100), at(6100)), 900);
 });
 
 test("an outage that never ends lasts until the end of the measurement", () => {

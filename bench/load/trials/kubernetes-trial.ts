@@ -2,15 +2,15 @@
  * What a kube-apiserver asks for clusters of more and more nodes (native/loadgen/src/kubernetes), until the server
  * is too slow for one.
  */
-import { IdleCheck } from "../generators.js";
-import { Commanded } from "./commanded.js";
-import { times, type Arena, type Readings, type Trial } from "./trial.js";
+import { ForeignCpuMeter } from "../generators.js";
+import { InteractiveGenerator } from "./commanded.js";
+import { ratioToEtcd, type WorkloadContext, type Readings, type Workload } from "./trial.js";
 
 const sizes = [1000, 2000, 3000, 5000, 7500, 10_000, 15_000, 20_000, 30_000, 40_000, 50_000, 60_000, 80_000, 100_000];
 const steadyMs = 10_000;
 const compactingMs = 4000;
 /** No further size is begun after it. */
-const sideMsMax = 360_000;
+const serverMsMax = 360_000;
 
 /** As docs/kubernetes.md advises, but with room for more than the 50,000 nodes that fill 8 GiB. */
 export const kubernetesFlags = ["--quota-backend-bytes=32000000000", "--watch-progress-notify-interval=5s"] as const;
@@ -21,7 +21,7 @@ const lateMsMax = 1000;
 /** Beyond this share of a core the generator has no time left to be prompt. */
 const generatorShareMax = 0.8;
 
-interface Times {
+interface LatencySummary {
   readonly count: number;
   readonly p50: number;
   readonly p99: number;
@@ -32,12 +32,12 @@ interface Times {
 export interface Step {
   readonly nodes: number;
   readonly seconds: number;
-  readonly writes: Times;
-  readonly pages: Times;
-  readonly watched: Times;
+  readonly writes: LatencySummary;
+  readonly pages: LatencySummary;
+  readonly watched: LatencySummary;
   /** Until calls were sent. */
-  readonly unsent: Times;
-  readonly writesCompacting: Times;
+  readonly unsent: LatencySummary;
+  readonly writesCompacting: LatencySummary;
   readonly failed: number;
   readonly unfinished: number;
   /** Changes of which no watch has told. */
@@ -47,7 +47,7 @@ export interface Step {
 }
 
 /** Why the server does not serve a cluster of this size; null: it does. */
-function shortcoming(step: Step): string | null {
+function failureReason(step: Step): string | null {
   if (step.failed > 0) return `${step.failed} calls failed`;
   if (step.unfinished > 0) return `${step.unfinished} calls timed out`;
   if (step.writes.p99 > writeMsMax) return `writes take more than ${writeMsMax} ms`;
@@ -56,49 +56,51 @@ function shortcoming(step: Step): string | null {
   return null;
 }
 
-function tell({ server }: Arena, step: Step, verdict: string): void {
+function printStep({ server }: WorkloadContext, step: Step, outcome: string): void {
   const { nodes, seconds, writes, writesCompacting, watched, pages, unsent, serverCpuSeconds, ownCpuSeconds } = step;
   const cores = (cpuSeconds: number): string => (cpuSeconds / seconds).toFixed(2);
   console.error(
     `bench: ${server.name}, ${nodes} nodes: ${Math.round(writes.count / seconds)} writes/s, p50 ${writes.p50} ms, ` +
       `p99 ${writes.p99} ms, during a compaction ${writesCompacting.p99} ms; watch delay ${watched.p99} ms; ` +
       `list page ${pages.p99} ms; cores: server ${cores(serverCpuSeconds)}, generator ${cores(ownCpuSeconds)}, ` +
-      `send delay ${unsent.p99} ms; ${verdict}`,
+      `send delay ${unsent.p99} ms; ${outcome}`,
   );
   if (ownCpuSeconds > generatorShareMax * seconds) {
     console.error("bench: the load generator is saturated, so the server may sustain more");
   }
 }
 
-async function run(arena: Arena): Promise<Readings> {
+async function run(context: WorkloadContext): Promise<Readings> {
   const readings: Record<string, number> = { nodes: 0 };
   const points: [nodes: number, p99: number][] = [];
-  const generator = new Commanded(arena, { call: "kubernetes" });
-  const pids = [...arena.server.pids, generator.pid];
+  const generator = new InteractiveGenerator(context, { call: "kubernetes" });
+  const pids = [...context.server.pids, generator.pid];
   const measure = async (nodes: number): Promise<Step> => {
-    const idle = new IdleCheck({ pids });
-    const step = await generator.ask<Step>(`step ${nodes} ${arena.scaled(steadyMs)} ${arena.scaled(compactingMs)}`);
-    tell(arena, step, shortcoming(step) ?? "sustained");
-    readings["foreign"] = Math.max(readings["foreign"] ?? 0, idle.foreignShare());
+    const meter = new ForeignCpuMeter({ pids });
+    const step = await generator.sendCommand<Step>(
+      `step ${nodes} ${context.scaled(steadyMs)} ${context.scaled(compactingMs)}`,
+    );
+    printStep(context, step, failureReason(step) ?? "sustained");
+    readings["foreign"] = Math.max(readings["foreign"] ?? 0, meter.foreignCores());
     return step;
   };
-  const end = performance.now() + arena.scaled(sideMsMax);
+  const end = performance.now() + context.scaled(serverMsMax);
   try {
     for (const size of sizes) {
-      const nodes = arena.scaled(size);
+      const nodes = context.scaled(size);
       let step = await measure(nodes);
       // The machine may have been busy with something else: what is slow twice is slow.
-      if (shortcoming(step) !== null) step = await measure(nodes);
+      if (failureReason(step) !== null) step = await measure(nodes);
       if (step.writes.count > 0) {
         readings[`p99At${size}`] = step.writes.p99;
         points.push([nodes, step.writes.p99]);
       }
-      if (shortcoming(step) !== null) break;
+      if (failureReason(step) !== null) break;
       readings["nodes"] = nodes;
       readings["rate"] = step.writes.count / step.seconds;
       readings["cpu"] = (step.serverCpuSeconds * 1e6) / step.writes.count;
       if (performance.now() > end) {
-        console.error(`bench: ${arena.server.name}: time limit reached; it may sustain more than ${nodes} nodes`);
+        console.error(`bench: ${context.server.name}: time limit reached; it may sustain more than ${nodes} nodes`);
         break;
       }
     }
@@ -110,15 +112,15 @@ async function run(arena: Arena): Promise<Readings> {
   } finally {
     generator.close();
   }
-  arena.draw("kubernetes", "kube-apiserver write latency by cluster size", points);
+  context.addCurve("kubernetes", "kube-apiserver write latency by cluster size", points);
   return readings;
 }
 
-export const kubernetesTrial: Trial = {
+export const kubernetesWorkload: Workload = {
   name: "kubernetes",
   title: "kube-apiserver load",
   flags: kubernetesFlags,
-  figures: {
+  resultRows: {
     nodes: ["largest cluster sustained, nodes", 0],
     rate: ["  writes per second", 0],
     cpu: ["  total server CPU per write, µs", 0],
@@ -128,5 +130,7 @@ export const kubernetesTrial: Trial = {
     ),
   },
   run,
-  goals: (ours, etcd) => [{ goal: "nodes relative to etcd (at least)", value: times("nodes", ours, etcd), min: 5 }],
+  goals: (ours, etcd) => [
+    { goal: "nodes relative to etcd (at least)", value: ratioToEtcd("nodes", ours, etcd), min: 5 },
+  ],
 };

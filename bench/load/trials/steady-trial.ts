@@ -4,7 +4,7 @@
  */
 import type { ServerCluster } from "../server-cluster.js";
 import { median, percentileMs } from "../statistics.js";
-import type { Trial } from "./trial.js";
+import type { Workload } from "./trial.js";
 
 const minutes = 10;
 const rate = 5000;
@@ -13,12 +13,12 @@ const parts = 10;
 /** Memory may differ by where in its cycle a member is. */
 const growthMax = 1.25;
 /** Five files of 64 MB, as many as etcd keeps (--max-wals). */
-const logMiBMax = 5 * 64;
+const walMiBMax = 5 * 64;
 
-export const steadyTrial: Trial<ServerCluster> = {
+export const steadyWorkload: Workload<ServerCluster> = {
   name: "steady",
   title: `${minutes} minutes of 5,000 puts per second`,
-  figures: {
+  resultRows: {
     early: ["resident memory of all members after a third of the time, MiB", 0],
     late: ["  at the end, MiB", 0],
     logEarly: ["leader's WAL after a third of the time, MiB", 0],
@@ -26,27 +26,27 @@ export const steadyTrial: Trial<ServerCluster> = {
     p99: ["put p99, ms", 1],
     failed: ["failed puts", 0],
   },
-  run: async (arena) => {
-    const { server } = arena;
-    const measureMs = arena.scaled((minutes * 60_000) / parts);
+  run: async (context) => {
+    const { server } = context;
+    const measureMs = context.scaled((minutes * 60_000) / parts);
     const memory: number[] = [];
-    const log: number[] = [];
+    const walSizes: number[] = [];
     const p99: number[] = [];
     let failed = 0;
     for (let part = 0; part < parts; part++) {
-      const puts = await arena.requests({ connections: 10, rate, measureMs, keys: 10_000 });
+      const puts = await context.requests({ connections: 10, rate, measureMs, keys: 10_000 });
       p99.push(percentileMs(puts.latency!, 99));
       failed += puts.failed;
-      memory.push(arena.memory());
-      log.push(server.logMiB());
+      memory.push(context.memory());
+      walSizes.push(server.walMiB());
       await server.call("KV/Compact", { revision: String(await server.revision()), physical: true });
     }
     const third = Math.round(parts / 3) - 1;
     return {
       early: memory[third]!,
       late: memory.at(-1)!,
-      logEarly: log[third]!,
-      logLate: log.at(-1)!,
+      logEarly: walSizes[third]!,
+      logLate: walSizes.at(-1)!,
       p99: median(p99),
       failed,
     };
@@ -57,6 +57,6 @@ export const steadyTrial: Trial<ServerCluster> = {
       value: ours["late"]! / ours["early"]!,
       max: growthMax,
     },
-    { goal: "final WAL size, MiB (at most)", value: ours["logLate"]!, max: logMiBMax },
+    { goal: "final WAL size, MiB (at most)", value: ours["logLate"]!, max: walMiBMax },
   ],
 };

@@ -5,27 +5,27 @@
 import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { beside, disturbanceMsMax } from "../disturbance.js";
+import { measureDuring, interferenceMsMax } from "../disturbance.js";
 import { runLoad, type LoadResult, type LoadSettings } from "../generators.js";
 import { residentMiB } from "../machine.js";
 import type { Curve } from "../plot.js";
-import { output } from "../programs.js";
+import { runForOutput } from "../programs.js";
 import type { Server } from "../server.js";
 import { percentileMs } from "../statistics.js";
-import type { Subject, Target } from "../subject.js";
+import type { SystemUnderTest, Target } from "../subject.js";
 
 /** Figures by name; NaN: not measured of this server. */
 export type Readings = Readonly<Record<string, number>>;
 
 /** A goal of the project, from medians. */
-interface TrialGoal {
+interface WorkloadGoal {
   readonly goal: string;
   readonly value: number;
   readonly min?: number;
   readonly max?: number;
 }
 
-export interface Trial<S extends Subject = Server> {
+export interface Workload<S extends SystemUnderTest = Server> {
   readonly name: string;
   readonly title: string;
   /** It needs a port with TLS. */
@@ -35,45 +35,45 @@ export interface Trial<S extends Subject = Server> {
   /** Options of the server, of both sides'. */
   readonly flags?: readonly string[];
   /** Titles of the figures and their decimals, in the order of the table. */
-  readonly figures: Readonly<Record<string, readonly [title: string, decimals: number]>>;
-  readonly run: (arena: Arena<S>) => Promise<Readings>;
-  readonly goals: (ours: Readings, etcd: Readings) => TrialGoal[];
+  readonly resultRows: Readonly<Record<string, readonly [title: string, decimals: number]>>;
+  readonly run: (context: WorkloadContext<S>) => Promise<Readings>;
+  readonly goals: (ours: Readings, etcd: Readings) => WorkloadGoal[];
 }
 
 /** Puts in open loop: what disturbances are measured by. */
-const openRate = 2000;
-const longestMs = 3_600_000;
+const openLoopRate = 2000;
+const generatorTimeoutMs = 3_600_000;
 const settleMs = 20_000;
 
 export type LoadArguments = Readonly<Record<string, string | number>>;
 
 /** One server or cluster with the generator. */
-export class Arena<S extends Subject = Server> {
+export class WorkloadContext<S extends SystemUnderTest = Server> {
   readonly server: S;
   readonly seed: number;
   /** 1, or less for a run that only shows that it works. */
   readonly scale: number;
   readonly #program: string;
-  readonly #folder: string;
+  readonly #dir: string;
   readonly #curves: Curve[];
 
-  private constructor(server: S, { program, folder, seed, scale, curves }: ArenaOptions) {
+  private constructor(server: S, { program, dir, seed, scale, curves }: WorkloadContextOptions) {
     this.server = server;
     this.#program = program;
-    this.#folder = folder;
+    this.#dir = dir;
     this.#curves = curves;
     this.seed = seed;
     this.scale = scale;
   }
 
   /** Runs one trial on what was started for it, and ends that. */
-  static async run<S extends Subject>(
-    trial: Pick<Trial<S>, "run">,
+  static async run<S extends SystemUnderTest>(
+    workload: Pick<Workload<S>, "run">,
     server: S,
-    options: ArenaOptions,
+    options: WorkloadContextOptions,
   ): Promise<Readings> {
     try {
-      const readings = await trial.run(new Arena(server, options));
+      const readings = await workload.run(new WorkloadContext(server, options));
       await server.stop();
       return readings;
     } catch (error) {
@@ -87,7 +87,7 @@ export class Arena<S extends Subject = Server> {
   }
 
   file(name: string): string {
-    return join(this.#folder, name);
+    return join(this.#dir, name);
   }
 
   /** Resident memory of the whole process or processes, in MiB, when collectors have had time to give back what a burst has left. */
@@ -107,13 +107,13 @@ export class Arena<S extends Subject = Server> {
   }
 
   /** Keeps a curve for the pictures of this run. */
-  draw(picture: Curve["picture"], title: string, points: Curve["points"]): void {
-    this.#curves.push({ picture, title, side: this.isEtcd ? "etcd" : "ours", points });
+  addCurve(plot: Curve["plot"], title: string, points: Curve["points"]): void {
+    this.#curves.push({ plot, title, serverKind: this.isEtcd ? "etcd" : "ours", points });
   }
 
   /** Runs the generator to its end and reads the line that it prints. */
   async load<Printed>(settings: LoadArguments): Promise<Printed> {
-    return JSON.parse(await output(this.#program, this.arguments(settings), longestMs)) as Printed;
+    return JSON.parse(await runForOutput(this.#program, this.arguments(settings), generatorTimeoutMs)) as Printed;
   }
 
   arguments(settings: LoadArguments): string[] {
@@ -139,7 +139,7 @@ export class Arena<S extends Subject = Server> {
       keys: 500_000,
       valueBytes: 256,
       seed: this.seed,
-      folder: this.#folder,
+      dir: this.#dir,
       ...settings,
     });
   }
@@ -151,15 +151,15 @@ export class Arena<S extends Subject = Server> {
 
   /** p99 in ms of puts that come at a fixed rate. Of those that succeed, if any, for an overloaded etcd refuses some. */
   async putsP99(measureMs: number, settings: Partial<LoadSettings> = {}): Promise<number> {
-    const { latency, failed } = await this.requests({ connections: 10, rate: openRate, measureMs, ...settings });
+    const { latency, failed } = await this.requests({ connections: 10, rate: openLoopRate, measureMs, ...settings });
     if (failed > 0 && !this.isEtcd) throw new Error(`${this.server.name}: ${failed} puts failed`);
     return latency!.totalCount === 0 ? Number.NaN : percentileMs(latency!, 99);
   }
 
   /** The same while a disturbance lasts, which begins after the warm-up; and what came of that. */
-  async putsP99While<T>(disturb: () => Promise<T>, settings: Partial<LoadSettings> = {}): Promise<[number, T]> {
-    return await beside(this.file("disturbed"), disturb, (whileFile) =>
-      this.putsP99(disturbanceMsMax, { ...settings, whileFile }),
+  async putsP99While<T>(operation: () => Promise<T>, settings: Partial<LoadSettings> = {}): Promise<[number, T]> {
+    return await measureDuring(this.file("disturbed"), operation, (whileFile) =>
+      this.putsP99(interferenceMsMax, { ...settings, whileFile }),
     );
   }
 
@@ -168,10 +168,10 @@ export class Arena<S extends Subject = Server> {
   }
 }
 
-export interface ArenaOptions {
+export interface WorkloadContextOptions {
   readonly program: string;
   /** For files of a run. */
-  readonly folder: string;
+  readonly dir: string;
   readonly seed: number;
   readonly scale: number;
   /** Gets what trials draw. */
@@ -179,18 +179,18 @@ export interface ArenaOptions {
 }
 
 /** The figures of every trial that disturbs puts. */
-export const putFigures = {
+export const putResultRows = {
   calmP99: ["baseline put p99, ms", 2],
   putP99: ["put p99 during the workload, ms", 2],
 } as const;
 
 /** A disturbance may raise puts' p99 to twice what it is without, or to half of etcd's. */
-export function putGoal(ours: Readings, etcd: Readings): TrialGoal {
+export function putGoal(ours: Readings, etcd: Readings): WorkloadGoal {
   const allowed = Math.max(2 * ours["calmP99"]!, 0.5 * (etcd["putP99"] ?? 0) || 0);
   return { goal: "put p99 relative to its limit (at most)", value: ours["putP99"]! / allowed, max: 1 };
 }
 
 /** Ours as a multiple of etcd's. */
-export function times(name: string, ours: Readings, etcd: Readings): number {
+export function ratioToEtcd(name: string, ours: Readings, etcd: Readings): number {
   return ours[name]! / etcd[name]!;
 }

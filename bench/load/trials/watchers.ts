@@ -1,9 +1,9 @@
 /** The generator's watchers (native/loadgen/src/watch.rs). */
-import { Commanded } from "./commanded.js";
-import type { Arena, LoadArguments } from "./trial.js";
+import { InteractiveGenerator } from "./commanded.js";
+import type { WorkloadContext, LoadArguments } from "./trial.js";
 
 /** What the watchers were told until now. */
-interface Told {
+interface ReceivedEvents {
   readonly events: number;
   /** Of the watcher that was told least. */
   readonly fewest: number;
@@ -24,41 +24,42 @@ interface TimedPuts {
 }
 
 class Watchers {
-  readonly #program: Commanded;
+  readonly #program: InteractiveGenerator;
   readonly #name: string;
   openedMs = 0;
 
-  private constructor(arena: Arena, settings: LoadArguments) {
-    this.#name = arena.server.name;
-    this.#program = new Commanded(arena, { call: "watch", ...settings });
+  private constructor(context: WorkloadContext, settings: LoadArguments) {
+    this.#name = context.server.name;
+    this.#program = new InteractiveGenerator(context, { call: "watch", ...settings });
   }
 
   /** Resolves once all of them are there. */
-  static async open(arena: Arena, settings: LoadArguments): Promise<Watchers> {
-    const watchers = new Watchers(arena, settings);
-    watchers.openedMs = (await watchers.#program.answer<{ openedMs: number }>()).openedMs;
+  static async open(context: WorkloadContext, settings: LoadArguments): Promise<Watchers> {
+    const watchers = new Watchers(context, settings);
+    watchers.openedMs = (await watchers.#program.readOutput<{ openedMs: number }>()).openedMs;
     return watchers;
   }
 
   /** Puts one key again and again, and times how long all of them take to hear of it. */
   async puts(count: number): Promise<TimedPuts> {
-    const timed = await this.#program.ask<TimedPuts>(`puts ${count}`);
+    const timed = await this.#program.sendCommand<TimedPuts>(`puts ${count}`);
     if (timed.wrong > 0) throw new Error(`${this.#name}: ${timed.wrong} events missing, repeated or out of order`);
     return timed;
   }
 
   /** Reads until so many events have come; throws when that takes too long, or when one is wrong. */
-  async wait(events: number, ms: number): Promise<Told> {
-    const told = await this.told(events, ms);
-    if (told.events !== events) throw new Error(`${this.#name}: received ${told.events} of ${events} events`);
-    return told;
+  async wait(events: number, ms: number): Promise<ReceivedEvents> {
+    const received = await this.readEvents(events, ms);
+    if (received.events !== events) throw new Error(`${this.#name}: received ${received.events} of ${events} events`);
+    return received;
   }
 
   /** Reads for so long, or until so many events have come. */
-  async told(events: number, ms: number): Promise<Told> {
-    const told = await this.#program.ask<Told>(`wait ${events} ${ms}`);
-    if (told.wrong > 0) throw new Error(`${this.#name}: ${told.wrong} events missing, repeated or out of order`);
-    return told;
+  async readEvents(events: number, ms: number): Promise<ReceivedEvents> {
+    const received = await this.#program.sendCommand<ReceivedEvents>(`wait ${events} ${ms}`);
+    if (received.wrong > 0)
+      throw new Error(`${this.#name}: ${received.wrong} events missing, repeated or out of order`);
+    return received;
   }
 
   close(): void {
@@ -68,11 +69,11 @@ class Watchers {
 
 /** Runs with watchers that are there, and ends them. */
 export async function withWatchers<Result>(
-  arena: Arena,
+  context: WorkloadContext,
   settings: LoadArguments,
   run: (watchers: Watchers) => Promise<Result>,
 ): Promise<Result> {
-  const watchers = await Watchers.open(arena, settings);
+  const watchers = await Watchers.open(context, settings);
   try {
     return await run(watchers);
   } finally {

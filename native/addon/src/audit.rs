@@ -1,6 +1,6 @@
 //! Conversions for `etcd_core::audit`.
 
-use etcd_core::audit::{self, Audit, Call, Counts, Kind, Lines, Part, Rules};
+use etcd_core::audit::{self, Audit, AuditPolicy, Call, Counts, FieldSpec, Kind, Lines};
 use napi::bindgen_prelude::{Error, Result, Uint8Array};
 use napi_derive::napi;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// A logged field of a request.
 #[napi(object, use_nullable = true)]
-pub struct AuditPart {
+pub struct AuditField {
     pub number: u32,
     pub name: String,
     /// 0 text, 1 number, 2 ID, 3 message, 4 texts, 5 messages
@@ -31,7 +31,7 @@ pub struct EdgeAudit {
     pub bytes_max: f64,
     /// By method index; null if not audited.
     pub methods: Vec<Option<AuditMethod>>,
-    pub shapes: Vec<Vec<AuditPart>>,
+    pub shapes: Vec<Vec<AuditField>>,
     pub prefixes: Vec<Uint8Array>,
 }
 
@@ -39,12 +39,12 @@ pub struct EdgeAudit {
 pub fn open_audit(settings: EdgeAudit) -> Result<Arc<Audit>> {
     let methods = settings.methods.into_iter();
     let shapes = settings.shapes.into_iter();
-    let rules = Rules {
+    let policy = AuditPolicy {
         methods: methods
             .map(|method| method.map(|method| (method.name, method.shape as usize)))
             .collect(),
         shapes: shapes
-            .map(|parts| parts.into_iter().map(part).collect())
+            .map(|parts| parts.into_iter().map(field_spec).collect())
             .collect(),
         prefixes: settings
             .prefixes
@@ -53,12 +53,12 @@ pub fn open_audit(settings: EdgeAudit) -> Result<Arc<Audit>> {
             .collect(),
     };
     let path = settings.path;
-    Audit::open(path.clone().into(), settings.bytes_max as u64, rules)
+    Audit::open(path.clone().into(), settings.bytes_max as u64, policy)
         .map_err(|error| Error::from_reason(format!("EAUDIT|open {path}|{error}")))
 }
 
-fn part(part: AuditPart) -> Part {
-    Part {
+fn field_spec(part: AuditField) -> FieldSpec {
+    FieldSpec {
         number: u64::from(part.number),
         name: part.name,
         kind: match part.kind {
@@ -94,7 +94,7 @@ pub fn audit_call(call: AuditedCall) {
     };
     let (method, mut summary) = (call.method as u16, Vec::new());
     if let Some(request) = &call.request
-        && !lines.rules().summarize(method, request, &mut summary)
+        && !lines.policy().summarize(method, request, &mut summary)
     {
         return;
     }
@@ -106,7 +106,7 @@ pub fn audit_call(call: AuditedCall) {
         summary: &summary,
         code: call.code.map(|code| code as u8),
         revision: call.revision as u64,
-        took: call.microseconds as u64,
+        duration_us: call.microseconds as u64,
     });
 }
 

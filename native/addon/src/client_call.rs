@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 /// See `src/platform/native/client-call.ts`.
 #[napi(object, use_nullable = true)]
-pub struct ClientAnswer {
+pub struct ClientResponse {
     pub status: Option<String>,
     pub status_text: String,
     pub messages: Buffer,
@@ -17,17 +17,17 @@ pub struct ClientAnswer {
 #[napi]
 pub fn client_call(
     address: String,
-    head: Vec<String>,
+    headers: Vec<String>,
     message: &[u8],
     connect_ms: u32,
     wait_ms: Option<u32>,
-) -> Option<ClientAnswer> {
-    let after = |ms: u32| Duration::from_millis(u64::from(ms));
-    let deadline = wait_ms.map(|ms| Instant::now() + after(ms));
-    let answer = client_call::call(&address, &head, message, after(connect_ms), deadline)?;
-    Some(ClientAnswer {
-        status: answer.status,
-        status_text: answer.status_text,
-        messages: answer.messages.into(),
+) -> Option<ClientResponse> {
+    let millis = |ms: u32| Duration::from_millis(u64::from(ms));
+    let deadline = wait_ms.map(|ms| Instant::now() + millis(ms));
+    let response = client_call::call(&address, &headers, message, millis(connect_ms), deadline)?;
+    Some(ClientResponse {
+        status: response.status,
+        status_text: response.status_text,
+        messages: response.messages.into(),
     })
 }

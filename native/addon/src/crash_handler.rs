@@ -5,7 +5,6 @@ use napi_derive::napi;
 
 /// Lets faults in the database end the process by name.
 #[napi]
-pub fn end_by_name_on_faults() -> Result<()> {
-    etcd_core::sys::crash_handler::end_by_name()
-        .map_err(|error| Error::from_reason(error.to_string()))
+pub fn install_crash_handler() -> Result<()> {
+    etcd_core::sys::crash_handler::install().map_err(|error| Error::from_reason(error.to_string()))
 }

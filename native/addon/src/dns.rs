@@ -7,7 +7,7 @@ use napi_derive::napi;
 #[napi]
 pub fn resolve_host(env: &Env, host: String) -> Result<Object<'_>> {
     let (deferred, promise) = env.create_deferred()?;
-    let wait = move || match etcd_core::sys::dns::addresses_of(&host) {
+    let lookup = move || match etcd_core::sys::dns::addresses_of(&host) {
         Ok(addresses) => {
             let texts: Vec<String> = addresses.iter().map(ToString::to_string).collect();
             deferred.resolve(move |_| Ok(texts));
@@ -16,6 +16,6 @@ pub fn resolve_host(env: &Env, host: String) -> Result<Object<'_>> {
     };
     std::thread::Builder::new()
         .name("resolve".into())
-        .spawn(wait)?;
+        .spawn(lookup)?;
     Ok(promise)
 }

@@ -1,10 +1,10 @@
 //! Conversions for `etcd_core::edge`.
 
 use crate::audit::{EdgeAudit, open_audit};
-use crate::mailbox::received;
+use crate::mailbox::encode_receive_result;
 use crate::wake::wake_function;
 use etcd_core::edge::{
-    self, Address, Door, Limits, ListenError, Method, MethodKind, Tls, TlsSettings,
+    self, Address, Limits, ListenError, ListenerConfig, Method, MethodKind, Tls, TlsSettings,
 };
 use etcd_core::queue::mailbox::Mailbox;
 use napi::bindgen_prelude::{
@@ -30,7 +30,7 @@ pub struct EdgeListener {
 
 /// See `etcd_core::edge::TlsSettings`.
 #[napi(object, use_nullable = true)]
-pub struct TlsRules {
+pub struct NativeTlsConfig {
     pub certificate: Uint8Array,
     pub key: Uint8Array,
     pub trusted_cas: Option<Uint8Array>,
@@ -40,7 +40,7 @@ pub struct TlsRules {
     pub allows_tls12: bool,
     pub allows_tls13: bool,
     pub cipher_suites: Vec<u32>,
-    pub names_users: bool,
+    pub identifies_users: bool,
 }
 
 /// One served method.
@@ -65,8 +65,8 @@ pub struct EdgeKeepalive {
 #[napi(object, use_nullable = true)]
 pub struct EdgeSettings {
     pub listeners: Vec<EdgeListener>,
-    pub tls: Option<TlsRules>,
-    pub endless_paths: Vec<String>,
+    pub tls: Option<NativeTlsConfig>,
+    pub long_running_paths: Vec<String>,
     pub methods: Vec<EdgeMethod>,
     pub receive_bytes_max: u32,
     pub max_concurrent_streams: u32,
@@ -92,32 +92,32 @@ pub struct ClientVersion {
 
 /// A running edge.
 #[napi]
-pub struct EdgeDoor {
+pub struct EdgeHandle {
     edge: Arc<edge::Edge>,
 }
 
 #[napi]
-impl EdgeDoor {
+impl EdgeHandle {
     /// Opens the listeners and serves. `on_wake` runs on the calling thread when calls have come.
     #[napi(factory)]
     pub fn start(
         env: Env,
         settings: EdgeSettings,
         on_wake: Function<'_, (), Unknown<'static>>,
-    ) -> Result<EdgeDoor> {
+    ) -> Result<EdgeHandle> {
         let slot: Arc<std::sync::OnceLock<std::sync::Weak<edge::Edge>>> = Arc::default();
-        let found = slot.clone();
-        let forget = move || {
-            if let Some(edge) = found.get().and_then(std::sync::Weak::upgrade) {
+        let weak_slot = slot.clone();
+        let clear_wake = move || {
+            if let Some(edge) = weak_slot.get().and_then(std::sync::Weak::upgrade) {
                 edge.clear_wake();
             }
         };
-        let wake = wake_function(&env, on_wake, forget)?;
+        let wake = wake_function(&env, on_wake, clear_wake)?;
         let edge = edge::Edge::start(options(settings)?, wake).map_err(listen_error)?;
         let edge = Arc::new(edge);
         // It was empty until now, so this cannot fail.
         let _ = slot.set(Arc::downgrade(&edge));
-        Ok(EdgeDoor { edge })
+        Ok(EdgeHandle { edge })
     }
 
     /// What the listeners are bound to.
@@ -131,7 +131,7 @@ impl EdgeDoor {
     pub fn drain(&self, mut into: Uint8ArraySlice<'_>) -> f64 {
         // SAFETY: JavaScript runs on this thread and waits for us, so nobody else touches its buffer.
         let into = unsafe { into.as_mut() };
-        received(self.edge.drain(into))
+        encode_receive_result(self.edge.drain(into))
     }
 
     /// See `etcd_core::edge::Counters`.
@@ -162,7 +162,7 @@ impl EdgeDoor {
 
     /// New certificates and rules; the error says why they cannot be had, and then the old ones stay.
     #[napi]
-    pub fn set_tls(&self, tls: TlsRules) -> Result<()> {
+    pub fn set_tls(&self, tls: NativeTlsConfig) -> Result<()> {
         self.edge
             .set_tls(&tls_settings(tls))
             .map_err(Error::from_reason)
@@ -224,7 +224,7 @@ pub fn set_gateway_mailbox(handle: Option<u32>) -> Result<()> {
         Some(handle) => match Mailbox::find(handle) {
             None => {
                 return Err(Error::from_reason(format!(
-                    "no mailbox {handle}: it was closed"
+                    "mailbox {handle} not found: it was closed"
                 )));
             }
             found => found,
@@ -251,11 +251,11 @@ fn options(settings: EdgeSettings) -> Result<edge::Options> {
     limits.ping_without_stream = settings.keepalive.permit_without_stream;
     limits.probe_after = microseconds(settings.keepalive.interval);
     limits.probe_timeout = microseconds(settings.keepalive.timeout);
-    let doors = settings.listeners.into_iter().map(door);
+    let listeners = settings.listeners.into_iter().map(listener_config);
     Ok(edge::Options {
-        doors: doors.collect(),
+        listeners: listeners.collect(),
         tls: settings.tls.map(tls_settings),
-        endless_paths: settings.endless_paths,
+        long_running_paths: settings.long_running_paths,
         methods: settings
             .methods
             .into_iter()
@@ -267,7 +267,7 @@ fn options(settings: EdgeSettings) -> Result<edge::Options> {
     })
 }
 
-fn door(listener: EdgeListener) -> Door {
+fn listener_config(listener: EdgeListener) -> ListenerConfig {
     let address = match listener.path {
         Some(path) => Address::Unix(path.into()),
         None => Address::Tcp {
@@ -275,13 +275,13 @@ fn door(listener: EdgeListener) -> Door {
             port: listener.port,
         },
     };
-    Door {
+    ListenerConfig {
         address,
         shared: listener.shared,
         tls: match listener.tls {
             0 => Tls::None,
-            1 => Tls::Both,
-            _ => Tls::Only,
+            1 => Tls::Optional,
+            _ => Tls::Required,
         },
         grpc: listener.grpc,
         http_path: listener.http_socket_path.map(Into::into),
@@ -289,7 +289,7 @@ fn door(listener: EdgeListener) -> Door {
     }
 }
 
-pub fn tls_settings(tls: TlsRules) -> TlsSettings {
+pub fn tls_settings(tls: NativeTlsConfig) -> TlsSettings {
     TlsSettings {
         certificate: tls.certificate.to_vec(),
         key: tls.key.to_vec(),
@@ -300,7 +300,7 @@ pub fn tls_settings(tls: TlsRules) -> TlsSettings {
         allows_tls12: tls.allows_tls12,
         allows_tls13: tls.allows_tls13,
         cipher_suites: tls.cipher_suites.iter().map(|&id| id as u16).collect(),
-        names_users: tls.names_users,
+        identifies_users: tls.identifies_users,
     }
 }
 
@@ -310,7 +310,7 @@ fn method(method: EdgeMethod) -> Result<Method> {
         1 => MethodKind::ClientStream,
         2 => MethodKind::ServerStream,
         3 => MethodKind::Bidi,
-        other => return Err(Error::from_reason(format!("no method kind {other}"))),
+        other => return Err(Error::from_reason(format!("unknown method kind {other}"))),
     };
     Ok(Method {
         path: method.path,

@@ -6,7 +6,7 @@ use std::path::Path;
 
 /// See `etcd_core::sys::fd_socket::hold`.
 #[napi]
-pub fn hold_socket(path: String, descriptor: i32) -> Result<()> {
+pub fn pin_socket_to_fd(path: String, descriptor: i32) -> Result<()> {
     etcd_core::sys::fd_socket::hold(Path::new(&path), descriptor)
         .map_err(|error| Error::from_reason(format!("hold {path}: {error}")))
 }

@@ -7,16 +7,16 @@ use napi_derive::napi;
 
 /// See `etcd_core::sys::large_files::LeavingFile`.
 #[napi]
-pub struct LeavingFile {
-    file: Option<large_files::LeavingFile>,
+pub struct DeferredFreeFile {
+    file: Option<large_files::DeferredDeletion>,
 }
 
 #[napi]
-impl LeavingFile {
+impl DeferredFreeFile {
     #[napi(factory)]
-    pub fn open(path: String) -> LeavingFile {
-        LeavingFile {
-            file: large_files::LeavingFile::open(path.as_ref()),
+    pub fn open(path: String) -> DeferredFreeFile {
+        DeferredFreeFile {
+            file: large_files::DeferredDeletion::open(path.as_ref()),
         }
     }
 
@@ -30,12 +30,13 @@ impl LeavingFile {
 
 /// Where /proc does not tell of maps, they are unmapped at once.
 #[napi]
-pub fn empty_maps(path: String, inode: BigInt) {
+pub fn drop_mapped_pages(path: String, inode: BigInt) {
     // SAFETY: the caller has the file open by LMDB, whose map stays until the last thread closes it. All other maps of it
     // are `environment::Map`s.
-    let _ = unsafe { large_files::empty_maps(path.as_ref(), inode.get_u64().1) };
+    let _ = unsafe { large_files::drop_mapped_pages(path.as_ref(), inode.get_u64().1) };
 }
 
+/// Writes the first `bytes` of a file from the page cache to disk and evicts them. This does not make them durable.
 #[napi(ts_return_type = "Promise<void>")]
 pub fn write_through(fd: i32, bytes: f64) -> AsyncTask<WriteThrough> {
     AsyncTask::new(WriteThrough {

@@ -1,6 +1,6 @@
 //! Conversions for `etcd_core::lmdb`. `src/platform/native/environment.ts` has the same names.
 
-use etcd_core::lmdb::{self, EtcdBucket, EtcdRecords, Load, compression};
+use etcd_core::lmdb::{self, BboltBucket, BboltReader, BulkLoader, compression};
 use napi::bindgen_prelude::{AsyncTask, Env, Error, Result, Task, Uint8Array, Uint8ArraySlice};
 use napi_derive::napi;
 use std::path::Path;
@@ -8,57 +8,57 @@ use std::sync::Arc;
 
 /// Begins the check that `environment_fault` will be asked for; if that fails, it is made then.
 #[napi]
-pub fn begin_environment_check(path: String) {
-    let _ = lmdb::begin_check(Path::new(&path));
+pub fn start_lmdb_check(path: String) {
+    let _ = lmdb::start_check(Path::new(&path));
 }
 
 /// Checks the LMDB file at `path`; what is wrong with it, or null.
 #[napi]
-pub fn environment_fault(path: String) -> Option<String> {
-    lmdb::check_environment(Path::new(&path))
+pub fn find_lmdb_error(path: String) -> Option<String> {
+    lmdb::verify_file(Path::new(&path))
         .err()
-        .map(|fault| fault.to_string())
+        .map(|error| error.to_string())
 }
 
 /// The last entry of Raft's log that an environment holds.
 #[napi(object)]
-pub struct EnvironmentPosition {
+pub struct LmdbPosition {
     pub index: f64,
     pub term: f64,
 }
 
 /// Checks the LMDB file at `path`; throws what is wrong with it.
 #[napi]
-pub fn environment_position(path: String) -> Result<EnvironmentPosition> {
-    match lmdb::check_environment(Path::new(&path)) {
-        Ok(checked) => Ok(EnvironmentPosition {
+pub fn read_lmdb_position(path: String) -> Result<LmdbPosition> {
+    match lmdb::verify_file(Path::new(&path)) {
+        Ok(checked) => Ok(LmdbPosition {
             index: checked.index as f64,
             term: checked.term as f64,
         }),
-        Err(fault) => Err(Error::from_reason(fault.to_string())),
+        Err(error) => Err(Error::from_reason(error.to_string())),
     }
 }
 
 /// Writes the checksums of entries behind their values; the sum of those of records.
 #[napi]
-pub fn environment_stamp(
+pub fn lmdb_write_checksums(
     keys: &[u8],
     mut values: Uint8ArraySlice<'_>,
     table: &[u32],
 ) -> Result<f64> {
     // SAFETY: the block is the caller's alone, and no JavaScript runs while it is written here.
     let values = unsafe { values.as_mut() };
-    match lmdb::stamp(keys, values, table) {
+    match lmdb::write_checksums(keys, values, table) {
         Some(sum) => Ok(sum as f64),
         None => Err(Error::from_reason(
-            "an entry to be stamped is outside its block",
+            "cannot write checksum: entry is outside its buffer",
         )),
     }
 }
 
 /// The checksum that counts for an entry whose stored value is `stored[..length]`; −1 when it is not what was written.
 #[napi]
-pub fn environment_checksum(key: &[u8], stored: &[u8], length: u32) -> f64 {
+pub fn lmdb_entry_checksum(key: &[u8], stored: &[u8], length: u32) -> f64 {
     let checked = stored
         .get(..length as usize)
         .and_then(|stored| lmdb::split_checked(key, stored));
@@ -69,80 +69,82 @@ pub fn environment_checksum(key: &[u8], stored: &[u8], length: u32) -> f64 {
 
 /// The plain length of a compressed record; −1 when it cannot be one.
 #[napi]
-pub fn environment_plain_length(stored: &[u8]) -> f64 {
+pub fn lmdb_uncompressed_length(stored: &[u8]) -> f64 {
     compression::plain_length(stored).map_or(-1.0, |length| length as f64)
 }
 
 /// Expands the compressed record `stored[..length]` into `room`, which has its plain length; false: it is damaged.
 #[napi]
-pub fn environment_expand(
+pub fn lmdb_decompress(
     key: &[u8],
     stored: &[u8],
     length: u32,
-    mut room: Uint8ArraySlice<'_>,
+    mut output: Uint8ArraySlice<'_>,
 ) -> bool {
     // SAFETY: the room is the caller's alone, and no JavaScript runs while it is written here.
-    let room = unsafe { room.as_mut() };
+    let output = unsafe { output.as_mut() };
     let stored = stored.get(..length as usize);
-    stored.is_some_and(|stored| compression::expand(key, stored, room).is_some())
+    stored.is_some_and(|stored| compression::decompress(key, stored, output).is_some())
 }
 
 /// See `etcd_core::lmdb::compression::learn`.
 #[napi]
-pub fn environment_learn_dictionary(bytes: &[u8]) -> bool {
-    compression::learn(bytes)
+pub fn lmdb_register_dictionary(bytes: &[u8]) -> bool {
+    compression::register(bytes)
 }
 
 /// See `etcd_core::lmdb::compression::Packer`.
 #[napi]
-pub struct RecordPacker {
-    packer: Arc<compression::Packer>,
+pub struct RecordCompressor {
+    compressor: Arc<compression::Compressor>,
 }
 
 #[napi]
-impl RecordPacker {
+impl RecordCompressor {
     #[napi(constructor)]
-    pub fn new() -> RecordPacker {
-        RecordPacker {
-            packer: Arc::default(),
+    pub fn new() -> RecordCompressor {
+        RecordCompressor {
+            compressor: Arc::default(),
         }
     }
 
     #[napi]
     pub fn set_dictionary(&self, bytes: &[u8], number: u32) -> bool {
-        self.packer.set_dictionary(bytes, number)
+        self.compressor.set_dictionary(bytes, number)
     }
 
+    /// Returns the dictionary that was trained since the last call, if any. The caller must store it and then set it.
     #[napi]
-    pub fn take_made(&self) -> Option<Uint8Array> {
-        self.packer.take_made().map(Into::into)
+    pub fn take_trained_dictionary(&self) -> Option<Uint8Array> {
+        self.compressor.take_trained_dictionary().map(Into::into)
     }
 
     /// Compresses the records that the instructions at `address` put into `database`.
     #[napi]
-    pub fn pack(&self, address: f64, database: u32) -> AsyncTask<PackTask> {
-        AsyncTask::new(PackTask {
-            packer: self.packer.clone(),
+    pub fn pack(&self, address: f64, database: u32) -> AsyncTask<CompressTask> {
+        AsyncTask::new(CompressTask {
+            compressor: self.compressor.clone(),
             address: address as usize,
             database,
         })
     }
 }
 
-pub struct PackTask {
-    packer: Arc<compression::Packer>,
+pub struct CompressTask {
+    compressor: Arc<compression::Compressor>,
     address: usize,
     database: u32,
 }
 
-impl Task for PackTask {
+impl Task for CompressTask {
     type Output = ();
     type JsValue = ();
 
     fn compute(&mut self) -> Result<()> {
         // SAFETY: whoever asks gives the instructions to LMDB only when this has ended, and leaves them alone until then.
         let mut instructions = unsafe { compression::Instructions::at(self.address) };
-        self.packer.pack(&mut instructions, self.database);
+        self.compressor
+            .compress_transaction(&mut instructions, self.database);
         Ok(())
     }
 
@@ -174,28 +176,30 @@ const STEP_BYTES: usize = 1 << 18;
 
 /// Records on their way from a file of etcd's into a new environment, or only looked at.
 #[napi]
-pub struct RecordLoad {
-    from: EtcdRecords,
-    into: Option<Load>,
+pub struct RecordLoader {
+    from: BboltReader,
+    into: Option<BulkLoader>,
 }
 
 #[napi]
-impl RecordLoad {
+impl RecordLoader {
     /// `into` is the path of the LMDB file; null: the records are only checked.
     #[napi(constructor)]
-    pub fn new(source: RecordSource, into: Option<String>) -> Result<RecordLoad> {
-        let bucket = EtcdBucket {
+    pub fn new(source: RecordSource, into: Option<String>) -> Result<RecordLoader> {
+        let bucket = BboltBucket {
             path: Path::new(&source.path),
             page_bytes: source.page_bytes as usize,
             pages: source.pages as u64,
             root: source.root as u64,
             page: source.page.as_deref(),
         };
-        let from = EtcdRecords::open(&bucket).map_err(Error::from_reason)?;
-        let into = into.map(|path| Load::begin(Path::new(&path))).transpose();
-        Ok(RecordLoad {
+        let from = BboltReader::open(&bucket).map_err(Error::from_reason)?;
+        let into = into
+            .map(|path| BulkLoader::open(Path::new(&path)))
+            .transpose();
+        Ok(RecordLoader {
             from,
-            into: into.map_err(|fault| Error::from_reason(fault.to_string()))?,
+            into: into.map_err(|error| Error::from_reason(error.to_string()))?,
         })
     }
 
@@ -220,9 +224,9 @@ impl RecordLoad {
     /// All records have been read: they are the environment's.
     #[napi]
     pub fn finish(&mut self) -> Result<LoadedRecords> {
-        let digest = match self.into.take().map(Load::finish).transpose() {
+        let digest = match self.into.take().map(BulkLoader::finish).transpose() {
             Ok(digest) => digest.unwrap_or_default(),
-            Err(fault) => return Err(Error::from_reason(fault.to_string())),
+            Err(error) => return Err(Error::from_reason(error.to_string())),
         };
         Ok(LoadedRecords {
             count: digest.count as f64,

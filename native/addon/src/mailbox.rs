@@ -10,27 +10,27 @@ use std::sync::Arc;
 
 /// One thread's view of a mailbox.
 #[napi]
-pub struct MailboxDoor {
+pub struct MailboxHandle {
     mailbox: Arc<Mailbox>,
 }
 
 #[napi]
-impl MailboxDoor {
+impl MailboxHandle {
     /// A new mailbox of `capacity_bytes`.
     #[napi(constructor)]
-    pub fn new(capacity_bytes: u32) -> MailboxDoor {
-        MailboxDoor {
+    pub fn new(capacity_bytes: u32) -> MailboxHandle {
+        MailboxHandle {
             mailbox: Mailbox::open(capacity_bytes as usize),
         }
     }
 
     /// The mailbox that another thread opened as `handle`.
     #[napi(factory)]
-    pub fn attach(handle: u32) -> Result<MailboxDoor> {
+    pub fn attach(handle: u32) -> Result<MailboxHandle> {
         match Mailbox::find(handle) {
-            Some(mailbox) => Ok(MailboxDoor { mailbox }),
+            Some(mailbox) => Ok(MailboxHandle { mailbox }),
             None => Err(Error::from_reason(format!(
-                "no mailbox {handle}: it was closed"
+                "mailbox {handle} not found: it was closed"
             ))),
         }
     }
@@ -51,20 +51,20 @@ impl MailboxDoor {
     pub fn receive(&self, mut into: Uint8ArraySlice<'_>) -> f64 {
         // SAFETY: JavaScript runs on this thread and waits for us, so nobody else touches its buffer.
         let into = unsafe { into.as_mut() };
-        received(self.mailbox.receive(into))
+        encode_receive_result(self.mailbox.receive(into))
     }
 
     /// `callback` runs on the calling thread when messages have come.
     #[napi]
     pub fn on_wake(&self, env: Env, callback: Function<'_, (), Unknown<'static>>) -> Result<()> {
         let weak = Arc::downgrade(&self.mailbox);
-        let forget = move || {
+        let clear_wake = move || {
             if let Some(mailbox) = weak.upgrade() {
                 mailbox.clear_wake();
             }
         };
         self.mailbox
-            .set_wake(wake_function(&env, callback, forget)?);
+            .set_wake(wake_function(&env, callback, clear_wake)?);
         Ok(())
     }
 
@@ -81,7 +81,7 @@ impl MailboxDoor {
 }
 
 /// How many bytes were received; negative: how many the first record has, which does not fit.
-pub fn received(outcome: std::result::Result<usize, BufferTooSmall>) -> f64 {
+pub fn encode_receive_result(outcome: std::result::Result<usize, BufferTooSmall>) -> f64 {
     match outcome {
         Ok(filled) => filled as f64,
         Err(BufferTooSmall { needed }) => -(needed as f64),

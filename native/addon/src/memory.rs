@@ -7,9 +7,9 @@ use napi_derive::napi;
 
 /// Each thread that loads the addon has its heap collected by `collect_garbage`, as long as it lives.
 #[napi(module_exports)]
-pub fn enter_heap(_exports: Object<'_>, env: Env) -> Result<()> {
-    if let Some(heap) = v8_heaps::enter() {
-        env.add_env_cleanup_hook(heap, v8_heaps::leave)?;
+pub fn register_heap(_exports: Object<'_>, env: Env) -> Result<()> {
+    if let Some(heap) = v8_heaps::register() {
+        env.add_env_cleanup_hook(heap, v8_heaps::unregister)?;
     }
     Ok(())
 }

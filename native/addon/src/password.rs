@@ -11,6 +11,6 @@ pub fn hash_password(password: Uint8Array, cost: u32) -> Result<String> {
 
 /// Takes as long as the hash took to make.
 #[napi]
-pub fn fits_password(password: Uint8Array, hash: Uint8Array) -> bool {
-    etcd_core::password::fits(&password, &hash)
+pub fn verify_password(password: Uint8Array, hash: Uint8Array) -> bool {
+    etcd_core::password::matches_hash(&password, &hash)
 }

@@ -1,7 +1,8 @@
 //! Conversions for `etcd_core::lmdb::reads`, and for `RecordFile` and `EtcdTree` of `etcd_core::lmdb`.
 
 use etcd_core::lmdb::reads::{
-    self, Answer, Framed, Framing, Hash, HashRules, Kept, Named, Order, Slice,
+    self, FramedBuffer, FramingRead, HashKvRead, HashRules, KeptRevisionSet, RangeResponse,
+    RecordRefs, Slice, SortOrder,
 };
 use etcd_core::lmdb::{self, Records};
 use etcd_core::queue::mailbox::Mailbox;
@@ -29,9 +30,9 @@ impl RecordFile {
 
     /// The records as of the last transaction; null when they cannot be read.
     #[napi]
-    pub fn newest(&self) -> Option<RecordState> {
+    pub fn newest(&self) -> Option<RecordSnapshot> {
         let records = self.file.as_ref()?.newest().ok()?;
-        Some(RecordState {
+        Some(RecordSnapshot {
             records: Some(Arc::new(records)),
         })
     }
@@ -40,12 +41,12 @@ impl RecordFile {
     #[napi]
     pub fn fetch(&self, main: f64, sub: f64, number: u32, mailbox: u32) -> Result<()> {
         let Some(file) = &self.file else {
-            return Err(Error::from_reason("the file of records was closed"));
+            return Err(Error::from_reason("record file is closed"));
         };
-        reads::fetch(
-            file.fetch((main as u64, sub as u64)),
+        reads::submit_prefetch(
+            file.prefetch((main as u64, sub as u64)),
             number,
-            find(mailbox)?,
+            find_mailbox(mailbox)?,
         );
         Ok(())
     }
@@ -59,8 +60,8 @@ impl RecordFile {
 
 /// See `etcd_core::lmdb::reads::page_waits`.
 #[napi]
-pub fn page_waits() -> f64 {
-    reads::page_waits() as f64
+pub fn major_page_faults() -> f64 {
+    reads::major_page_faults() as f64
 }
 
 /// See `etcd_core::lmdb::reads::Hash`.
@@ -75,7 +76,7 @@ pub struct HashBounds {
 #[napi]
 #[derive(Default)]
 pub struct KeptRevisions {
-    kept: Kept,
+    kept: KeptRevisionSet,
 }
 
 #[napi]
@@ -94,16 +95,16 @@ impl KeptRevisions {
 
 /// All records as one transaction left them.
 #[napi]
-pub struct RecordState {
+pub struct RecordSnapshot {
     records: Option<Arc<Records>>,
 }
 
 #[napi]
-impl RecordState {
+impl RecordSnapshot {
     /// One without records.
     #[napi(constructor)]
-    pub fn new() -> RecordState {
-        RecordState { records: None }
+    pub fn new() -> RecordSnapshot {
+        RecordSnapshot { records: None }
     }
 
     /// Reads that have begun go on.
@@ -128,15 +129,15 @@ impl RecordState {
 
     /// Makes the pages of the records' tree in a file of etcd's, the first with this number; null: only counts them.
     #[napi]
-    pub fn etcd_tree(&self, first_page: Option<f64>) -> Result<EtcdTree> {
+    pub fn bbolt_tree(&self, first_page: Option<f64>) -> Result<BboltTree> {
         let Some(records) = self.records.clone() else {
-            return Err(Error::from_reason("the state of records was released"));
+            return Err(Error::from_reason("record view was released"));
         };
         let tree = match first_page {
-            Some(number) => lmdb::EtcdTree::make(records, number as u64),
-            None => lmdb::EtcdTree::count(records),
+            Some(number) => lmdb::BboltTreeWriter::build(records, number as u64),
+            None => lmdb::BboltTreeWriter::count(records),
         };
-        Ok(EtcdTree { tree: Some(tree) })
+        Ok(BboltTree { tree: Some(tree) })
     }
 
     /// CRC-32C over the records that count; see `etcd_core::lmdb::reads::Hash`. It takes what is in `kept`.
@@ -149,21 +150,21 @@ impl RecordState {
         mailbox: u32,
     ) -> Result<()> {
         let Some(records) = self.records.clone() else {
-            return Err(Error::from_reason("the state of records was released"));
+            return Err(Error::from_reason("record view was released"));
         };
-        let rules = HashRules {
+        let filter = HashRules {
             compact_revision: bounds.compact_revision as i64,
             end_revision: bounds.end_revision as u64,
             kept: mem::take(&mut kept.kept),
         };
-        Hash::begin(records, bounds.crc, rules, number, &find(mailbox)?);
+        HashKvRead::start(records, bounds.crc, filter, number, &find_mailbox(mailbox)?);
         Ok(())
     }
 }
 
 /// See `etcd_core::lmdb::TreeSize`.
 #[napi(object)]
-pub struct EtcdTreeSize {
+pub struct BboltTreeSize {
     pub entries: f64,
     pub pages: f64,
     pub root_pages: f64,
@@ -171,21 +172,24 @@ pub struct EtcdTreeSize {
 }
 
 /// So many leaves of LMDB's are counted at a time.
-const LEAVES_A_STEP: usize = 500;
+const LEAVES_PER_STEP: usize = 500;
 
 /// See `etcd_core::lmdb::EtcdTree`.
 #[napi]
-pub struct EtcdTree {
-    tree: Option<lmdb::EtcdTree>,
+pub struct BboltTree {
+    tree: Option<lmdb::BboltTreeWriter>,
 }
 
 #[napi]
-impl EtcdTree {
+impl BboltTree {
     /// Goes on counting for about a millisecond; null: there is more.
     #[napi]
-    pub fn count(&mut self) -> Result<Option<EtcdTreeSize>> {
-        let size = self.open()?.count_on(LEAVES_A_STEP).map_err(reason)?;
-        Ok(size.map(|size| EtcdTreeSize {
+    pub fn count(&mut self) -> Result<Option<BboltTreeSize>> {
+        let size = self
+            .open_tree()?
+            .count_step(LEAVES_PER_STEP)
+            .map_err(to_js_error)?;
+        Ok(size.map(|size| BboltTreeSize {
             entries: size.entries as f64,
             pages: size.pages as f64,
             root_pages: size.root_pages as f64,
@@ -198,7 +202,7 @@ impl EtcdTree {
     pub fn read(&mut self, mut into: Uint8ArraySlice<'_>) -> Result<u32> {
         // SAFETY: the memory is the caller's alone, and no JavaScript runs while it is written here.
         let into = unsafe { into.as_mut() };
-        Ok(self.open()?.read(into).map_err(reason)? as u32)
+        Ok(self.open_tree()?.read(into).map_err(to_js_error)? as u32)
     }
 
     /// Lets go of the LMDB file.
@@ -207,16 +211,16 @@ impl EtcdTree {
         self.tree = None;
     }
 
-    fn open(&mut self) -> Result<&mut lmdb::EtcdTree> {
+    fn open_tree(&mut self) -> Result<&mut lmdb::BboltTreeWriter> {
         match &mut self.tree {
             Some(tree) => Ok(tree),
-            None => Err(Error::from_reason("the tree was closed")),
+            None => Err(Error::from_reason("bbolt tree is closed")),
         }
     }
 }
 
-fn reason(fault: lmdb::Fault) -> Error {
-    Error::from_reason(fault.to_string())
+fn to_js_error(error: lmdb::LmdbError) -> Error {
+    Error::from_reason(error.to_string())
 }
 
 /// See `etcd_core::lmdb::reads::Order`.
@@ -229,22 +233,22 @@ pub struct ListOrder {
 
 /// The answer to a range, in slices.
 #[napi]
-pub struct ListAnswer {
-    answer: Arc<Answer>,
+pub struct LargeRangeResponse {
+    response: Arc<RangeResponse>,
     slices: u32,
 }
 
 #[napi]
-impl ListAnswer {
+impl LargeRangeResponse {
     #[napi(constructor)]
-    pub fn new(call_id: u32, order: Option<ListOrder>) -> ListAnswer {
-        let order = order.map(|order| Order {
+    pub fn new(call_id: u32, order: Option<ListOrder>) -> LargeRangeResponse {
+        let order = order.map(|order| SortOrder {
             field: order.field.into(),
             is_descending: order.is_descending,
             limit: order.limit as usize,
         });
-        ListAnswer {
-            answer: Arc::new(Answer::new(call_id, order)),
+        LargeRangeResponse {
+            response: Arc::new(RangeResponse::new(call_id, order)),
             slices: 0,
         }
     }
@@ -253,7 +257,7 @@ impl ListAnswer {
     #[napi]
     pub fn read(
         &mut self,
-        state: &RecordState,
+        state: &RecordSnapshot,
         table: &[u32],
         bytes: &[u8],
         is_last: bool,
@@ -261,26 +265,26 @@ impl ListAnswer {
         mailbox: u32,
     ) -> Result<()> {
         let slice = Slice {
-            answer: self.answer.clone(),
+            response: self.response.clone(),
             number: self.slices,
             is_last,
-            named: named(state, table, bytes),
+            refs: record_refs(state, table, bytes),
         };
         self.slices += 1;
-        reads::begin(Box::new(slice), number, find(mailbox)?);
+        reads::submit(Box::new(slice), number, find_mailbox(mailbox)?);
         Ok(())
     }
 
     /// Replies to the call, `bytes[0, length)`, behind the parts that have left.
     #[napi]
     pub fn reply(&self, bytes: &[u8], length: u32) {
-        self.answer.reply(&bytes[..length as usize]);
+        self.response.reply(&bytes[..length as usize]);
     }
 
     /// Nobody waits for it any more.
     #[napi]
-    pub fn forsake(&self) {
-        self.answer.forsake();
+    pub fn cancel(&self) {
+        self.response.cancel();
     }
 }
 
@@ -288,7 +292,7 @@ impl ListAnswer {
 #[napi]
 #[derive(Default)]
 pub struct FramedRecords {
-    framed: Arc<Mutex<Framed>>,
+    framed: Arc<Mutex<FramedBuffer>>,
 }
 
 #[napi]
@@ -302,19 +306,19 @@ impl FramedRecords {
     #[napi]
     pub fn read(
         &self,
-        state: &RecordState,
+        state: &RecordSnapshot,
         table: &[u32],
         bytes: &[u8],
         bytes_max: f64,
         number: u32,
         mailbox: u32,
     ) -> Result<()> {
-        let framing = Framing {
-            named: named(state, table, bytes),
+        let framing = FramingRead {
+            refs: record_refs(state, table, bytes),
             bytes_max: bytes_max as usize,
-            into: self.framed.clone(),
+            output: self.framed.clone(),
         };
-        reads::begin(Box::new(framing), number, find(mailbox)?);
+        reads::submit(Box::new(framing), number, find_mailbox(mailbox)?);
         Ok(())
     }
 
@@ -335,23 +339,23 @@ impl FramedRecords {
 
     #[napi]
     pub fn clear(&self) {
-        *self.lock() = Framed::default();
+        *self.lock() = FramedBuffer::default();
     }
 
-    fn lock(&self) -> MutexGuard<'_, Framed> {
+    fn lock(&self) -> MutexGuard<'_, FramedBuffer> {
         self.framed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn named(state: &RecordState, table: &[u32], bytes: &[u8]) -> Named {
-    Named {
+fn record_refs(state: &RecordSnapshot, table: &[u32], bytes: &[u8]) -> RecordRefs {
+    RecordRefs {
         table: table.to_vec(),
         bytes: bytes.to_vec(),
         records: state.records.clone(),
     }
 }
 
-fn find(mailbox: u32) -> Result<Arc<Mailbox>> {
+fn find_mailbox(mailbox: u32) -> Result<Arc<Mailbox>> {
     Mailbox::find(mailbox)
-        .ok_or_else(|| Error::from_reason(format!("no mailbox {mailbox}: it was closed")))
+        .ok_or_else(|| Error::from_reason(format!("mailbox {mailbox} not found: it was closed")))
 }

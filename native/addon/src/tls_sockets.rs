@@ -1,9 +1,9 @@
 //! Conversions for `etcd_core::tls::sockets`.
 
-use crate::edge::{TlsRules, listen_error, tls_settings};
+use crate::edge::{NativeTlsConfig, listen_error, tls_settings};
 use crate::wake::wake_function;
 use etcd_core::edge::Address;
-use etcd_core::tls::sockets::{self, Accepted, Destination, DialRules, Failed, Rejected};
+use etcd_core::tls::sockets::{self, Accepted, Destination, DialConfig, DialFailure, Rejected};
 use napi::Env;
 use napi::bindgen_prelude::{Buffer, Error, Function, Result, Unknown};
 use napi_derive::napi;
@@ -12,7 +12,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 /// See `src/platform/native/tls-sockets.ts`, here and below.
 #[napi(object, use_nullable = true)]
-pub struct TlsNews {
+pub struct TlsSocketEvents {
     pub accepted: Vec<TlsAccepted>,
     pub rejected: Vec<TlsRejected>,
     pub failed: Vec<TlsFailed>,
@@ -42,7 +42,7 @@ pub struct TlsFailed {
 }
 
 #[napi(object, use_nullable = true)]
-pub struct TlsDialled {
+pub struct TlsDialResult {
     pub dial: u32,
     pub fd: i32,
 }
@@ -59,16 +59,17 @@ pub struct TlsDestination {
 /// A parsed configuration for outgoing connections.
 #[napi]
 pub struct TlsDialConfig {
-    rules: DialRules,
+    config: DialConfig,
 }
 
 #[napi]
 impl TlsDialConfig {
     #[napi(constructor)]
-    pub fn new(rules: TlsRules, protocols: Vec<String>) -> Result<TlsDialConfig> {
+    pub fn new(options: NativeTlsConfig, protocols: Vec<String>) -> Result<TlsDialConfig> {
         let protocols = protocols.into_iter().map(String::into_bytes).collect();
-        let rules = DialRules::new(&tls_settings(rules), protocols).map_err(Error::from_reason)?;
-        Ok(TlsDialConfig { rules })
+        let config =
+            DialConfig::new(&tls_settings(options), protocols).map_err(Error::from_reason)?;
+        Ok(TlsDialConfig { config })
     }
 }
 
@@ -79,33 +80,33 @@ pub fn system_roots() -> Buffer {
 
 /// Running sockets.
 #[napi]
-pub struct TlsSocketsDoor {
+pub struct TlsSocketsHandle {
     sockets: Arc<sockets::TlsSockets>,
 }
 
 #[napi]
-impl TlsSocketsDoor {
+impl TlsSocketsHandle {
     /// `on_wake` runs on the calling thread when there is news.
     #[napi(factory)]
     pub fn start(
         env: Env,
-        listening: Option<TlsRules>,
+        listening: Option<NativeTlsConfig>,
         on_wake: Function<'_, (), Unknown<'static>>,
-    ) -> Result<TlsSocketsDoor> {
+    ) -> Result<TlsSocketsHandle> {
         let slot: Arc<OnceLock<Weak<sockets::TlsSockets>>> = Arc::default();
-        let found = slot.clone();
-        let forget = move || {
-            if let Some(sockets) = found.get().and_then(Weak::upgrade) {
+        let weak_slot = slot.clone();
+        let clear_wake = move || {
+            if let Some(sockets) = weak_slot.get().and_then(Weak::upgrade) {
                 sockets.clear_wake();
             }
         };
-        let wake = wake_function(&env, on_wake, forget)?;
+        let wake = wake_function(&env, on_wake, clear_wake)?;
         let listening = listening.map(tls_settings);
         let sockets = sockets::TlsSockets::start(listening.as_ref(), wake);
         let sockets = Arc::new(sockets.map_err(Error::from_reason)?);
         // It was empty until now, so this cannot fail.
         let _ = slot.set(Arc::downgrade(&sockets));
-        Ok(TlsSocketsDoor { sockets })
+        Ok(TlsSocketsHandle { sockets })
     }
 
     #[napi]
@@ -117,7 +118,11 @@ impl TlsSocketsDoor {
     }
 
     #[napi]
-    pub fn dial(&self, destination: TlsDestination, config: &TlsDialConfig) -> Result<TlsDialled> {
+    pub fn dial(
+        &self,
+        destination: TlsDestination,
+        config: &TlsDialConfig,
+    ) -> Result<TlsDialResult> {
         let TlsDestination {
             host,
             port,
@@ -135,23 +140,24 @@ impl TlsSocketsDoor {
             server_name,
             local,
         };
-        let (dial, plain) = self.sockets.dial(destination, config.rules.clone())?;
+        let (dial, plain) = self.sockets.dial(destination, config.config.clone())?;
         let fd = plain.into_raw_fd();
-        Ok(TlsDialled { dial, fd })
+        Ok(TlsDialResult { dial, fd })
     }
 
+    /// Returns and clears the pending connection events.
     #[napi]
-    pub fn take(&self) -> TlsNews {
-        let news = self.sockets.take();
-        TlsNews {
-            accepted: news.accepted.into_iter().map(accepted).collect(),
-            rejected: news.rejected.into_iter().map(rejected).collect(),
-            failed: news.failed.into_iter().map(failed).collect(),
+    pub fn take(&self) -> TlsSocketEvents {
+        let events = self.sockets.take_events();
+        TlsSocketEvents {
+            accepted: events.accepted.into_iter().map(accepted).collect(),
+            rejected: events.rejected.into_iter().map(rejected).collect(),
+            failed: events.failed.into_iter().map(failed).collect(),
         }
     }
 
     #[napi]
-    pub fn set_tls(&self, listening: TlsRules) -> Result<()> {
+    pub fn set_tls(&self, listening: NativeTlsConfig) -> Result<()> {
         self.sockets
             .set_tls(&tls_settings(listening))
             .map_err(Error::from_reason)
@@ -163,16 +169,16 @@ impl TlsSocketsDoor {
     }
 }
 
-fn accepted(one: Accepted) -> TlsAccepted {
+fn accepted(connection: Accepted) -> TlsAccepted {
     TlsAccepted {
-        fd: one.plain.into_raw_fd(),
-        listener: one.listener as u32,
-        remote: one.remote,
+        fd: connection.plain.into_raw_fd(),
+        listener: connection.listener as u32,
+        remote: connection.remote,
     }
 }
 
-fn rejected(one: Rejected) -> TlsRejected {
-    let (ip_addresses, dns_names) = one
+fn rejected(connection: Rejected) -> TlsRejected {
+    let (ip_addresses, dns_names) = connection
         .certificate
         .map(|certificate| {
             let addresses = certificate
@@ -184,19 +190,19 @@ fn rejected(one: Rejected) -> TlsRejected {
         })
         .unzip();
     TlsRejected {
-        remote: one.remote,
-        server_name: one.server_name,
+        remote: connection.remote,
+        server_name: connection.server_name,
         ip_addresses,
         dns_names,
-        error: one.why,
+        error: connection.why,
     }
 }
 
 /// JavaScript ends its side before it does anything else, so that the other one may go now.
-fn failed(one: Failed) -> TlsFailed {
+fn failed(failure: DialFailure) -> TlsFailed {
     TlsFailed {
-        dial: one.dial,
-        errno: one.errno,
-        error: one.why,
+        dial: failure.dial,
+        errno: failure.errno,
+        error: failure.why,
     }
 }

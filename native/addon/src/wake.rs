@@ -42,7 +42,7 @@ struct Waker {
     context: sys::napi_async_context,
     hook: Cell<sys::napi_async_cleanup_hook_handle>,
     /// Makes the core drop its `Wake`.
-    forget: RefCell<Option<Box<dyn FnOnce()>>>,
+    on_teardown: RefCell<Option<Box<dyn FnOnce()>>>,
     closing: Cell<bool>,
     /// The core has dropped its `Wake`.
     dropped: Mutex<bool>,
@@ -63,7 +63,7 @@ impl Waker {
         // SAFETY: as above, for the async context.
         unsafe { sys::napi_async_destroy(self.env, self.context) };
         // SAFETY: the handle is open, as this runs once, and outlives its close callback.
-        unsafe { uv_close(self.handle(), closed) };
+        unsafe { uv_close(self.handle(), on_closed) };
     }
 
     /// Calls the JavaScript callback, with the microtasks and ticks that follow it.
@@ -129,7 +129,7 @@ impl Drop for Sender {
     }
 }
 
-extern "C" fn woken(handle: *mut c_void) {
+extern "C" fn on_async(handle: *mut c_void) {
     // SAFETY: the handle's data was set to its waker before it could be sent to.
     let data = unsafe { uv_handle_get_data(handle) };
     // SAFETY: as above; the waker lives until the handle is closed.
@@ -145,7 +145,7 @@ extern "C" fn woken(handle: *mut c_void) {
     }
 }
 
-extern "C" fn closed(handle: *mut c_void) {
+extern "C" fn on_closed(handle: *mut c_void) {
     // SAFETY: as in `woken`.
     let data = unsafe { uv_handle_get_data(handle) };
     // SAFETY: made by `Box::into_raw`, and this is the last use.
@@ -155,15 +155,12 @@ extern "C" fn closed(handle: *mut c_void) {
 }
 
 /// The environment ends: the core forgets its `Wake`, then the handle is closed.
-unsafe extern "C" fn environment_ends(
-    _hook: sys::napi_async_cleanup_hook_handle,
-    data: *mut c_void,
-) {
+unsafe extern "C" fn on_env_cleanup(_hook: sys::napi_async_cleanup_hook_handle, data: *mut c_void) {
     // SAFETY: the hook is removed before the waker is freed.
     let waker = unsafe { &*data.cast::<Waker>() };
-    let forget = waker.forget.borrow_mut().take();
-    if let Some(forget) = forget {
-        forget();
+    let on_teardown = waker.on_teardown.borrow_mut().take();
+    if let Some(on_teardown) = on_teardown {
+        on_teardown();
     }
     waker.close();
 }
@@ -175,7 +172,7 @@ unsafe extern "C" fn environment_ends(
 pub fn wake_function(
     env: &Env,
     callback: Function<'_, (), Unknown<'static>>,
-    forget: impl FnOnce() + 'static,
+    on_teardown: impl FnOnce() + 'static,
 ) -> Result<Wake> {
     let raw = env.raw();
     let mut event_loop = ptr::null_mut();
@@ -201,25 +198,25 @@ pub fn wake_function(
         callback: reference,
         context,
         hook: Cell::new(ptr::null_mut()),
-        forget: RefCell::new(Some(Box::new(forget))),
+        on_teardown: RefCell::new(Some(Box::new(on_teardown))),
         closing: Cell::new(false),
         dropped: Mutex::new(false),
     }));
     // SAFETY: just made; freed by `closed` alone.
-    let made = unsafe { &*waker };
+    let waker_ref = unsafe { &*waker };
     // SAFETY: the memory is of the handle's size, and outlives the handle.
-    let status = unsafe { uv_async_init(event_loop.cast(), made.handle(), woken) };
+    let status = unsafe { uv_async_init(event_loop.cast(), waker_ref.handle(), on_async) };
     if status != 0 {
         return Err(Error::from_reason(format!("uv_async_init: {status}")));
     }
     // SAFETY: the handle is initialised.
-    unsafe { uv_handle_set_data(made.handle(), waker.cast()) };
+    unsafe { uv_handle_set_data(waker_ref.handle(), waker.cast()) };
     let mut hook = ptr::null_mut();
     // SAFETY: the waker lives until its hook has been removed.
     check(unsafe {
-        sys::napi_add_async_cleanup_hook(raw, Some(environment_ends), waker.cast(), &mut hook)
+        sys::napi_add_async_cleanup_hook(raw, Some(on_env_cleanup), waker.cast(), &mut hook)
     })?;
-    made.hook.set(hook);
+    waker_ref.hook.set(hook);
     let sender = Sender(waker);
     Ok(Box::new(move || sender.send()))
 }

@@ -91,7 +91,7 @@ impl WalRecovered {
                 conf_state: mark.conf_state.into(),
             }),
             last_index: recovered.last_index as f64,
-            cut: recovered.cut.map(|(segment, offset, bytes)| WalCut {
+            cut: recovered.torn_tail.map(|(segment, offset, bytes)| WalCut {
                 segment,
                 offset: offset as f64,
                 bytes: bytes as f64,
@@ -103,10 +103,10 @@ impl WalRecovered {
 
 /// Errors cross as JSON with the name of their class.
 fn to_js(error: &WalError) -> Error {
-    Error::from_reason(describe(error))
+    Error::from_reason(error_json(error))
 }
 
-fn describe(error: &WalError) -> String {
+fn error_json(error: &WalError) -> String {
     let (segment, offset, reason) = match error {
         WalError::Corrupt {
             segment,
@@ -142,13 +142,13 @@ type SharedWake = Arc<Mutex<Option<Wake>>>;
 
 fn shared_wake(env: &Env, on_wake: Function<'_, (), Unknown<'static>>) -> Result<SharedWake> {
     let wake = SharedWake::default();
-    let ending = wake.clone();
-    let function = wake_function(env, on_wake, move || forget(&ending))?;
+    let teardown_wake = wake.clone();
+    let function = wake_function(env, on_wake, move || clear_wake(&teardown_wake))?;
     *wake.lock().unwrap_or_else(PoisonError::into_inner) = Some(function);
     Ok(wake)
 }
 
-fn forget(wake: &SharedWake) {
+fn clear_wake(wake: &SharedWake) {
     wake.lock().unwrap_or_else(PoisonError::into_inner).take();
 }
 
@@ -168,7 +168,7 @@ pub struct Opened {
 
 impl Task for OpenTask {
     type Output = Opened;
-    type JsValue = WalDoor;
+    type JsValue = WalHandle;
 
     fn compute(&mut self) -> Result<Opened> {
         let wake = self.wake.clone();
@@ -195,8 +195,8 @@ impl Task for OpenTask {
         opened.map_err(|error| to_js(&error))
     }
 
-    fn resolve(&mut self, _env: Env, opened: Opened) -> Result<WalDoor> {
-        Ok(WalDoor {
+    fn resolve(&mut self, _env: Env, opened: Opened) -> Result<WalHandle> {
+        Ok(WalHandle {
             wal: Arc::new(opened.wal),
             wake: self.wake.clone(),
             recovered: Some(opened.recovered),
@@ -204,8 +204,8 @@ impl Task for OpenTask {
         })
     }
 
-    fn reject(&mut self, _env: Env, error: Error) -> Result<WalDoor> {
-        forget(&self.wake);
+    fn reject(&mut self, _env: Env, error: Error) -> Result<WalHandle> {
+        clear_wake(&self.wake);
         Err(error)
     }
 }
@@ -243,7 +243,7 @@ pub fn wal_open(
 
 /// An open log.
 #[napi]
-pub struct WalDoor {
+pub struct WalHandle {
     wal: Arc<Wal>,
     wake: SharedWake,
     recovered: Option<Recovered>,
@@ -251,7 +251,7 @@ pub struct WalDoor {
 }
 
 #[napi]
-impl WalDoor {
+impl WalHandle {
     /// What the log held; to be asked once.
     #[napi]
     pub fn take_recovered(&mut self) -> Option<WalRecovered> {
@@ -276,9 +276,9 @@ impl WalDoor {
 
     /// Likewise, but may write the records itself; true: they are durable.
     #[napi]
-    pub fn append_here(&self, records: &[u8], length: u32, token: f64) -> bool {
+    pub fn append_inline(&self, records: &[u8], length: u32, token: f64) -> bool {
         self.wal
-            .append_here(&records[..length as usize], token as u64 + 1)
+            .append_inline(&records[..length as usize], token as u64 + 1)
     }
 
     #[napi]
@@ -306,7 +306,7 @@ impl WalDoor {
     /// The error that ended the log's work, described.
     #[napi]
     pub fn failure(&self) -> Option<String> {
-        self.wal.failure().as_ref().map(describe)
+        self.wal.failure().as_ref().map(error_json)
     }
 
     /// Writes what is queued and gives everything back.
@@ -362,7 +362,7 @@ impl Task for CloseTask {
 
     /// What was written last is told before the wake-ups end: JavaScript polls once more after this.
     fn resolve(&mut self, _env: Env, _output: ()) -> Result<()> {
-        forget(&self.wake);
+        clear_wake(&self.wake);
         Ok(())
     }
 }

@@ -15,7 +15,7 @@ use etcd_core::wal::{
     Access, AlignedBuffer, Disk, DiskFile, Options, OsDisk, STATS_NUMBERS, Wal, put_entries,
 };
 
-const TURN: Duration = Duration::from_millis(200);
+const ROUND: Duration = Duration::from_millis(200);
 const FLOOR_FILE_BYTES: u64 = 64 << 20;
 const BLOCK_BYTES: usize = 4096;
 
@@ -73,7 +73,7 @@ fn main() {
         b"bench",
         Box::new(move || notify.wake()),
     )
-    .expect("log");
+    .expect("create WAL");
     let mut load = Load {
         wal: &wal,
         waker: &waker,
@@ -81,13 +81,13 @@ fn main() {
         token: 0,
         latencies: Vec::new(),
     };
-    let mut floor = Floor::new(&dir);
+    let mut floor = Baseline::new(&dir);
     // The first spare is made meanwhile.
     std::thread::sleep(Duration::from_millis(300));
     let begin = Instant::now();
     while begin.elapsed() < Duration::from_secs(settings.seconds) {
-        floor.turn();
-        load.turn();
+        floor.run_round();
+        load.run_round();
     }
     let mut stats = [0.0; STATS_NUMBERS];
     wal.stats().read(&mut stats);
@@ -104,14 +104,14 @@ fn main() {
 }
 
 /// Writes and syncs without a log.
-struct Floor {
+struct Baseline {
     file: Box<dyn DiskFile>,
     block: AlignedBuffer,
     offset: u64,
     latencies: Vec<u64>,
 }
 
-impl Floor {
+impl Baseline {
     fn new(dir: &Path) -> Self {
         let path = dir.join("floor");
         let mut zeros = AlignedBuffer::new(1 << 20);
@@ -135,9 +135,9 @@ impl Floor {
         }
     }
 
-    fn turn(&mut self) {
+    fn run_round(&mut self) {
         let begin = Instant::now();
-        while begin.elapsed() < TURN {
+        while begin.elapsed() < ROUND {
             let start = Instant::now();
             self.file
                 .write_at(self.block.as_ref(), self.offset)
@@ -159,12 +159,12 @@ struct Load<'a> {
 }
 
 impl Load<'_> {
-    fn turn(&mut self) {
+    fn run_round(&mut self) {
         let data = vec![7; self.settings.entry_bytes];
         let (mut started, mut records) = (VecDeque::new(), Vec::new());
         let begin = Instant::now();
         loop {
-            let more = begin.elapsed() < TURN;
+            let more = begin.elapsed() < ROUND;
             while more && started.len() < self.settings.outstanding {
                 self.token += 1;
                 records.clear();

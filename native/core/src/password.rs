@@ -9,30 +9,30 @@ pub fn hash(password: &[u8], cost: u32) -> Result<String, String> {
 }
 
 /// Whether the password has this hash; nothing fits what is no hash.
-pub fn fits(password: &[u8], hash: &[u8]) -> bool {
+pub fn matches_hash(password: &[u8], hash: &[u8]) -> bool {
     std::str::from_utf8(hash).is_ok_and(|hash| verify(password, hash).unwrap_or(false))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{fits, hash};
+    use super::{hash, matches_hash};
 
     #[test]
-    fn a_hash_fits_its_password_alone() {
-        let made = hash(b"secret", 4).expect("cost");
-        assert!(made.starts_with("$2a$04$"), "{made}");
-        assert!(fits(b"secret", made.as_bytes()));
-        assert!(!fits(b"Secret", made.as_bytes()));
+    fn hash_matches_only_its_own_password() {
+        let hashed = hash(b"secret", 4).expect("cost");
+        assert!(hashed.starts_with("$2a$04$"), "{hashed}");
+        assert!(matches_hash(b"secret", hashed.as_bytes()));
+        assert!(!matches_hash(b"Secret", hashed.as_bytes()));
         assert!(hash(b"secret", 3).is_err());
     }
 
     #[test]
-    fn hashes_of_etcd_are_read_and_nonsense_fits_nothing() {
+    fn accepts_etcd_hashes_and_rejects_malformed_ones() {
         // Made by golang.org/x/crypto/bcrypt.
-        let made = b"$2a$10$XajjQvNhvvRt5GSeFk1xFeyqRrsxkhBkUiQeg0dt.wU1qD4aFDcga";
-        assert!(fits(b"allmine", made));
-        for nonsense in [&b""[..], b"$2a$10$", b"\xff"] {
-            assert!(!fits(b"", nonsense));
+        let hashed = b"$2a$10$XajjQvNhvvRt5GSeFk1xFeyqRrsxkhBkUiQeg0dt.wU1qD4aFDcga";
+        assert!(matches_hash(b"allmine", hashed));
+        for malformed in [&b""[..], b"$2a$10$", b"\xff"] {
+            assert!(!matches_hash(b"", malformed));
         }
     }
 }

@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_are_read_up_to_what_is_none() {
+    fn reads_fields_up_to_the_first_malformed_one() {
         let message = [
             0x08, 0xac, 0x02, 0x12, 2, 7, 8, 0x1d, 1, 2, 3, 4, 0x21, 1, 2, 3, 4, 5, 6, 7, 8,
         ];

@@ -5,7 +5,7 @@ use crate::cpu_time;
 use crate::protobuf::{bytes as bytes_of, number};
 use crate::request::{Call, FIRST_LEASE, KEY_PREFIX, Requests, put_varint};
 use crate::run::{GOLDEN, splitmix};
-use crate::streams::{Loop, Streams, WIDE};
+use crate::streams::{EventLoop, Streams, WINDOW_MAX};
 use mio::{Events, Interest, Poll, Token};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -28,7 +28,7 @@ pub struct KeepAlives {
 pub fn keep_alive(settings: &KeepAlives) {
     let path = "/etcdserverpb.Lease/LeaseKeepAlive";
     let mut connections: Vec<Streams> = (0..settings.connections)
-        .map(|_| Streams::open(settings.address, path, settings.streams, WIDE))
+        .map(|_| Streams::open(settings.address, path, settings.streams, WINDOW_MAX))
         .collect();
     let mut random = settings.seed;
     let mut next = move || {
@@ -46,7 +46,7 @@ pub fn keep_alive(settings: &KeepAlives) {
         }
         connection.flush();
     }
-    let mut turns = Loop::new(&mut connections);
+    let mut event_loop = EventLoop::new(&mut connections);
     let ticks = || {
         (
             cpu_time::cpu_ticks(&settings.pid.to_string()),
@@ -54,26 +54,26 @@ pub fn keep_alive(settings: &KeepAlives) {
         )
     };
     let mut before = ticks();
-    let began = Instant::now();
+    let started_at = Instant::now();
     let mut measuring = false;
     let (mut completed, mut failed) = (0u64, 0u64);
-    let mut asked: Vec<usize> = Vec::new();
-    while began.elapsed() < settings.warmup + settings.measure {
-        if !measuring && began.elapsed() >= settings.warmup {
+    let mut responded: Vec<usize> = Vec::new();
+    while started_at.elapsed() < settings.warmup + settings.measure {
+        if !measuring && started_at.elapsed() >= settings.warmup {
             measuring = true;
             before = ticks();
             (completed, failed) = (0, 0);
         }
-        turns.turn(POLL, |at, readable| {
+        event_loop.poll_once(POLL, |at, readable| {
             if readable {
                 connections[at].receive(&mut |stream, message| {
                     // A lease that is not there has no TTL.
                     completed += u64::from(number(message, 3) > 0);
                     failed += u64::from(number(message, 3) == 0);
-                    asked.push(stream);
+                    responded.push(stream);
                 });
             }
-            for stream in asked.drain(..) {
+            for stream in responded.drain(..) {
                 connections[at].send(stream, &next());
             }
             connections[at].flush();
@@ -90,17 +90,17 @@ pub fn keep_alive(settings: &KeepAlives) {
 
 /// Reads a snapshot, and prints how long it took and how large it was.
 pub fn snapshot(address: SocketAddr, pid: u32) {
-    let began = Instant::now();
+    let started_at = Instant::now();
     let cpu = cpu_time::cpu_ticks(&pid.to_string());
     let path = "/etcdserverpb.Maintenance/Snapshot";
-    let mut connections = [Streams::open(address, path, 1, WIDE)];
+    let mut connections = [Streams::open(address, path, 1, WINDOW_MAX)];
     connections[0].send(0, &[]);
     connections[0].flush();
     connections[0].close(0);
     let (mut bytes, mut announced) = (0, 0);
-    let mut turns = Loop::new(&mut connections);
+    let mut event_loop = EventLoop::new(&mut connections);
     while connections[0].ended() == 0 {
-        turns.turn(POLL, |_, _| {
+        event_loop.poll_once(POLL, |_, _| {
             connections[0].receive(&mut |_, message| {
                 let blob = bytes_of(message, 3).len() as u64;
                 if bytes == 0 {
@@ -112,7 +112,7 @@ pub fn snapshot(address: SocketAddr, pid: u32) {
     }
     println!(
         "{{\"bytes\":{bytes},\"announced\":{announced},\"ms\":{},\"cpuSeconds\":{}}}",
-        began.elapsed().as_millis(),
+        started_at.elapsed().as_millis(),
         (cpu_time::cpu_ticks(&pid.to_string()) - cpu) as f64 / cpu_time::TICKS_PER_SECOND
     );
 }
@@ -126,7 +126,7 @@ pub fn connect(address: SocketAddr, clients: usize, pid: u32) {
     let mut poll = Poll::new().expect("poll");
     let cpu = cpu_time::cpu_ticks(&pid.to_string());
     let own_cpu = cpu_time::cpu_ticks("self");
-    let began = Instant::now();
+    let started_at = Instant::now();
     let mut connections: Vec<Connection> = (0..clients)
         .map(|at| {
             let mut connection = Connection::open(address);
@@ -136,7 +136,7 @@ pub fn connect(address: SocketAddr, clients: usize, pid: u32) {
                 .expect("register");
             assert!(
                 connection.send(&requests, 0, 0),
-                "a get is within the window"
+                "a get fits in the flow control window"
             );
             connection.wire.flush();
             connection
@@ -154,7 +154,7 @@ pub fn connect(address: SocketAddr, clients: usize, pid: u32) {
             connection.wire.flush();
         }
     }
-    let ms = began.elapsed().as_secs_f64() * 1e3;
+    let ms = started_at.elapsed().as_secs_f64() * 1e3;
     let failed = ended.iter().filter(|end| end.code != 0).count();
     let seconds = |ticks: u64| ticks as f64 / cpu_time::TICKS_PER_SECOND;
     println!(

@@ -1,8 +1,8 @@
 //! One connection with unary calls: sends requests, tells how each ended.
 
 use crate::grpc_status::StatusReader;
-use crate::http2::{END_HEADERS, END_STREAM, Frame, Wire, kind};
-use crate::request::{Blocks, Requests, grpc_frame};
+use crate::http2::{END_HEADERS, END_STREAM, Frame, Http2Connection, kind};
+use crate::request::{HeaderEncoder, Requests, grpc_frame};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 
@@ -19,7 +19,7 @@ const ENDED: u64 = u64::MAX;
 const PREFIX_BYTES: usize = 5;
 
 /// A request that has ended.
-pub struct End {
+pub struct Completion {
     /// When it was begun, as told to `send`.
     pub begin: u64,
     /// The number in its key or lease.
@@ -27,12 +27,12 @@ pub struct End {
     /// Its grpc-status, or one of the codes above.
     pub code: u8,
     /// What was answered, if the connection keeps that.
-    pub answer: Vec<u8>,
+    pub response: Vec<u8>,
 }
 
 pub struct Connection {
-    pub wire: Wire,
-    blocks: Blocks,
+    pub wire: Http2Connection,
+    blocks: HeaderEncoder,
     calls: Calls,
 }
 
@@ -40,14 +40,14 @@ pub struct Connection {
 struct Calls {
     next_stream: u32,
     /// By stream ID from `first_begun` on.
-    begun: VecDeque<Begun>,
-    first_begun: u32,
+    pending: VecDeque<PendingCall>,
+    first_pending_stream: u32,
     in_flight: usize,
     statuses: StatusReader,
-    keeps_answers: bool,
+    keeps_responses: bool,
 }
 
-struct Begun {
+struct PendingCall {
     begin: u64,
     key: u64,
     /// The DATA frames of the answer.
@@ -57,23 +57,23 @@ struct Begun {
 impl Connection {
     pub fn open(address: SocketAddr) -> Connection {
         Connection {
-            wire: Wire::open(address, RECEIVE_WINDOW),
-            blocks: Blocks::new(&address.to_string()),
+            wire: Http2Connection::open(address, RECEIVE_WINDOW),
+            blocks: HeaderEncoder::new(&address.to_string()),
             calls: Calls {
                 next_stream: 1,
-                begun: VecDeque::new(),
-                first_begun: 1,
+                pending: VecDeque::new(),
+                first_pending_stream: 1,
                 in_flight: 0,
                 statuses: StatusReader::new(),
-                keeps_answers: false,
+                keeps_responses: false,
             },
         }
     }
 
     /// One whose requests tell what they were answered.
-    pub fn open_with_answers(address: SocketAddr) -> Connection {
+    pub fn open_with_responses(address: SocketAddr) -> Connection {
         let mut connection = Connection::open(address);
-        connection.calls.keeps_answers = true;
+        connection.calls.keeps_responses = true;
         connection
     }
 
@@ -83,7 +83,7 @@ impl Connection {
 
     /// Queues a request; false when flow control does not allow it now.
     pub fn send(&mut self, requests: &Requests, key: u64, begin: u64) -> bool {
-        let Some(stream) = self.begin(requests.data_bytes(), key, begin) else {
+        let Some(stream) = self.open_stream(requests.data_bytes(), key, begin) else {
             return false;
         };
         requests.write(&mut self.wire.out, stream, key);
@@ -92,7 +92,7 @@ impl Connection {
 
     /// The same with any method and message, on a connection whose calls are all made so.
     pub fn call(&mut self, path: &str, message: &[u8], key: u64, begin: u64) -> bool {
-        let Some(stream) = self.begin(PREFIX_BYTES + message.len(), key, begin) else {
+        let Some(stream) = self.open_stream(PREFIX_BYTES + message.len(), key, begin) else {
             return false;
         };
         let block = self.blocks.next(path);
@@ -103,7 +103,7 @@ impl Connection {
     }
 
     /// The stream of a new request, if so many bytes may be sent.
-    fn begin(&mut self, data_bytes: usize, key: u64, begin: u64) -> Option<u32> {
+    fn open_stream(&mut self, data_bytes: usize, key: u64, begin: u64) -> Option<u32> {
         let bytes = data_bytes as i64;
         assert!(
             bytes <= self.wire.stream_window,
@@ -116,7 +116,7 @@ impl Connection {
         let calls = &mut self.calls;
         let stream = calls.next_stream;
         calls.next_stream += 2;
-        calls.begun.push_back(Begun {
+        calls.pending.push_back(PendingCall {
             begin,
             key,
             data: Vec::new(),
@@ -126,13 +126,13 @@ impl Connection {
     }
 
     /// Reads all that has come and adds the requests that have ended.
-    pub fn receive(&mut self, ended: &mut Vec<End>) {
+    pub fn receive(&mut self, ended: &mut Vec<Completion>) {
         let calls = &mut self.calls;
         self.wire.receive(&mut |_, frame| {
-            if let Some(code) = calls.frame(&frame)
+            if let Some(code) = calls.handle_frame(&frame)
                 && calls.is_open(frame.stream)
             {
-                ended.push(calls.end(frame.stream, code));
+                ended.push(calls.complete(frame.stream, code));
             }
         });
     }
@@ -140,20 +140,20 @@ impl Connection {
 
 impl Calls {
     /// The code of the request that the frame ends.
-    fn frame(&mut self, frame: &Frame<'_>) -> Option<u8> {
+    fn handle_frame(&mut self, frame: &Frame<'_>) -> Option<u8> {
         let ends = frame.flags & END_STREAM != 0;
         match frame.kind {
             kind::DATA => {
-                if self.keeps_answers && self.is_open(frame.stream) {
-                    let at = self.place(frame.stream);
-                    self.begun[at].data.extend_from_slice(frame.payload);
+                if self.keeps_responses && self.is_open(frame.stream) {
+                    let at = self.index_of(frame.stream);
+                    self.pending[at].data.extend_from_slice(frame.payload);
                 }
                 ends.then_some(NO_STATUS)
             }
             kind::HEADERS => {
                 assert!(
                     frame.flags & END_HEADERS != 0,
-                    "header blocks in pieces are not read"
+                    "CONTINUATION frames are not supported"
                 );
                 let code = self.statuses.read(frame.payload);
                 ends.then(|| code.unwrap_or(NO_STATUS))
@@ -166,30 +166,30 @@ impl Calls {
 
     /// A server may reset a stream that it has answered.
     fn is_open(&self, stream: u32) -> bool {
-        stream >= self.first_begun && self.begun[self.place(stream)].begin != ENDED
+        stream >= self.first_pending_stream && self.pending[self.index_of(stream)].begin != ENDED
     }
 
-    fn place(&self, stream: u32) -> usize {
-        (stream - self.first_begun) as usize / 2
+    fn index_of(&self, stream: u32) -> usize {
+        (stream - self.first_pending_stream) as usize / 2
     }
 
     /// Ends the request on this stream.
-    fn end(&mut self, stream: u32, code: u8) -> End {
-        let at = self.place(stream);
-        let begun = &mut self.begun[at];
-        let begin = std::mem::replace(&mut begun.begin, ENDED);
-        let (key, mut answer) = (begun.key, std::mem::take(&mut begun.data));
-        answer.drain(..PREFIX_BYTES.min(answer.len()));
+    fn complete(&mut self, stream: u32, code: u8) -> Completion {
+        let at = self.index_of(stream);
+        let pending = &mut self.pending[at];
+        let begin = std::mem::replace(&mut pending.begin, ENDED);
+        let (key, mut response) = (pending.key, std::mem::take(&mut pending.data));
+        response.drain(..PREFIX_BYTES.min(response.len()));
         self.in_flight -= 1;
-        while self.begun.front().is_some_and(|each| each.begin == ENDED) {
-            self.begun.pop_front();
-            self.first_begun += 2;
+        while self.pending.front().is_some_and(|each| each.begin == ENDED) {
+            self.pending.pop_front();
+            self.first_pending_stream += 2;
         }
-        End {
+        Completion {
             begin,
             key,
             code,
-            answer,
+            response,
         }
     }
 }

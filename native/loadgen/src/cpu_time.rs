@@ -45,19 +45,19 @@ pub fn cpu_ticks(process: &str) -> u64 {
 }
 
 fn threads(pid: u32) -> Vec<ThreadCpu> {
-    let Ok(folder) = fs::read_dir(format!("/proc/{pid}/task")) else {
+    let Ok(dir) = fs::read_dir(format!("/proc/{pid}/task")) else {
         return Vec::new();
     };
-    let ids = folder
+    let ids = dir
         .flatten()
         .filter_map(|entry| entry.file_name().to_str()?.parse().ok());
     ids.filter_map(|id| thread(pid, id)).collect()
 }
 
 fn thread(pid: u32, id: u32) -> Option<ThreadCpu> {
-    let folder = format!("/proc/{pid}/task/{id}");
-    let name = fs::read_to_string(format!("{folder}/comm")).ok()?;
-    let cpu = fs::read_to_string(format!("{folder}/schedstat")).ok()?;
+    let dir = format!("/proc/{pid}/task/{id}");
+    let name = fs::read_to_string(format!("{dir}/comm")).ok()?;
+    let cpu = fs::read_to_string(format!("{dir}/schedstat")).ok()?;
     let name = name.trim().replace(['"', '\\'], "");
     Some(ThreadCpu {
         id,
@@ -79,5 +79,5 @@ pub fn between(before: &Sample, after: Sample) -> Vec<ThreadCpu> {
 /// Now, in µs since the epoch: what programs of one run have in common.
 pub fn epoch_us() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.expect("a clock behind 1970").as_micros() as u64
+    since.expect("the clock is after 1970").as_micros() as u64
 }

@@ -42,7 +42,7 @@ impl Encodings {
         }
     }
 
-    fn is(&self, string: &Encoded) -> bool {
+    fn matches(&self, string: &Encoded) -> bool {
         *string.bytes
             == *(if string.huffman {
                 &self.huffman
@@ -81,10 +81,10 @@ impl StatusReader {
                 integer(&mut rest, 5);
                 continue;
             } else {
-                let kept = first & 0x40 != 0;
-                let index = integer(&mut rest, if kept { 6 } else { 4 });
+                let is_indexed = first & 0x40 != 0;
+                let index = integer(&mut rest, if is_indexed { 6 } else { 4 });
                 let entry = self.literal(index, &mut rest);
-                if kept {
+                if is_indexed {
                     self.table.push_front(entry);
                     self.table.truncate(ENTRIES_MAX);
                 }
@@ -107,7 +107,7 @@ impl StatusReader {
 
     fn literal(&self, index: usize, rest: &mut &[u8]) -> Entry {
         let is_status = if index == 0 {
-            self.name.is(&string(rest))
+            self.name.matches(&string(rest))
         } else {
             matches!(self.entry(index), Entry::Status(_))
         };
@@ -115,7 +115,7 @@ impl StatusReader {
         if !is_status {
             return Entry::Other;
         }
-        let code = self.codes.iter().position(|code| code.is(&value));
+        let code = self.codes.iter().position(|code| code.matches(&value));
         Entry::Status(code.map_or(UNREADABLE, |code| code as u8))
     }
 }

@@ -1,6 +1,6 @@
 //! The socket of one HTTP/2 connection and its frames. A broken connection ends the program.
 
-use crate::transport::Link;
+use crate::transport::Transport;
 use std::collections::HashMap;
 use std::io::{ErrorKind, Read, Write};
 use std::net::SocketAddr;
@@ -33,8 +33,8 @@ pub struct Frame<'a> {
     pub payload: &'a [u8],
 }
 
-pub struct Wire {
-    pub stream: Link,
+pub struct Http2Connection {
+    pub stream: Transport,
     pub out: Vec<u8>,
     written: usize,
     input: Vec<u8>,
@@ -45,14 +45,14 @@ pub struct Wire {
     receive_window: u32,
     received: u32,
     /// By stream: what has come since the server last heard from us.
-    taken: HashMap<u32, u32>,
+    unacknowledged: HashMap<u32, u32>,
 }
 
-impl Wire {
+impl Http2Connection {
     /// `receive_window`: what the server may send before it hears from us, on the connection and on each stream.
-    pub fn open(address: SocketAddr, receive_window: u32) -> Wire {
-        let mut wire = Wire {
-            stream: Link::open(address),
+    pub fn open(address: SocketAddr, receive_window: u32) -> Http2Connection {
+        let mut wire = Http2Connection {
+            stream: Transport::open(address),
             out: PREFACE.to_vec(),
             written: 0,
             input: vec![0; READ_BYTES],
@@ -61,7 +61,7 @@ impl Wire {
             stream_window: i64::from(WINDOW_DEFAULT),
             receive_window,
             received: 0,
-            taken: HashMap::new(),
+            unacknowledged: HashMap::new(),
         };
         let mut setting = INITIAL_WINDOW_SIZE.to_be_bytes().to_vec();
         setting.extend_from_slice(&receive_window.to_be_bytes());
@@ -89,14 +89,14 @@ impl Wire {
     }
 
     /// Reads all that has come; `each` gets the frames that are not the connection's own.
-    pub fn receive(&mut self, each: &mut impl FnMut(&mut Wire, Frame<'_>)) {
+    pub fn receive(&mut self, each: &mut impl FnMut(&mut Http2Connection, Frame<'_>)) {
         loop {
             match self.stream.read(&mut self.input[self.input_end..]) {
                 Ok(0) => panic!("the server has closed a connection"),
                 Ok(count) => {
                     self.input_end += count;
                     let drained = self.input_end < self.input.len();
-                    self.frames(each);
+                    self.process_frames(each);
                     if drained {
                         return;
                     }
@@ -108,7 +108,7 @@ impl Wire {
         }
     }
 
-    fn frames(&mut self, each: &mut impl FnMut(&mut Wire, Frame<'_>)) {
+    fn process_frames(&mut self, each: &mut impl FnMut(&mut Http2Connection, Frame<'_>)) {
         let input = std::mem::take(&mut self.input);
         let mut rest = &input[..self.input_end];
         while rest.len() >= FRAME_HEADER_BYTES {
@@ -123,7 +123,7 @@ impl Wire {
                 stream: read_u32(&rest[5..]) & 0x7fff_ffff,
                 payload: &rest[FRAME_HEADER_BYTES..end],
             };
-            if !self.own(&frame) {
+            if !self.handle_connection_frame(&frame) {
                 each(self, frame);
             }
             rest = &rest[end..];
@@ -135,13 +135,13 @@ impl Wire {
     }
 
     /// Handles what concerns the connection; true when that is all.
-    fn own(&mut self, frame: &Frame<'_>) -> bool {
+    fn handle_connection_frame(&mut self, frame: &Frame<'_>) -> bool {
         let Frame { kind, flags, .. } = *frame;
         match kind {
             kind::DATA => {
-                self.data(frame.stream, frame.payload.len() as u32);
+                self.update_receive_windows(frame.stream, frame.payload.len() as u32);
                 if flags & END_STREAM != 0 {
-                    self.taken.remove(&frame.stream);
+                    self.unacknowledged.remove(&frame.stream);
                 }
                 false
             }
@@ -150,11 +150,11 @@ impl Wire {
                 true
             }
             kind::HEADERS if flags & END_STREAM != 0 => {
-                self.taken.remove(&frame.stream);
+                self.unacknowledged.remove(&frame.stream);
                 false
             }
             kind::SETTINGS if flags & ACK == 0 => {
-                self.settings(frame.payload);
+                self.apply_settings(frame.payload);
                 true
             }
             kind::PING if flags & ACK == 0 => {
@@ -162,14 +162,14 @@ impl Wire {
                 true
             }
             kind::GOAWAY => panic!(
-                "the server sends clients away: {}",
+                "the server sent GOAWAY: {}",
                 String::from_utf8_lossy(frame.payload)
             ),
             _ => frame.stream == 0,
         }
     }
 
-    fn settings(&mut self, payload: &[u8]) {
+    fn apply_settings(&mut self, payload: &[u8]) {
         for setting in payload.chunks_exact(6) {
             if u16::from_be_bytes([setting[0], setting[1]]) == INITIAL_WINDOW_SIZE {
                 self.stream_window = i64::from(read_u32(&setting[2..]));
@@ -178,14 +178,20 @@ impl Wire {
         self.put(kind::SETTINGS, ACK, 0, &[]);
     }
 
-    fn data(&mut self, stream: u32, bytes: u32) {
-        let taken = self.taken.entry(stream).or_default();
-        *taken += bytes;
+    fn update_receive_windows(&mut self, stream: u32, bytes: u32) {
+        let unacknowledged = self.unacknowledged.entry(stream).or_default();
+        *unacknowledged += bytes;
         // Of a narrow one at once: it may end with the next frame.
-        if *taken > 0 && (self.receive_window == WINDOW_DEFAULT || *taken > self.receive_window / 2)
+        if *unacknowledged > 0
+            && (self.receive_window == WINDOW_DEFAULT || *unacknowledged > self.receive_window / 2)
         {
-            let taken = std::mem::take(taken);
-            self.put(kind::WINDOW_UPDATE, 0, stream, &taken.to_be_bytes());
+            let unacknowledged = std::mem::take(unacknowledged);
+            self.put(
+                kind::WINDOW_UPDATE,
+                0,
+                stream,
+                &unacknowledged.to_be_bytes(),
+            );
         }
         self.received += bytes;
         if self.received > self.receive_window / 2 {

@@ -83,7 +83,8 @@ fn unary(arguments: &Arguments, addresses: Vec<SocketAddr>) {
     let limit = arguments.number("limit", 10_000);
     let settings = Settings {
         addresses,
-        call: request::Call::of(arguments.text("call"), ttl, limit).expect("call=, see above"),
+        call: request::Call::of(arguments.text("call"), ttl, limit)
+            .expect("call= must name a known call; see src/main.rs"),
         connections: arguments.number("connections", 100) as usize,
         streams: arguments.number("streams", 10) as usize,
         warmup: arguments.milliseconds("warmup-ms", 1000),
@@ -108,7 +109,7 @@ fn unary(arguments: &Arguments, addresses: Vec<SocketAddr>) {
         std::fs::write(path, bytes.collect::<Vec<u8>>()).expect("write the latencies");
     }
     for (name, times) in [
-        ("answered", &outcome.answered),
+        ("answered", &outcome.response_times),
         ("timeline", &outcome.timeline),
     ] {
         if let Some(path) = arguments.0.get(name) {
@@ -147,7 +148,8 @@ fn watches(arguments: &Arguments, address: SocketAddr) -> watch::Settings {
         connections: arguments.number("connections", 100) as usize,
         streams: arguments.number("streams", 1) as usize,
         watches: arguments.number("watches", 1) as usize,
-        watched: watch::Watched::of(arguments.text("watched")).expect("watched=, see above"),
+        watched: watch::Watched::of(arguments.text("watched"))
+            .expect("watched= must be one-key, each-key, all-keys or lease-keys"),
         from: arguments.number("from", 0),
         drained: arguments.number("drained", 0) as usize,
         value_bytes: arguments.number("value-bytes", 256) as usize,

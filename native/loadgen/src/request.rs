@@ -117,7 +117,7 @@ impl Requests {
     /// `prefix` is that of the keys that `Put` puts and `Range` asks for.
     pub fn new(call: Call, authority: &str, prefix: &str, value_bytes: usize) -> Requests {
         let message = message(call, prefix, value_bytes);
-        let mut blocks = Blocks::new(authority);
+        let mut blocks = HeaderEncoder::new(authority);
         Requests {
             first: Frames::of(&blocks.next(call.path()), &message),
             next: Frames::of(&blocks.next(call.path()), &message),
@@ -231,7 +231,7 @@ impl Message {
     }
 
     /// All keys with the prefix.
-    fn all(&mut self, prefix: &str) {
+    fn prefix_range(&mut self, prefix: &str) {
         put_bytes(&mut self.bytes, 1, prefix.as_bytes());
         let mut end = prefix.as_bytes().to_vec();
         *end.last_mut().expect("a prefix") += 1;
@@ -275,14 +275,14 @@ fn message(call: Call, prefix: &str, value_bytes: usize) -> Message {
             }
         }
         Call::List { limit, form } => {
-            message.all(prefix);
+            message.prefix_range(prefix);
             put_number(&mut message.bytes, 3, limit);
             if form == ListForm::KeysOnly {
                 put_number(&mut message.bytes, 8, 1);
             }
         }
         Call::Count => {
-            message.all(prefix);
+            message.prefix_range(prefix);
             put_number(&mut message.bytes, 9, 1);
         }
         Call::Grant { ttl } => {
@@ -316,12 +316,15 @@ static TOKEN: OnceLock<String> = OnceLock::new();
 
 /// All calls from now on are made with this token of a user.
 pub fn use_token(token: &str) {
-    assert!(TOKEN.set(token.to_owned()).is_ok(), "it is set once");
+    assert!(
+        TOKEN.set(token.to_owned()).is_ok(),
+        "the token is set only once"
+    );
 }
 
 const METHOD_POST: u8 = 0x83;
 /// Behind the static table, the newest entry.
-const FIRST_OWN_INDEX: u8 = 62;
+const FIRST_DYNAMIC_INDEX: u8 = 62;
 
 fn scheme() -> u8 {
     if has_tls() { 0x87 } else { 0x86 }
@@ -329,19 +332,19 @@ fn scheme() -> u8 {
 
 /// The header blocks of one connection's calls: each field is spelled out once, and named by its place in the server's
 /// table from then on, as gRPC's clients do.
-pub struct Blocks {
+pub struct HeaderEncoder {
     authority: String,
     /// Oldest first.
-    kept: Vec<Vec<u8>>,
+    table: Vec<Vec<u8>>,
     /// The last path, and its block if that is the same for the next call.
     repeated: Option<(String, Vec<u8>)>,
 }
 
-impl Blocks {
-    pub fn new(authority: &str) -> Blocks {
-        Blocks {
+impl HeaderEncoder {
+    pub fn new(authority: &str) -> HeaderEncoder {
+        HeaderEncoder {
             authority: authority.to_owned(),
-            kept: Vec::new(),
+            table: Vec::new(),
             repeated: None,
         }
     }
@@ -372,17 +375,18 @@ impl Blocks {
             fields.push(field);
         }
         let mut block = vec![METHOD_POST, scheme()];
-        let kept = self.kept.len();
+        let table_length = self.table.len();
         for field in fields {
-            match self.kept.iter().rev().position(|kept| *kept == field) {
-                Some(age) => block.push(0x80 | (FIRST_OWN_INDEX + age as u8)),
+            match self.table.iter().rev().position(|entry| *entry == field) {
+                Some(age) => block.push(0x80 | (FIRST_DYNAMIC_INDEX + age as u8)),
                 None => {
                     block.extend_from_slice(&field);
-                    self.kept.push(field);
+                    self.table.push(field);
                 }
             }
         }
-        self.repeated = (self.kept.len() == kept).then(|| (path.to_owned(), block.clone()));
+        self.repeated =
+            (self.table.len() == table_length).then(|| (path.to_owned(), block.clone()));
         block
     }
 }

@@ -1,7 +1,7 @@
 //! The loop: keeps requests in flight (closed loop) or sends them when they are due (open loop), and notes
 //! what comes back within the measured time.
 
-use crate::connection::{Connection, End};
+use crate::connection::{Completion, Connection};
 use crate::cpu_time::{self, Sample, TICKS_PER_SECOND, ThreadCpu};
 use crate::request::{Call, Requests};
 use mio::{Events, Interest, Poll, Token, Waker};
@@ -20,7 +20,7 @@ const POLL: Duration = Duration::from_millis(5);
 const OPEN_STREAMS_MAX: usize = 500;
 const GRPC_OK: u8 = 0;
 /// Between two looks for a file.
-const LOOK: Duration = Duration::from_millis(5);
+const FILE_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// See main.rs.
 pub struct Settings {
@@ -62,7 +62,7 @@ pub struct Outcome {
     /// Of the successes of the measured time, in 100 ns. In the open loop: of the requests due in that time.
     pub latencies: Vec<u32>,
     /// With `total`: when the request with number n in its key or lease was answered, in µs since the epoch.
-    pub answered: Vec<u64>,
+    pub response_times: Vec<u64>,
     /// Begin and end of each success, in µs since the epoch.
     pub timeline: Vec<u64>,
     pub server_cpu_seconds: f64,
@@ -89,16 +89,16 @@ struct Run<'a> {
     random: u64,
     /// Requests begun so far.
     sent: u64,
-    ended: Vec<End>,
+    ended: Vec<Completion>,
     window: Window,
     /// When to look for `while_file` again.
-    next_look: u64,
+    next_file_check: u64,
     stopped: bool,
     completed: u64,
     succeeded_total: u64,
     failed: BTreeMap<u8, u64>,
     latencies: Vec<u32>,
-    answered: Vec<u64>,
+    response_times: Vec<u64>,
     timeline: Vec<u64>,
 }
 
@@ -118,7 +118,7 @@ pub fn run(settings: &Settings) -> Outcome {
         Pacer::start(waker, run.origin, settings.rate)
     });
     let mut events = Events::with_capacity(1024);
-    run.begin();
+    run.start();
     while !run.is_done() {
         if let Err(error) = poll.poll(&mut events, Some(POLL)) {
             assert!(
@@ -132,7 +132,7 @@ pub fn run(settings: &Settings) -> Outcome {
                 run.ready(event.token().0, event.is_readable());
             }
         }
-        run.turn();
+        run.tick();
     }
     drop(pacer);
     run.outcome()
@@ -166,13 +166,13 @@ impl<'a> Run<'a> {
             sent: 0,
             ended: Vec::new(),
             window,
-            next_look: 0,
+            next_file_check: 0,
             stopped: false,
             completed: 0,
             succeeded_total: 0,
             failed: BTreeMap::new(),
             latencies: Vec::with_capacity(1 << 20),
-            answered: vec![0; settings.total as usize],
+            response_times: vec![0; settings.total as usize],
             timeline: Vec::new(),
         }
     }
@@ -181,7 +181,7 @@ impl<'a> Run<'a> {
         self.origin.elapsed().as_nanos() as u64
     }
 
-    fn begin(&mut self) {
+    fn start(&mut self) {
         for at in 0..self.connections.len() {
             self.fill(at);
         }
@@ -199,14 +199,14 @@ impl<'a> Run<'a> {
     fn note_ended(&mut self) {
         let now = self.now();
         let mut ended = std::mem::take(&mut self.ended);
-        for End {
+        for Completion {
             begin, key, code, ..
         } in ended.drain(..)
         {
             if code == GRPC_OK {
                 self.succeeded(begin, now);
-                if let Some(answered) = self.answered.get_mut(key as usize) {
-                    *answered = cpu_time::epoch_us();
+                if let Some(response_time) = self.response_times.get_mut(key as usize) {
+                    *response_time = cpu_time::epoch_us();
                 }
             } else {
                 *self.failed.entry(code).or_default() += 1;
@@ -231,12 +231,12 @@ impl<'a> Run<'a> {
         if within {
             self.completed += 1;
         }
-        let counts = if self.settings.rate == 0 {
+        let is_measured = if self.settings.rate == 0 {
             within
         } else {
             from <= begin && begin < to
         };
-        if counts {
+        if is_measured {
             self.latencies
                 .push(((now - begin) / 100).min(u64::from(u32::MAX)) as u32);
         }
@@ -276,7 +276,7 @@ impl<'a> Run<'a> {
     }
 
     /// Once a turn: what is due, and the begin and end of the measured time.
-    fn turn(&mut self) {
+    fn tick(&mut self) {
         if self.settings.rate > 0 && !self.stopped {
             self.send_due();
         }
@@ -290,7 +290,7 @@ impl<'a> Run<'a> {
         if self.window.begin != u64::MAX && !self.stopped {
             let end = self.window.begin + self.settings.measure.as_nanos() as u64;
             let all = self.is_exhausted() && self.in_flight() == 0;
-            if all || ((now >= end || self.is_cut(now)) && self.settings.total == 0) {
+            if all || ((now >= end || self.is_while_file_gone(now)) && self.settings.total == 0) {
                 self.stopped = true;
                 self.window.end = self.now();
                 self.window.after = cpu_time::sample(&self.settings.pids);
@@ -300,14 +300,14 @@ impl<'a> Run<'a> {
     }
 
     /// Whether the file is gone that the measured time lasts as long as.
-    fn is_cut(&mut self, now: u64) -> bool {
+    fn is_while_file_gone(&mut self, now: u64) -> bool {
         let Some(path) = &self.settings.while_file else {
             return false;
         };
-        if now < self.next_look {
+        if now < self.next_file_check {
             return false;
         }
-        self.next_look = now + LOOK.as_nanos() as u64;
+        self.next_file_check = now + FILE_CHECK_INTERVAL.as_nanos() as u64;
         !path.exists()
     }
 
@@ -361,7 +361,7 @@ impl<'a> Run<'a> {
             failed: self.failed,
             unfinished,
             latencies: self.latencies,
-            answered: self.answered,
+            response_times: self.response_times,
             timeline: self.timeline,
             server_cpu_seconds: seconds(after.cpu_ticks.saturating_sub(before.cpu_ticks)),
             own_cpu_seconds: seconds(own_after - own_before),

@@ -1,18 +1,18 @@
 //! One connection with streaming calls of one method: sends messages as the windows allow, gives out those that come.
 
-use crate::http2::{END_HEADERS, END_STREAM, Frame, Wire, kind, read_u32};
-use crate::request::{Blocks, grpc_frame};
+use crate::http2::{END_HEADERS, END_STREAM, Frame, Http2Connection, kind, read_u32};
+use crate::request::{HeaderEncoder, grpc_frame};
 use mio::{Events, Interest, Poll, Token};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 /// What a reader takes before the server must hear from it: more than a run brings.
-pub const WIDE: u32 = (1 << 31) - 1;
+pub const WINDOW_MAX: u32 = (1 << 31) - 1;
 const PREFIX_BYTES: usize = 5;
 
 pub struct Streams {
-    pub wire: Wire,
+    pub wire: Http2Connection,
     calls: Calls,
 }
 
@@ -34,8 +34,8 @@ struct Stream {
 
 impl Streams {
     pub fn open(address: SocketAddr, path: &str, count: usize, receive_window: u32) -> Streams {
-        let mut wire = Wire::open(address, receive_window);
-        let mut blocks = Blocks::new(&address.to_string());
+        let mut wire = Http2Connection::open(address, receive_window);
+        let mut blocks = HeaderEncoder::new(&address.to_string());
         let mut streams = Vec::new();
         for at in 0..count {
             wire.put(kind::HEADERS, END_HEADERS, id_of(at), &blocks.next(path));
@@ -59,7 +59,7 @@ impl Streams {
 
     /// The client has nothing more to say on the stream.
     pub fn close(&mut self, stream: usize) {
-        assert!(self.calls.waiting.is_empty(), "a message is not yet sent");
+        assert!(self.calls.waiting.is_empty(), "a message is still queued");
         self.wire.put(kind::DATA, END_STREAM, id_of(stream), &[]);
     }
 
@@ -82,13 +82,14 @@ impl Streams {
     /// Reads what has come; `each` gets the stream and the message.
     pub fn receive(&mut self, each: &mut impl FnMut(usize, &[u8])) {
         let calls = &mut self.calls;
-        self.wire.receive(&mut |_, frame| calls.frame(&frame, each));
+        self.wire
+            .receive(&mut |_, frame| calls.handle_frame(&frame, each));
         self.flush();
     }
 }
 
 impl Calls {
-    fn frame(&mut self, frame: &Frame<'_>, each: &mut impl FnMut(usize, &[u8])) {
+    fn handle_frame(&mut self, frame: &Frame<'_>, each: &mut impl FnMut(usize, &[u8])) {
         let at = frame.stream as usize / 2;
         match frame.kind {
             kind::DATA => self.streams[at].data(frame.payload, &mut |message| each(at, message)),
@@ -135,13 +136,13 @@ fn id_of(stream: usize) -> u32 {
 }
 
 /// Waits for what comes on any of many connections.
-pub struct Loop {
+pub struct EventLoop {
     poll: Poll,
     events: Events,
 }
 
-impl Loop {
-    pub fn new(connections: &mut [Streams]) -> Loop {
+impl EventLoop {
+    pub fn new(connections: &mut [Streams]) -> EventLoop {
         let poll = Poll::new().expect("poll");
         let interest = Interest::READABLE | Interest::WRITABLE;
         for (at, connection) in connections.iter_mut().enumerate() {
@@ -150,14 +151,14 @@ impl Loop {
                 .register(stream, Token(at), interest)
                 .expect("register");
         }
-        Loop {
+        EventLoop {
             poll,
             events: Events::with_capacity(1024),
         }
     }
 
     /// Waits up to `timeout`; `each` is told which connections can be read or written.
-    pub fn turn(&mut self, timeout: Duration, mut each: impl FnMut(usize, bool)) {
+    pub fn poll_once(&mut self, timeout: Duration, mut each: impl FnMut(usize, bool)) {
         if let Err(error) = self.poll.poll(&mut self.events, Some(timeout)) {
             assert!(
                 error.kind() == std::io::ErrorKind::Interrupted,

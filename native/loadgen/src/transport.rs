@@ -30,22 +30,27 @@ pub fn use_tls(certificate: &str, key: &str) {
         aws_lc_rs::kx_group::SECP256R1,
         aws_lc_rs::kx_group::SECP384R1,
     ];
-    let is_short = |suite: &SupportedCipherSuite| format!("{suite:?}").contains("AES_128");
-    provider.cipher_suites.sort_by_key(|suite| !is_short(suite));
+    let is_aes_128 = |suite: &SupportedCipherSuite| format!("{suite:?}").contains("AES_128");
+    provider
+        .cipher_suites
+        .sort_by_key(|suite| !is_aes_128(suite));
     let provider = Arc::new(provider);
     let mut config = ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
         .expect("versions")
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Anyone(provider)))
+        .with_custom_certificate_verifier(Arc::new(AcceptAnyServer(provider)))
         .with_client_auth_cert(
             vec![CertificateDer::from_pem_file(certificate).expect("cert=FILE")],
             PrivateKeyDer::from_pem_file(key).expect("key=FILE"),
         )
-        .expect("cert= and key= fit");
+        .expect("cert= and key= must match");
     config.alpn_protocols = vec![b"h2".to_vec()];
     config.resumption = Resumption::disabled();
-    assert!(CONFIG.set(Arc::new(config)).is_ok(), "it is set once");
+    assert!(
+        CONFIG.set(Arc::new(config)).is_ok(),
+        "TLS is configured only once"
+    );
 }
 
 pub fn has_tls() -> bool {
@@ -54,9 +59,9 @@ pub fn has_tls() -> bool {
 
 /// Takes every server for the right one.
 #[derive(Debug)]
-struct Anyone(Arc<CryptoProvider>);
+struct AcceptAnyServer(Arc<CryptoProvider>);
 
-impl ServerCertVerifier for Anyone {
+impl ServerCertVerifier for AcceptAnyServer {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,
@@ -91,13 +96,13 @@ impl ServerCertVerifier for Anyone {
     }
 }
 
-pub struct Link {
+pub struct Transport {
     socket: TcpStream,
     tls: Option<Box<ClientConnection>>,
 }
 
-impl Link {
-    pub fn open(address: SocketAddr) -> Link {
+impl Transport {
+    pub fn open(address: SocketAddr) -> Transport {
         let socket = std::net::TcpStream::connect(address).expect("connect");
         socket.set_nodelay(true).expect("TCP_NODELAY");
         socket.set_nonblocking(true).expect("non-blocking");
@@ -107,7 +112,7 @@ impl Link {
             connection.set_buffer_limit(None);
             Box::new(connection)
         });
-        Link {
+        Transport {
             socket: TcpStream::from_std(socket),
             tls,
         }
@@ -126,7 +131,7 @@ fn send(tls: &mut ClientConnection, socket: &mut TcpStream) -> io::Result<()> {
     Ok(())
 }
 
-impl Read for Link {
+impl Read for Transport {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let Some(tls) = &mut self.tls else {
             return self.socket.read(into);
@@ -156,7 +161,7 @@ impl Read for Link {
     }
 }
 
-impl Write for Link {
+impl Write for Transport {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let Some(tls) = &mut self.tls else {
             return self.socket.write(bytes);
@@ -175,7 +180,7 @@ impl Write for Link {
     }
 }
 
-impl Source for Link {
+impl Source for Transport {
     fn register(
         &mut self,
         registry: &Registry,

@@ -4,12 +4,12 @@
 //! `puts N` puts key 0 N times, each when all watchers have the one before, and times each put until all have it;
 //! `wait N MS` reads until N events have come since the start, at most MS milliseconds.
 
-use crate::connection::{Connection, End};
+use crate::connection::{Completion, Connection};
 use crate::cpu_time;
 use crate::http2::WINDOW_DEFAULT;
 use crate::protobuf::{Event, WatchHead, watch_response};
 use crate::request::{Call, KEY_PREFIX, LEASE_KEY_PREFIX, Requests, key_of, put_bytes, put_number};
-use crate::streams::{Loop, Streams, WIDE};
+use crate::streams::{EventLoop, Streams, WINDOW_MAX};
 use std::io::BufRead;
 use std::net::SocketAddr;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
@@ -17,8 +17,8 @@ use std::time::{Duration, Instant};
 
 const PATH: &str = "/etcdserverpb.Watch/Watch";
 const POLL: Duration = Duration::from_millis(5);
-const OPEN_WITHIN: Duration = Duration::from_secs(120);
-const PUT_WITHIN: Duration = Duration::from_secs(60);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(120);
+const PUT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What the watchers watch.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -98,7 +98,7 @@ struct Watcher {
 }
 
 /// What all of them were told.
-struct Told {
+struct Tracker {
     settings: Settings,
     watchers: Vec<Watcher>,
     created: usize,
@@ -110,7 +110,7 @@ struct Told {
     last_event_us: u64,
 }
 
-impl Told {
+impl Tracker {
     fn message(&mut self, connection: usize, stream: usize, message: &[u8]) {
         let Settings {
             streams, watches, ..
@@ -158,9 +158,9 @@ impl Told {
 }
 
 struct Run {
-    told: Told,
+    tracker: Tracker,
     connections: Vec<Streams>,
-    turns: Loop,
+    event_loop: EventLoop,
     reading: bool,
     /// Connections that are read while `reading`.
     read_max: usize,
@@ -169,9 +169,9 @@ struct Run {
 /// Runs until standard input ends.
 pub fn run(settings: Settings) {
     let total = settings.connections * settings.streams * settings.watches;
-    let began = Instant::now();
+    let started_at = Instant::now();
     let slow = settings.drained > 0;
-    let window = if slow { WINDOW_DEFAULT } else { WIDE };
+    let window = if slow { WINDOW_DEFAULT } else { WINDOW_MAX };
     let mut connections: Vec<Streams> = (0..settings.connections)
         .map(|_| Streams::open(settings.address, PATH, settings.streams, window))
         .collect();
@@ -186,9 +186,9 @@ pub fn run(settings: Settings) {
     for connection in &mut connections {
         connection.flush();
     }
-    let turns = Loop::new(&mut connections);
+    let event_loop = EventLoop::new(&mut connections);
     let mut run = Run {
-        told: Told {
+        tracker: Tracker {
             watchers: vec![Watcher::default(); total],
             settings,
             created: 0,
@@ -199,14 +199,14 @@ pub fn run(settings: Settings) {
         },
         read_max: connections.len(),
         connections,
-        turns,
+        event_loop,
         reading: true,
     };
-    run.until(OPEN_WITHIN, |told| told.created == total);
-    assert!(run.told.created == total, "not all watches were made");
-    println!("{{\"openedMs\":{}}}", began.elapsed().as_millis());
+    run.run_until(OPEN_TIMEOUT, |tracker| tracker.created == total);
+    assert!(run.tracker.created == total, "not all watches were created");
+    println!("{{\"openedMs\":{}}}", started_at.elapsed().as_millis());
     run.reading = !slow;
-    run.obey(&commands());
+    run.run_commands(&commands());
 }
 
 /// The lines of standard input, read by a thread.
@@ -223,12 +223,12 @@ fn commands() -> Receiver<String> {
 }
 
 impl Run {
-    fn obey(&mut self, commands: &Receiver<String>) {
+    fn run_commands(&mut self, commands: &Receiver<String>) {
         loop {
             let line = match commands.try_recv() {
                 Ok(line) => line,
                 Err(TryRecvError::Empty) => {
-                    self.turn();
+                    self.poll_once();
                     continue;
                 }
                 Err(TryRecvError::Disconnected) => return,
@@ -243,27 +243,28 @@ impl Run {
         }
     }
 
-    fn turn(&mut self) {
+    fn poll_once(&mut self) {
         let Run {
-            told,
+            tracker,
             connections,
-            turns,
+            event_loop,
             reading,
             read_max,
         } = self;
-        turns.turn(POLL, |at, readable| {
+        event_loop.poll_once(POLL, |at, readable| {
             if readable && *reading && at < *read_max {
-                connections[at].receive(&mut |stream, message| told.message(at, stream, message));
+                connections[at]
+                    .receive(&mut |stream, message| tracker.message(at, stream, message));
             } else {
                 connections[at].flush();
             }
         });
     }
 
-    fn until(&mut self, within: Duration, is_done: impl Fn(&Told) -> bool) {
-        let began = Instant::now();
-        while !is_done(&self.told) && began.elapsed() < within {
-            self.turn();
+    fn run_until(&mut self, timeout: Duration, is_done: impl Fn(&Tracker) -> bool) {
+        let started_at = Instant::now();
+        while !is_done(&self.tracker) && started_at.elapsed() < timeout {
+            self.poll_once();
         }
     }
 
@@ -273,19 +274,22 @@ impl Run {
             value_bytes,
             pid,
             ..
-        } = self.told.settings;
+        } = self.tracker.settings;
         let mut puts = Putter::new(address, value_bytes);
         let cpu = cpu_time::cpu_ticks(&pid.to_string());
         let own = cpu_time::cpu_ticks("self");
         let mut times: Vec<u64> = Vec::new();
         for _ in 0..count {
-            let wanted = self.told.events + self.told.watchers.len() as u64;
-            let began = Instant::now();
+            let wanted = self.tracker.events + self.tracker.watchers.len() as u64;
+            let started_at = Instant::now();
             puts.send();
-            self.until(PUT_WITHIN, |told| told.events >= wanted);
-            assert!(self.told.events >= wanted, "an event did not reach all");
-            times.push(began.elapsed().as_micros() as u64);
-            puts.end();
+            self.run_until(PUT_TIMEOUT, |tracker| tracker.events >= wanted);
+            assert!(
+                self.tracker.events >= wanted,
+                "an event did not reach all watchers"
+            );
+            times.push(started_at.elapsed().as_micros() as u64);
+            puts.await_response();
         }
         let seconds = |from: u64, process: &str| {
             (cpu_time::cpu_ticks(process) - from) as f64 / cpu_time::TICKS_PER_SECOND
@@ -294,31 +298,31 @@ impl Run {
             "{{\"us\":{times:?},\"cpuSeconds\":{},\"ownCpuSeconds\":{},\"wrong\":{}}}",
             seconds(cpu, &pid.to_string()),
             seconds(own, "self"),
-            self.told.wrong
+            self.tracker.wrong
         );
     }
 
-    fn wait(&mut self, events: u64, within: Duration) {
-        let began = Instant::now();
+    fn wait(&mut self, events: u64, timeout: Duration) {
+        let started_at = Instant::now();
         if !self.reading {
-            self.read_max = self.told.settings.drained;
+            self.read_max = self.tracker.settings.drained;
             self.reading = true;
             // What came meanwhile has been announced already.
             for at in 0..self.read_max {
-                let told = &mut self.told;
+                let tracker = &mut self.tracker;
                 self.connections[at]
-                    .receive(&mut |stream, message| told.message(at, stream, message));
+                    .receive(&mut |stream, message| tracker.message(at, stream, message));
             }
         }
-        self.until(within, |told| told.events >= events);
-        let Told {
+        self.run_until(timeout, |tracker| tracker.events >= events);
+        let Tracker {
             events,
             wrong,
             ref mut late_us,
             last_event_us,
             ref watchers,
             ..
-        } = self.told;
+        } = self.tracker;
         late_us.sort_unstable();
         let late = |share: f64| -> i64 {
             let at = (late_us.len() as f64 * share) as usize;
@@ -329,7 +333,7 @@ impl Run {
             "{{\"events\":{events},\"fewest\":{},\"wrong\":{wrong},\"ms\":{},\"lastEventUs\":{last_event_us},\
              \"lateUs\":{{\"min\":{},\"p50\":{},\"p99\":{},\"max\":{}}}}}",
             fewest.unwrap_or(0),
-            began.elapsed().as_millis(),
+            started_at.elapsed().as_millis(),
             late(0.0),
             late(0.5),
             late(0.99),
@@ -368,14 +372,14 @@ impl Putter {
     fn send(&mut self) {
         assert!(
             self.connection.send(&self.requests, 0, 0),
-            "a put is within the window"
+            "a put fits in the flow control window"
         );
         self.connection.wire.flush();
     }
 
     /// Takes the answer, which may have come long before.
-    fn end(&mut self) {
-        let mut ended: Vec<End> = Vec::new();
+    fn await_response(&mut self) {
+        let mut ended: Vec<Completion> = Vec::new();
         while ended.is_empty() {
             self.poll.poll(&mut self.events, Some(POLL)).expect("poll");
             self.connection.receive(&mut ended);

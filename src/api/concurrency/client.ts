@@ -15,7 +15,7 @@ import type {
 /** Every call rejects with an EtcdError when the member refuses it. */
 export interface ConcurrencyClient {
   /** The caller wants no answer any more: it has cancelled, or its deadline has passed. */
-  readonly isGone: boolean;
+  readonly isCanceled: boolean;
   range(request: RangeRequestInit): Promise<RangeResponse>;
   deleteRange(request: DeleteRangeRequestInit): Promise<DeleteRangeResponse>;
   txn(request: TxnRequestInit): Promise<TxnResponse>;

@@ -23,7 +23,7 @@ import {
 import type { ConcurrencyClient } from "./client.js";
 import { campaign, observe } from "./election.js";
 import { lock } from "./lock.js";
-import { acquire, contenderOf, prefixEnd, readBytesMax, youngestUntil } from "./requests.js";
+import { acquire, contenderOf, prefixEnd, readBytesMax, newestUpTo } from "./requests.js";
 
 const bytes = (text: string): Uint8Array => Buffer.from(text);
 const text = (value: Uint8Array | undefined): string => Buffer.from(value ?? []).toString();
@@ -58,8 +58,8 @@ const txn = (revision: number, succeeded: boolean, ...ranges: RangeResponse[]): 
 
 /** A member that answers as told, and tells what it was asked. */
 class FakeMember implements ConcurrencyClient {
-  isGone = false;
-  readonly asked: string[] = [];
+  isCanceled = false;
+  readonly requests: string[] = [];
   readonly txns: TxnRequestInit[] = [];
   readonly #script: { txn?: TxnResponse[]; range?: RangeResponse[]; watch?: (WatchResponse | "gone" | Error)[][] };
 
@@ -68,32 +68,32 @@ class FakeMember implements ConcurrencyClient {
   }
 
   range(): Promise<RangeResponse> {
-    this.asked.push("range");
+    this.requests.push("range");
     return Promise.resolve(this.#script.range!.shift()!);
   }
 
   txn(request: TxnRequestInit): Promise<TxnResponse> {
-    this.asked.push("txn");
+    this.requests.push("txn");
     this.txns.push(request);
     return Promise.resolve(this.#script.txn!.shift()!);
   }
 
   deleteRange(request: { key?: Uint8Array }): Promise<ReturnType<typeof newDeleteRangeResponse>> {
-    this.asked.push(`delete ${text(request.key)}`);
+    this.requests.push(`delete ${text(request.key)}`);
     return Promise.resolve(newDeleteRangeResponse());
   }
 
   grantLease(): Promise<ReturnType<typeof newLeaseGrantResponse>> {
-    this.asked.push("grant");
+    this.requests.push("grant");
     return Promise.resolve({ ...newLeaseGrantResponse(), ID: 0x1fn });
   }
 
   async *watch({ key, startRevision }: WatchCreateRequestInit): AsyncGenerator<WatchResponse> {
-    this.asked.push(`watch ${text(key)} ${startRevision}`);
+    this.requests.push(`watch ${text(key)} ${startRevision}`);
     for (const response of this.#script.watch!.shift()!) {
       if (response instanceof Error) throw response;
       if (response === "gone") {
-        this.isGone = true;
+        this.isCanceled = true;
         throw new EtcdError(GrpcCode.Canceled, "context canceled");
       }
       yield response;
@@ -109,7 +109,7 @@ test("a contender's key is the name, a slash and the lease ID in hex, signed as 
 });
 
 test("waits only for older keys under the prefix, newest first", () => {
-  const { key, rangeEnd, limit, maxCreateRevision } = youngestUntil(bytes("a/"), 8);
+  const { key, rangeEnd, limit, maxCreateRevision } = newestUpTo(bytes("a/"), 8);
   assert.deepEqual([text(key), text(rangeEnd), limit, maxCreateRevision], ["a/", "a0", 1, 8]);
 });
 
@@ -127,10 +127,10 @@ test("acquire creates the key only if it does not exist", () => {
 
 test("acquires a free lock in one transaction, with a new lease", async () => {
   const member = new FakeMember({ txn: [txn(5, true, ranged(5), ranged(5, kv("a/1f", 5)))] });
-  const { key, header: answer } = await lock(member, { name: bytes("a"), lease: 0n });
+  const { key, header: responseHeader } = await lock(member, { name: bytes("a"), lease: 0n });
   assert.equal(text(key), "a/1f");
-  assert.equal(answer?.revision, 5);
-  assert.deepEqual(member.asked, ["grant", "txn"]);
+  assert.equal(responseHeader?.revision, 5);
+  assert.deepEqual(member.requests, ["grant", "txn"]);
 });
 
 test("a waiter watches its predecessor's key from the revision at which it read it", async () => {
@@ -139,9 +139,9 @@ test("a waiter watches its predecessor's key from the revision at which it read 
     range: [ranged(9, kv("a/2", 4)), ranged(12, kv("a/1", 3)), ranged(15), ranged(16, kv("a/7", 9))],
     watch: [[watched(9), watched(10, put("a/2", 10, "x")), watched(11, deleted("a/2"))], [watched(13, deleted("a/1"))]],
   });
-  const { header: answer } = await lock(member, { name: bytes("a"), lease: 7n });
-  assert.equal(answer?.revision, 16);
-  assert.deepEqual(member.asked, ["txn", "range", "watch a/2 9", "range", "watch a/1 12", "range", "range"]);
+  const { header: responseHeader } = await lock(member, { name: bytes("a"), lease: 7n });
+  assert.equal(responseHeader?.revision, 16);
+  assert.deepEqual(member.requests, ["txn", "range", "watch a/2 9", "range", "watch a/1 12", "range", "range"]);
 });
 
 test("fails to lock, and deletes nothing, if its key disappeared during the wait", async () => {
@@ -150,18 +150,18 @@ test("fails to lock, and deletes nothing, if its key disappeared during the wait
     range: [ranged(9), ranged(9)],
   });
   await assert.rejects(lock(member, { name: bytes("a"), lease: 7n }), { message: "mutex: session is expired" });
-  assert.deepEqual(member.asked, ["txn", "range", "range"]);
+  assert.deepEqual(member.requests, ["txn", "range", "range"]);
 });
 
 test("deletes its key when it stops waiting for a lock", async () => {
-  for (const why of ["gone", new EtcdError(GrpcCode.Unknown, "etcdserver: server stopped")] as const) {
+  for (const cause of ["gone", new EtcdError(GrpcCode.Unknown, "etcdserver: server stopped")] as const) {
     const member = new FakeMember({
       txn: [txn(9, true, ranged(9), ranged(9, kv("a/1", 3)))],
       range: [ranged(9, kv("a/1", 3))],
-      watch: [[watched(9), why]],
+      watch: [[watched(9), cause]],
     });
     await assert.rejects(lock(member, { name: bytes("a"), lease: 7n }), EtcdError);
-    assert.deepEqual(member.asked, ["txn", "range", "watch a/1 9", "delete a/7"]);
+    assert.deepEqual(member.requests, ["txn", "range", "watch a/1 9", "delete a/7"]);
   }
 });
 
@@ -192,20 +192,24 @@ test("a candidate that campaigns again with a new value proclaims it before wait
     txn: [txn(9, false, ranged(9, kv("e/7", 4, "old"))), txn(10, true)],
     range: [ranged(10)],
   });
-  const { leader, header: answer } = await campaign(member, { name: bytes("e"), lease: 7n, value: bytes("new") });
-  assert.deepEqual([text(leader?.key), leader?.rev, answer?.revision], ["e/7", 4, 9]);
+  const { leader, header: responseHeader } = await campaign(member, {
+    name: bytes("e"),
+    lease: 7n,
+    value: bytes("new"),
+  });
+  assert.deepEqual([text(leader?.key), leader?.rev, responseHeader?.revision], ["e/7", 4, 9]);
   assert.deepEqual(member.txns[1]!.compare![0]!.targetUnion, { case: "createRevision", value: 4 });
 });
 
 test("a waiting candidate resigns only if its client has canceled", async () => {
-  for (const why of ["gone", new EtcdError(GrpcCode.Unknown, "etcdserver: server stopped")] as const) {
+  for (const cause of ["gone", new EtcdError(GrpcCode.Unknown, "etcdserver: server stopped")] as const) {
     const member = new FakeMember({
       txn: [txn(9, true), txn(10, true)],
       range: [ranged(9, kv("e/1", 3))],
-      watch: [[why]],
+      watch: [[cause]],
     });
     await assert.rejects(campaign(member, { name: bytes("e"), lease: 7n, value: bytes("v") }), EtcdError);
-    assert.equal(member.txns.length, why === "gone" ? 2 : 1);
+    assert.equal(member.txns.length, cause === "gone" ? 2 : 1);
   }
 });
 
@@ -222,7 +226,7 @@ test("an observer sees the leader, its proclamations and its successor", async (
   for await (const { kv: one, header: at } of observe(member, { name: bytes("e") }))
     seen.push(`${text(one?.value)}@${at?.revision}`);
   assert.deepEqual(seen, ["one@9", "two@10", "three@13"]);
-  assert.deepEqual(member.asked, ["range", "watch e/1 10", "range", "watch e/ 12", "watch e/2 14"]);
+  assert.deepEqual(member.requests, ["range", "watch e/1 10", "range", "watch e/ 12", "watch e/2 14"]);
 });
 
 test("an observer's stream ends when its watch is canceled, so that the client restarts it", async () => {

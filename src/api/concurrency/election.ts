@@ -27,13 +27,13 @@ import {
   prefixEnd,
   prefixOf,
   putIfCreatedAt,
-  rangeAnswer,
-  stand,
+  rangeResponseAt,
+  campaignTxn,
 } from "./requests.js";
 import { isDelete, leaseOf, waitForOlder, watchError } from "./wait.js";
 
 /** A key that its owner may change as long as it is the one created at `rev`. */
-type Held = Pick<LeaderKey, "key" | "rev" | "lease">;
+type CandidateKey = Pick<LeaderKey, "key" | "rev" | "lease">;
 
 /** Resolves when the caller leads. One who stands already proclaims the value, and goes on waiting or leading. */
 export async function campaign(
@@ -42,20 +42,20 @@ export async function campaign(
 ): Promise<CampaignResponseInit> {
   const contender = contenderOf(name, await leaseOf(client, lease));
   const { prefix, key } = contender;
-  const answer = await client.txn(stand(contender, value));
-  const held: Held = { key, rev: createRevisionOf(answer), lease: contender.lease };
-  if (!answer.succeeded) {
-    const before = rangeAnswer(answer, 0).kvs[0]?.value ?? new Uint8Array(0);
-    if (Buffer.compare(before, value) !== 0) await restate(client, held, value);
+  const response = await client.txn(campaignTxn(contender, value));
+  const candidate: CandidateKey = { key, rev: createRevisionOf(response), lease: contender.lease };
+  if (!response.succeeded) {
+    const before = rangeResponseAt(response, 0).kvs[0]?.value ?? new Uint8Array(0);
+    if (Buffer.compare(before, value) !== 0) await updateCandidateValue(client, candidate, value);
   }
   try {
-    await waitForOlder(client, prefix, held.rev - 1);
+    await waitForOlder(client, prefix, candidate.rev - 1);
   } catch (error) {
     // Whoever is gone must not be elected. What is told is why the wait failed.
-    if (client.isGone) await giveUp(client, held).catch(() => {});
+    if (client.isCanceled) await deleteCandidateKey(client, candidate).catch(() => {});
     throw error;
   }
-  return { header: answer.header, leader: { name, ...held } };
+  return { header: response.header, leader: { name, ...candidate } };
 }
 
 /** Changes the value of one who leads. */
@@ -65,14 +65,14 @@ export async function proclaim(
 ): Promise<ProclaimResponseInit> {
   if (leader === undefined) throw new ErrElectionLeaderMissing();
   const { key, rev } = leader;
-  return { header: await proclaimHeld(client, { key, rev, lease: await leaseOf(client, leader.lease) }, value) };
+  return { header: await putCandidateValue(client, { key, rev, lease: await leaseOf(client, leader.lease) }, value) };
 }
 
 /** Ends a leadership, or a candidacy; of one that is over it changes nothing. */
 export async function resign(client: ConcurrencyClient, { leader }: ResignRequest): Promise<ResignResponseInit> {
   if (leader === undefined) throw new ErrElectionLeaderMissing();
   await leaseOf(client, leader.lease);
-  return { header: await giveUp(client, leader) };
+  return { header: await deleteCandidateKey(client, leader) };
 }
 
 /** Who leads now. */
@@ -90,12 +90,12 @@ export async function leader(client: ConcurrencyClient, { name }: LeaderRequest)
 export async function* observe(client: ConcurrencyClient, { name }: LeaderRequest): AsyncGenerator<LeaderResponseInit> {
   const prefix = prefixOf(name);
   try {
-    while (!client.isGone) {
+    while (!client.isCanceled) {
       const elected = await currentOrNext(client, prefix);
       if (elected === undefined) return;
       yield elected;
       const watch = client.watch({ key: elected.kv.key, startRevision: (elected.header?.revision ?? 0) + 1 });
-      if (!(yield* proclaimed(watch))) return;
+      if (!(yield* proclamations(watch))) return;
     }
   } catch (error) {
     if (!(error instanceof EtcdError)) throw error;
@@ -122,7 +122,9 @@ async function currentOrNext(client: ConcurrencyClient, prefix: Uint8Array): Pro
 }
 
 /** What the leader proclaims. True: it leads no longer; false: the watch has ended. */
-async function* proclaimed(watch: ReturnType<ConcurrencyClient["watch"]>): AsyncGenerator<LeaderResponseInit, boolean> {
+async function* proclamations(
+  watch: ReturnType<ConcurrencyClient["watch"]>,
+): AsyncGenerator<LeaderResponseInit, boolean> {
   for await (const response of watch) {
     // The stream of a cancelled watch stays open.
     if (watchError(response) !== undefined) return false;
@@ -136,18 +138,22 @@ async function* proclaimed(watch: ReturnType<ConcurrencyClient["watch"]>): Async
 }
 
 /** A candidate's new value; one that cannot be told is no candidate any more. */
-async function restate(client: ConcurrencyClient, held: Held, value: Uint8Array): Promise<void> {
+async function updateCandidateValue(
+  client: ConcurrencyClient,
+  candidate: CandidateKey,
+  value: Uint8Array,
+): Promise<void> {
   try {
-    await proclaimHeld(client, held, value);
+    await putCandidateValue(client, candidate, value);
   } catch (error) {
-    if (!(error instanceof ErrElectionNotLeader)) await giveUp(client, held).catch(() => {});
+    if (!(error instanceof ErrElectionNotLeader)) await deleteCandidateKey(client, candidate).catch(() => {});
     throw error;
   }
 }
 
-async function proclaimHeld(
+async function putCandidateValue(
   client: ConcurrencyClient,
-  { key, rev, lease }: Held,
+  { key, rev, lease }: CandidateKey,
   value: Uint8Array,
 ): Promise<ResponseHeader | undefined> {
   const { succeeded, header } = await client.txn(putIfCreatedAt(rev, { key, value, lease }));
@@ -155,6 +161,9 @@ async function proclaimHeld(
   return header;
 }
 
-async function giveUp(client: ConcurrencyClient, { key, rev }: Held): Promise<ResponseHeader | undefined> {
+async function deleteCandidateKey(
+  client: ConcurrencyClient,
+  { key, rev }: CandidateKey,
+): Promise<ResponseHeader | undefined> {
   return (await client.txn(deleteIfCreatedAt(rev, key))).header;
 }

@@ -2,7 +2,7 @@
 import { ErrMutexSessionExpired } from "../../proto/errors/index.js";
 import type { LockRequest, LockResponseInit, UnlockRequest, UnlockResponseInit } from "../../proto/index.js";
 import type { ConcurrencyClient } from "./client.js";
-import { acquire, contenderOf, createRevisionOf, rangeAnswer } from "./requests.js";
+import { acquire, contenderOf, createRevisionOf, rangeResponseAt } from "./requests.js";
 import { leaseOf, waitForOlder } from "./wait.js";
 
 /** Resolves when the caller holds the lock. A lease that holds it already gets it again. */
@@ -11,7 +11,7 @@ export async function lock(client: ConcurrencyClient, { name, lease }: LockReque
   const { prefix, key } = contender;
   const acquired = await client.txn(acquire(contender));
   const revision = createRevisionOf(acquired);
-  const owner = rangeAnswer(acquired, 1).kvs[0];
+  const owner = rangeResponseAt(acquired, 1).kvs[0];
   if (owner === undefined || owner.createRevision === revision) return { header: acquired.header, key };
   const own = await releasingOnError(client, key, async () => {
     await waitForOlder(client, prefix, revision - 1);

@@ -60,7 +60,7 @@ export function oldest(prefix: Uint8Array): RangeRequestInit {
 }
 
 /** The youngest key of the prefix that is at most so old as `maxCreateRevision`. */
-export function youngestUntil(prefix: Uint8Array, maxCreateRevision: number): RangeRequestInit {
+export function newestUpTo(prefix: Uint8Array, maxCreateRevision: number): RangeRequestInit {
   return { ...oldest(prefix), sortOrder: SortOrder.DESCEND, maxCreateRevision };
 }
 
@@ -75,7 +75,7 @@ export function acquire({ prefix, key, lease }: Contender): TxnRequestInit {
 }
 
 /** Makes the candidate's key with its value unless it is there. */
-export function stand({ key, lease }: Contender, value: Uint8Array): TxnRequestInit {
+export function campaignTxn({ key, lease }: Contender, value: Uint8Array): TxnRequestInit {
   return {
     compare: [createdAt(key, 0)],
     success: [put({ key, lease, value })],
@@ -97,17 +97,17 @@ export function deleteIfCreatedAt(revision: number, key: Uint8Array): TxnRequest
 }
 
 /** The answer to a transaction's operation `index`, which was a range. */
-export function rangeAnswer({ responses }: TxnResponse, index: number): RangeResponse {
-  const answer = responses[index]?.response;
-  if (answer?.case !== "responseRange")
+export function rangeResponseAt({ responses }: TxnResponse, index: number): RangeResponse {
+  const response = responses[index]?.response;
+  if (response?.case !== "responseRange")
     throw new Error(`transaction: operation ${index} did not return a range response`);
-  return answer.value;
+  return response.value;
 }
 
 /** When the contender's key was created, from the answer to `acquire` or `stand`. */
-export function createRevisionOf(answer: TxnResponse): number {
-  if (answer.succeeded) return answer.header?.revision ?? 0;
-  return rangeAnswer(answer, 0).kvs[0]?.createRevision ?? 0;
+export function createRevisionOf(response: TxnResponse): number {
+  if (response.succeeded) return response.header?.revision ?? 0;
+  return rangeResponseAt(response, 0).kvs[0]?.createRevision ?? 0;
 }
 
 function createdAt(key: Uint8Array, revision: number): CompareInit {

@@ -2,7 +2,7 @@
 import { ErrContextCanceled, EtcdError, GrpcCode } from "../../proto/errors/index.js";
 import { EventType, type Event, type WatchResponse } from "../../proto/index.js";
 import type { ConcurrencyClient } from "./client.js";
-import { youngestUntil } from "./requests.js";
+import { newestUpTo } from "./requests.js";
 
 /** Of the lease that a caller gets who brings none; seconds. */
 const sessionTtl = 60;
@@ -19,8 +19,8 @@ export async function waitForOlder(
   maxCreateRevision: number,
 ): Promise<void> {
   for (;;) {
-    if (client.isGone) throw new ErrContextCanceled();
-    const { kvs, header } = await client.range(youngestUntil(prefix, maxCreateRevision));
+    if (client.isCanceled) throw new ErrContextCanceled();
+    const { kvs, header } = await client.range(newestUpTo(prefix, maxCreateRevision));
     const last = kvs[0];
     if (last === undefined) return;
     await waitForDelete(client, last.key, header?.revision ?? 0);

@@ -15,13 +15,13 @@ import { servedMethods } from "./methods.js";
  * Null: the call or stream that has just come goes on. `flags` are the call's; `isKeptFromLearner`: the member is a
  * learner, and learners do not serve this.
  */
-export function refusalOf(
+export function admissionError(
   core: Pick<MemberCore, "clusterVersion" | "leader">,
   flags: number,
-  isKeptFromLearner: boolean,
+  isUnsupportedOnLearner: boolean,
 ): EtcdError | null {
   if (core.clusterVersion === null) return new ErrNotCapable();
-  if (isKeptFromLearner) return new ErrNotSupportedForLearner();
+  if (isUnsupportedOnLearner) return new ErrNotSupportedForLearner();
   if ((flags & CallFlag.BadClientApiVersion) !== 0) return new ErrInvalidClientApiVersion();
   if ((flags & CallFlag.RequireLeader) !== 0 && core.leader === 0n) return new ErrNoLeader();
   return null;
@@ -31,7 +31,7 @@ export function refusalOf(
  * Whether a learner answers the call that the reader stands at: it answers what it can without the others, and hands
  * out its data.
  */
-export function isForLearners({ method, bytes, messageStart, messageEnd }: CallBatchReader): boolean {
+export function isServedByLearners({ method, bytes, messageStart, messageEnd }: CallBatchReader): boolean {
   const { path } = servedMethods[method]!;
   if (path === "/etcdserverpb.Maintenance/Status" || path === "/etcdserverpb.Maintenance/Snapshot") return true;
   if (path !== "/etcdserverpb.KV/Range") return false;

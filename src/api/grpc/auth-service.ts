@@ -17,7 +17,7 @@ import {
   encodeInternalAuthenticateRequest,
   RequestField,
 } from "../../proto/index.js";
-import { anonymous, type AuthListener, type EtcdServer, requestTimeoutMs } from "../../server/index.js";
+import { anonymousCaller, type AuthListener, type EtcdServer, requestTimeoutMs } from "../../server/index.js";
 import { methodIndex } from "./methods.js";
 
 type AuthEvent = Parameters<AuthListener["authEvent"]>[0];
@@ -33,7 +33,7 @@ interface Login extends Pick<Credentials, "user" | "password" | "revision"> {
 }
 
 /** A request whose password is not hashed yet. */
-interface HashedRequest {
+interface PasswordRequest {
   readonly password: string;
   readonly field: number;
   readonly callId: number;
@@ -78,13 +78,14 @@ export class AuthService implements AuthListener {
   }
 
   authEvent(event: AuthEvent): void {
-    if (event.type === "credentials") this.#check(event).catch((error: unknown) => this.#fail(event.callId, error));
-    else this.#changed(event);
+    if (event.type === "credentials")
+      this.#verifyLogin(event).catch((error: unknown) => this.#fail(event.callId, error));
+    else this.#onAuthChanged(event);
   }
 
   /** Proposes what `encode` makes of the password's hash, as requests carry it. */
   async #proposeHashed(
-    { password, field, callId, caller }: HashedRequest,
+    { password, field, callId, caller }: PasswordRequest,
     encode: (hashedPassword: string) => Uint8Array,
   ): Promise<void> {
     try {
@@ -103,8 +104,8 @@ export class AuthService implements AuthListener {
     else this.#fail(callId, error);
   }
 
-  async #check({ callId, user, password, hash, revision }: Credentials): Promise<void> {
-    if (!(await this.#server.passwords.fits(password, hash))) {
+  async #verifyLogin({ callId, user, password, hash, revision }: Credentials): Promise<void> {
+    if (!(await this.#server.passwords.verify(password, hash))) {
       this.#logger.info("invalid password", { "user-name": user });
       this.#logger.warn("invalid authentication was requested", { user, error: ErrAuthFailed.message });
       throw new ErrAuthFailed();
@@ -116,18 +117,18 @@ export class AuthService implements AuthListener {
       if (this.#logins.get(callId)?.sinceMs === sinceMs) this.#logins.delete(callId);
     }, this.#loginMsMax).unref();
     const message = encodeInternalAuthenticateRequest({ name: user, simpleToken: this.#tokens.newPrefix() });
-    this.#propose(RequestField.Authenticate, message, callId, anonymous);
+    this.#propose(RequestField.Authenticate, message, callId, anonymousCaller);
   }
 
-  #changed({ auth, callId, response, login, forgotten }: Change): void {
+  #onAuthChanged({ auth, callId, response, login, invalidatedUser }: Change): void {
     if (!auth.isEnabled) this.#tokens.clear();
-    if (forgotten !== null) this.#tokens.forget(forgotten);
+    if (invalidatedUser !== null) this.#tokens.invalidateUser(invalidatedUser);
     if (login !== null) this.#tokens.loggedIn(login.user, login.token);
     if (callId === 0) return;
     if (login === null) return this.#server.replies.answer(callId, response);
-    const asked = this.#logins.get(callId);
+    const pending = this.#logins.get(callId);
     this.#logins.delete(callId);
-    if (asked !== undefined && asked.revision !== auth.revision) return this.#logInAgain(callId, asked);
+    if (pending !== undefined && pending.revision !== auth.revision) return this.#retryLogin(callId, pending);
     try {
       const token = this.#tokens.tokenFor(login.user, login.token, auth.revision);
       this.#server.replies.answer(callId, Buffer.concat([response, encodeAuthenticateResponse({ token })]));
@@ -137,7 +138,7 @@ export class AuthService implements AuthListener {
   }
 
   /** The password may have changed after it was checked. */
-  #logInAgain(callId: number, { user: name, password }: Login): void {
+  #retryLogin(callId: number, { user: name, password }: Login): void {
     this.#logger.info("revision when password checked became stale; retrying");
     const request = encodeAuthenticateRequest({ name, password });
     const record = callRecord(callId, methodIndex("/etcdserverpb.Auth/Authenticate"), request);

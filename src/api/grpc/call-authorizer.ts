@@ -5,7 +5,7 @@
  * Thread: main.
  */
 import { ErrInvalidAuthToken, ErrUserEmpty, type EtcdError } from "../../proto/errors/index.js";
-import { anonymous, impostor, type MemberCore, Permission } from "../../server/index.js";
+import { anonymousCaller, invalidTokenCaller, type MemberCore, Permission } from "../../server/index.js";
 import type { CallContext } from "./call-context.js";
 import type { HeldCall, HeldCalls } from "./held-calls.js";
 import type { Identities } from "./identities.js";
@@ -53,7 +53,7 @@ export class CallAuthorizer {
     if (!this.isEnabled) return true;
     const { record } = this.#call;
     this.identify();
-    if (record.caller !== impostor || this.#held.isFull) return true;
+    if (record.caller !== invalidTokenCaller || this.#held.isFull) return true;
     const tokenIndex = this.#identities.awaitedIndexOf(record);
     if (tokenIndex === null) return true;
     const call = this.#held.hold(record);
@@ -68,9 +68,9 @@ export class CallAuthorizer {
   /** Returns true if the caller is an authenticated user, or none is required. Otherwise fails the call. */
   requireUser(): boolean {
     const { caller } = this.#call.record;
-    if (caller > impostor || !this.isEnabled) return true;
-    if (caller === anonymous && this.#core.tenants.hasAnonymousRole) return true;
-    this.#call.fail(caller === anonymous ? new ErrUserEmpty() : new ErrInvalidAuthToken());
+    if (caller > invalidTokenCaller || !this.isEnabled) return true;
+    if (caller === anonymousCaller && this.#core.tenants.hasAnonymousRole) return true;
+    this.#call.fail(caller === anonymousCaller ? new ErrUserEmpty() : new ErrInvalidAuthToken());
     return false;
   }
 
@@ -82,7 +82,7 @@ export class CallAuthorizer {
     if (!this.isEnabled) return run();
     const { record } = this.#call;
     const call = this.#held.hold(record);
-    this.#core.requests.permissions.ask(record.caller, permission, low, high, (error) =>
+    this.#core.requests.permissions.check(record.caller, permission, low, high, (error) =>
       this.#resume(call, error === null ? run : () => deny(error)),
     );
   }

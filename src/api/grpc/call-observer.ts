@@ -35,11 +35,11 @@ export class CallObserver {
   finished(record: CallBatchReader): void {
     const remote = this.#connections.of(record.connectionId).address;
     const { path } = servedMethods[record.method]!;
-    const { code, ...facts } = readSlowRecord(record);
+    const { code, ...stats } = readSlowRecord(record);
     if ((record.flags & CallFlag.Traced) !== 0) {
-      const { milliseconds, answer } = facts;
-      this.#tracer?.end(record.callId, { path, remote, milliseconds, code, revision: answer.revision });
+      const { milliseconds, response } = stats;
+      this.#tracer?.end(record.callId, { path, remote, milliseconds, code, revision: response.revision });
     }
-    this.#requestLog.add({ ...facts, remote, path });
+    this.#requestLog.add({ ...stats, remote, path });
   }
 }

@@ -43,7 +43,7 @@ export class CallThrottle implements Throttle {
       counter,
       now: () => performance.now(),
       after: (milliseconds, run) => void setTimeout(run, milliseconds).unref(),
-      onTurn: ({ due, refused }) => {
+      onSlotDue: ({ due, refused }) => {
         this.#reject(refused);
         resume(due);
       },

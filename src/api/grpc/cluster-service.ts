@@ -41,7 +41,7 @@ export const clusterRequests = {
 export type ClusterMethod = keyof typeof clusterRequests;
 
 /** Of the MemberAddRequest `bytes[start, end)`, whoever has sent it. */
-export function refusalOfAdding(bytes: Uint8Array, start: number, end: number): EtcdError | null {
+export function validateMemberAdd(bytes: Uint8Array, start: number, end: number): EtcdError | null {
   return parsePeerUrls(decodeMemberAddRequest(bytes, start, end).peerURLs) === null ? new ErrMemberBadUrls() : null;
 }
 
@@ -59,49 +59,51 @@ export class ClusterService {
 
   memberAdd(callId: number, bytes: Uint8Array, start: number, end: number): void {
     const { peerURLs, isLearner } = decodeMemberAddRequest(bytes, start, end);
-    this.#begin(callId, () =>
+    this.#startCall(callId, () =>
       this.#reconfiguration.add(peerURLs, isLearner, (outcome, added) => {
         const encode: EncodeMembers = (response) => encodeMemberAddResponse({ ...response, member: protoOf(added!) });
-        this.#ended(callId, encode)(outcome);
+        this.#completionFor(callId, encode)(outcome);
       }),
     );
   }
 
   memberRemove(callId: number, bytes: Uint8Array, start: number, end: number): void {
     const { ID } = decodeMemberRemoveRequest(bytes, start, end);
-    this.#begin(callId, () => this.#reconfiguration.remove(ID, this.#ended(callId, encodeMemberRemoveResponse)));
+    this.#startCall(callId, () =>
+      this.#reconfiguration.remove(ID, this.#completionFor(callId, encodeMemberRemoveResponse)),
+    );
   }
 
   memberUpdate(callId: number, bytes: Uint8Array, start: number, end: number): void {
     const { ID, peerURLs } = decodeMemberUpdateRequest(bytes, start, end);
-    const done = this.#ended(callId, encodeMemberUpdateResponse);
-    this.#begin(callId, () => this.#reconfiguration.update(ID, peerURLs, done));
+    const done = this.#completionFor(callId, encodeMemberUpdateResponse);
+    this.#startCall(callId, () => this.#reconfiguration.update(ID, peerURLs, done));
   }
 
   /** `token`: the caller's, of which a leader of etcd's wants to know. */
   memberPromote(callId: number, bytes: Uint8Array, start: number, end: number, token?: string): void {
     const { ID } = decodeMemberPromoteRequest(bytes, start, end);
-    const done = this.#ended(callId, encodeMemberPromoteResponse);
-    this.#begin(callId, () => this.#reconfiguration.promote(ID, done, token));
+    const done = this.#completionFor(callId, encodeMemberPromoteResponse);
+    this.#startCall(callId, () => this.#reconfiguration.promote(ID, done, token));
   }
 
   moveLeader(callId: number, bytes: Uint8Array, start: number, end: number): void {
     const { targetID } = decodeMoveLeaderRequest(bytes, start, end);
     const done = (error: EtcdError | null): void => {
-      if (error === null) this.#answer(callId, encodeMoveLeaderResponse({}));
+      if (error === null) this.#respond(callId, encodeMoveLeaderResponse({}));
       else this.#fail(callId, error);
     };
-    this.#begin(callId, () => this.#server.core.cluster.transfer.move(targetID, done));
+    this.#startCall(callId, () => this.#server.core.cluster.transfer.moveLeader(targetID, done));
   }
 
   downgrade(callId: number, bytes: Uint8Array, start: number, end: number): void {
     const { action, version } = decodeDowngradeRequest(bytes, start, end);
-    this.#begin(callId, () => {
-      this.#server.core.cluster.downgrades.request(action, version, (answer) => {
-        if ("error" in answer) return this.#fail(callId, answer.error);
+    this.#startCall(callId, () => {
+      this.#server.core.cluster.downgrades.request(action, version, (result) => {
+        if ("error" in result) return this.#fail(callId, result.error);
         // The header needs the store's revision, which apply knows.
         if (this.#calls.delete(callId))
-          this.#server.core.requests.calls.answerWithHeader(callId, encodeDowngradeResponse(answer));
+          this.#server.core.requests.calls.respondWithHeader(callId, encodeDowngradeResponse(result));
       });
       return () => {};
     });
@@ -109,9 +111,9 @@ export class ClusterService {
 
   /** The caller is gone. */
   cancel(callId: number): void {
-    const giveUp = this.#calls.get(callId);
+    const cancelWait = this.#calls.get(callId);
     this.#calls.delete(callId);
-    giveUp?.();
+    cancelWait?.();
   }
 
   get #reconfiguration(): EtcdServer["core"]["cluster"]["reconfiguration"] {
@@ -119,22 +121,22 @@ export class ClusterService {
   }
 
   /** `run` may end the call at once. */
-  #begin(callId: number, run: () => () => void): void {
+  #startCall(callId: number, run: () => () => void): void {
     this.#calls.set(callId, () => {});
-    const giveUp = run();
-    if (this.#calls.has(callId)) this.#calls.set(callId, giveUp);
+    const cancelWait = run();
+    if (this.#calls.has(callId)) this.#calls.set(callId, cancelWait);
   }
 
-  #ended(callId: number, encode: EncodeMembers): ConfChangeDone {
+  #completionFor(callId: number, encode: EncodeMembers): ConfChangeDone {
     return ({ members, error }) => {
       if (error !== null) return this.#fail(callId, error);
       const { clusterId, memberId, core } = this.#server;
       const header = { clusterId, memberId, raftTerm: core.term };
-      this.#answer(callId, encode({ header, members: members.map(protoOf) }));
+      this.#respond(callId, encode({ header, members: members.map(protoOf) }));
     };
   }
 
-  #answer(callId: number, message: Uint8Array): void {
+  #respond(callId: number, message: Uint8Array): void {
     if (this.#calls.delete(callId)) this.#server.replies.answer(callId, message);
   }
 

@@ -13,7 +13,7 @@ import { Dispatcher } from "./dispatcher.js";
 import { methodIndex, servedMethods } from "./methods.js";
 
 /** A dispatcher whose server notes what reaches it. */
-class Rig {
+class Harness {
   readonly errors: { readonly callId: number; readonly error: EtcdError }[] = [];
   readonly reached: string[] = [];
   readonly barriers: (() => void)[] = [];
@@ -32,7 +32,7 @@ class Rig {
       },
     },
     leases: { subscribe: () => {} },
-    space: { hasNoRoom: () => false },
+    space: { isOutOfSpace: () => false },
     requests: {
       blocked: false,
       callers: { isAuthOn: false },
@@ -114,64 +114,64 @@ class Rig {
 
 test("rejects every call until the cluster version is set, like etcd without the v3 capability", () => {
   for (const [method, { path }] of servedMethods.entries()) {
-    const rig = new Rig();
-    rig.call(7, method);
-    assert.deepEqual(rig.errors, [{ callId: 7, error: new ErrNotCapable() }], path);
-    assert.deepEqual(rig.reached, [], path);
+    const harness = new Harness();
+    harness.call(7, method);
+    assert.deepEqual(harness.errors, [{ callId: 7, error: new ErrNotCapable() }], path);
+    assert.deepEqual(harness.reached, [], path);
   }
 });
 
 test("serves calls as soon as the cluster version is set", () => {
-  const rig = new Rig();
+  const harness = new Harness();
   const put = Uint8Array.of(0x0a, 1, 107);
-  rig.call(1, methodIndex("/etcdserverpb.KV/Put"), put);
-  rig.core.clusterVersion = "3.7.0";
-  rig.call(2, methodIndex("/etcdserverpb.KV/Put"), put);
-  rig.call(3, methodIndex("/grpc.health.v1.Health/Check"));
-  rig.call(4, methodIndex("/etcdserverpb.Maintenance/Status"));
-  rig.call(5, methodIndex("/etcdserverpb.Maintenance/Snapshot"));
-  rig.call(6, methodIndex("/v3lockpb.Lock/Lock"));
+  harness.call(1, methodIndex("/etcdserverpb.KV/Put"), put);
+  harness.core.clusterVersion = "3.7.0";
+  harness.call(2, methodIndex("/etcdserverpb.KV/Put"), put);
+  harness.call(3, methodIndex("/grpc.health.v1.Health/Check"));
+  harness.call(4, methodIndex("/etcdserverpb.Maintenance/Status"));
+  harness.call(5, methodIndex("/etcdserverpb.Maintenance/Snapshot"));
+  harness.call(6, methodIndex("/v3lockpb.Lock/Lock"));
   assert.deepEqual(
-    rig.errors.map(({ callId }) => callId),
+    harness.errors.map(({ callId }) => callId),
     [1],
   );
-  assert.deepEqual(rig.reached, ["propose", "answer", "apply", "snapshot", "call"]);
+  assert.deepEqual(harness.reached, ["propose", "answer", "apply", "snapshot", "call"]);
 });
 
 test("a token with an uncommitted index waits for the commit index, not for its own index", () => {
-  const rig = new Rig();
-  rig.core.clusterVersion = "3.7.0";
-  rig.core.requests.callers.isAuthOn = true;
+  const harness = new Harness();
+  harness.core.clusterVersion = "3.7.0";
+  harness.core.requests.callers.isAuthOn = true;
   const put = Uint8Array.of(0x0a, 1, 107);
-  rig.call(1, methodIndex("/etcdserverpb.KV/Put"), put, "x.9");
-  rig.call(2, methodIndex("/etcdserverpb.KV/Put"), put, "x.999999999999");
-  assert.deepEqual(rig.reached.splice(0), ["applied 10", "linearizable"]);
-  rig.barriers.pop()!();
-  assert.deepEqual(rig.reached, ["propose"], "the apply thread will reject the invalid token");
+  harness.call(1, methodIndex("/etcdserverpb.KV/Put"), put, "x.9");
+  harness.call(2, methodIndex("/etcdserverpb.KV/Put"), put, "x.999999999999");
+  assert.deepEqual(harness.reached.splice(0), ["applied 10", "linearizable"]);
+  harness.barriers.pop()!();
+  assert.deepEqual(harness.reached, ["propose"], "the apply thread will reject the invalid token");
 });
 
 test("limits what a stream may send while its token is awaited, and forgets the token with the stream", () => {
-  const rig = new Rig();
-  rig.core.clusterVersion = "3.7.0";
-  rig.core.requests.callers.isAuthOn = true;
+  const harness = new Harness();
+  harness.core.clusterVersion = "3.7.0";
+  harness.core.requests.callers.isAuthOn = true;
   const watch = methodIndex("/etcdserverpb.Watch/Watch");
-  rig.call(1, watch, new Uint8Array(0), "x.11");
-  rig.barriers.pop()!();
+  harness.call(1, watch, new Uint8Array(0), "x.11");
+  harness.barriers.pop()!();
   const part = new Uint8Array(1 << 20);
-  for (let i = 0; i < 63; i++) rig.message(1, watch, part);
-  assert.deepEqual(rig.errors, []);
-  rig.message(1, watch, part);
-  assert.deepEqual(rig.errors, [{ callId: 1, error: new ErrTooManyRequests() }]);
-  rig.cancel(1, watch);
-  rig.reached.length = 0;
-  rig.message(1, watch, part);
-  assert.deepEqual(rig.reached, ["apply"], "the message no longer has a token");
+  for (let i = 0; i < 63; i++) harness.message(1, watch, part);
+  assert.deepEqual(harness.errors, []);
+  harness.message(1, watch, part);
+  assert.deepEqual(harness.errors, [{ callId: 1, error: new ErrTooManyRequests() }]);
+  harness.cancel(1, watch);
+  harness.reached.length = 0;
+  harness.message(1, watch, part);
+  assert.deepEqual(harness.reached, ["apply"], "the message no longer has a token");
 });
 
 test("notifies only a call's owner of its cancellation", () => {
-  const rig = new Rig();
-  rig.core.clusterVersion = "3.7.0";
-  for (const [path, heard] of [
+  const harness = new Harness();
+  harness.core.clusterVersion = "3.7.0";
+  for (const [path, expected] of [
     ["/etcdserverpb.Maintenance/Snapshot", ["snapshot 5 cancelled"]],
     ["/v3lockpb.Lock/Lock", ["cancelCall"]],
     ["/etcdserverpb.KV/Range", ["apply"]],
@@ -179,9 +179,9 @@ test("notifies only a call's owner of its cancellation", () => {
     ["/etcdserverpb.Watch/Watch", ["apply"]],
     ["/etcdserverpb.Lease/LeaseKeepAlive", []],
   ] as const) {
-    rig.call(5, methodIndex(path));
-    rig.reached.length = 0;
-    rig.cancel(5, methodIndex(path));
-    assert.deepEqual(rig.reached, heard, path);
+    harness.call(5, methodIndex(path));
+    harness.reached.length = 0;
+    harness.cancel(5, methodIndex(path));
+    assert.deepEqual(harness.reached, expected, path);
   }
 });

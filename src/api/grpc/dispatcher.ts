@@ -15,7 +15,7 @@ import { CallFlag, CallKind, InboxBuffer } from "../../platform/native/index.js"
 import { ErrTooManyRequests } from "../../proto/errors/index.js";
 import type { EtcdServer } from "../../server/index.js";
 import type { ConcurrencyMessage } from "../http/index.js";
-import { isForLearners, refusalOf } from "./admission.js";
+import { isServedByLearners, admissionError } from "./admission.js";
 import { CallAuthorizer } from "./call-authorizer.js";
 import { CallContext } from "./call-context.js";
 import { CallObserver, type CallObserverOptions } from "./call-observer.js";
@@ -131,7 +131,7 @@ export class Dispatcher {
 
   #dispatchRecord(): void {
     const { record } = this.#call;
-    if (!this.#held.isEmpty && this.#held.follow(record)) return this.#enforceHeldLimit();
+    if (!this.#held.isEmpty && this.#held.enqueueIfHeld(record)) return this.#enforceHeldLimit();
     switch (record.kind) {
       case CallKind.Call:
         return this.#startCall(this.#throttle);
@@ -175,8 +175,9 @@ export class Dispatcher {
     this.#observer.started(record);
     // As in etcd, the server's own health-check reads are allowed on a learner.
     const isInternal = (record.flags & CallFlag.Root) !== 0;
-    const isUnsupportedOnLearner = core.cluster.view.local?.isLearner === true && !isInternal && !isForLearners(record);
-    const error = refusalOf(core, record.flags, isUnsupportedOnLearner);
+    const isUnsupportedOnLearner =
+      core.cluster.view.local?.isLearner === true && !isInternal && !isServedByLearners(record);
+    const error = admissionError(core, record.flags, isUnsupportedOnLearner);
     if (error !== null) this.#call.fail(error);
     return error === null;
   }

@@ -50,8 +50,10 @@ test("rejects calls over the memory limit until others have finished", () => {
 
 test("rejects malformed requests with grpc-go's messages for unary and streaming calls", () => {
   const calls = new HandedOverCalls(() => assert.fail("nothing is handed over"));
-  const cut = Buffer.from([0x0a, 0x05]);
-  const texts = [methods.lock, methods.observe].map((method) => calls.start(record(1, cut, method))?.message ?? "");
+  const truncated = Buffer.from([0x0a, 0x05]);
+  const texts = [methods.lock, methods.observe].map(
+    (method) => calls.start(record(1, truncated, method))?.message ?? "",
+  );
   assert.match(texts[0]!, /^grpc: error unmarshalling request: /);
   assert.match(texts[1]!, /^grpc: failed to unmarshal the received message: /);
 });

@@ -8,28 +8,28 @@ import { HealthService } from "./health.js";
 
 const [serving, notServing, unknown] = [1, 2, 3];
 
-class Rig {
+class Harness {
   /** Streams whose client takes what it is told at once; the others are behind until `writable`. */
-  readonly quick = new Set<number>();
+  readonly fastReaders = new Set<number>();
   /** Of each call: the statuses that it was told. */
-  readonly told = new Map<number, number[]>();
+  readonly sent = new Map<number, number[]>();
   readonly service: HealthService;
   readonly #defragmentations: Defragmentations;
 
   constructor(stopsOnDefragment: boolean) {
-    const tell = (callId: number, message: Uint8Array): void => {
+    const recordStatus = (callId: number, message: Uint8Array): void => {
       // The defragmentation's own call.
       if (callId === 0) return;
-      const list = this.told.get(callId) ?? [];
+      const list = this.sent.get(callId) ?? [];
       list.push(decodeHealthCheckResponse(message).status);
-      this.told.set(callId, list);
+      this.sent.set(callId, list);
     };
-    const message = (callId: number, bytes: Uint8Array, askWritable = false): void => {
-      tell(callId, bytes);
-      if (askWritable && this.quick.has(callId)) queueMicrotask(() => this.service.writable(callId));
+    const message = (callId: number, bytes: Uint8Array, wantsWritable = false): void => {
+      recordStatus(callId, bytes);
+      if (wantsWritable && this.fastReaders.has(callId)) queueMicrotask(() => this.service.writable(callId));
     };
     // Only what the service uses of the replies.
-    const replies = { answer: tell, message, flush: () => {} } as unknown as Replies;
+    const replies = { answer: recordStatus, message, flush: () => {} } as unknown as Replies;
     this.#defragmentations = new Defragmentations(replies);
     this.service = new HealthService(
       { replies, defragmentations: this.#defragmentations },
@@ -43,31 +43,31 @@ class Rig {
       isActive ? { type: "defragmenting" } : { type: "defragmented", callId, failure: null },
     );
   }
-  ask(method: "check" | "watch", callId: number, service = ""): void {
+  call(method: "check" | "watch", callId: number, service = ""): void {
     const message = encodeHealthCheckRequest({ service });
     this.service[method](callId, message, 0, message.length);
   }
 }
 
 /** Whatever is to be done in turns is done. */
-const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
+const nextIteration = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 test("with the feature gate, reports NOT_SERVING during defragmentation and notifies streams", async () => {
-  const rig = new Rig(true);
-  for (let callId = 1; callId < 10; callId++) rig.quick.add(callId);
-  rig.ask("watch", 1);
-  rig.ask("watch", 2, "none");
-  rig.ask("watch", 3);
-  await turn();
-  rig.service.cancel(3);
-  rig.defragmenting(true);
-  rig.ask("check", 4);
-  rig.ask("watch", 5);
-  await turn();
-  rig.defragmenting(false);
-  rig.ask("check", 6);
-  await turn();
-  assert.deepEqual(Object.fromEntries(rig.told), {
+  const harness = new Harness(true);
+  for (let callId = 1; callId < 10; callId++) harness.fastReaders.add(callId);
+  harness.call("watch", 1);
+  harness.call("watch", 2, "none");
+  harness.call("watch", 3);
+  await nextIteration();
+  harness.service.cancel(3);
+  harness.defragmenting(true);
+  harness.call("check", 4);
+  harness.call("watch", 5);
+  await nextIteration();
+  harness.defragmenting(false);
+  harness.call("check", 6);
+  await nextIteration();
+  assert.deepEqual(Object.fromEntries(harness.sent), {
     1: [serving, notServing, serving],
     2: [unknown],
     3: [serving],
@@ -78,48 +78,48 @@ test("with the feature gate, reports NOT_SERVING during defragmentation and noti
 });
 
 test("buffers one message for a client that does not read, then sends the current status", () => {
-  const rig = new Rig(true);
-  rig.ask("watch", 1);
-  for (let n = 0; n < 100; n++) rig.defragmenting(n % 2 === 0);
-  assert.deepEqual(rig.told.get(1), [serving]);
-  rig.service.writable(1);
-  assert.deepEqual(rig.told.get(1), [serving], "the status is the one it last received");
-  rig.defragmenting(true);
-  rig.defragmenting(false);
-  assert.deepEqual(rig.told.get(1), [serving, notServing]);
-  rig.service.writable(1);
-  assert.deepEqual(rig.told.get(1), [serving, notServing, serving]);
-  rig.service.writable(2);
+  const harness = new Harness(true);
+  harness.call("watch", 1);
+  for (let n = 0; n < 100; n++) harness.defragmenting(n % 2 === 0);
+  assert.deepEqual(harness.sent.get(1), [serving]);
+  harness.service.writable(1);
+  assert.deepEqual(harness.sent.get(1), [serving], "the status is the one it last received");
+  harness.defragmenting(true);
+  harness.defragmenting(false);
+  assert.deepEqual(harness.sent.get(1), [serving, notServing]);
+  harness.service.writable(1);
+  assert.deepEqual(harness.sent.get(1), [serving, notServing, serving]);
+  harness.service.writable(2);
 });
 
 test("notifies many streams in batches, and sends the latest status if it changes again", async () => {
-  const rig = new Rig(true);
+  const harness = new Harness(true);
   const streams = 2500;
   for (let callId = 1; callId <= streams; callId++) {
-    rig.ask("watch", callId);
-    rig.service.writable(callId);
+    harness.call("watch", callId);
+    harness.service.writable(callId);
   }
-  const heard = (...statuses: number[]): number =>
-    [...rig.told.values()].filter((told) => told.join() === statuses.join()).length;
-  rig.defragmenting(true);
-  assert.deepEqual([heard(serving, notServing), heard(serving)], [1000, 1500]);
-  await turn();
-  assert.deepEqual([heard(serving, notServing), heard(serving)], [2000, 500]);
-  rig.service.cancel(2400);
-  rig.defragmenting(false);
-  for (let turns = 0; turns < 5; turns++) await turn();
-  for (let callId = 1; callId <= 2000; callId++) rig.service.writable(callId);
-  assert.deepEqual([heard(serving, notServing, serving), heard(serving)], [2000, 500]);
+  const countReceiving = (...statuses: number[]): number =>
+    [...harness.sent.values()].filter((sent) => sent.join() === statuses.join()).length;
+  harness.defragmenting(true);
+  assert.deepEqual([countReceiving(serving, notServing), countReceiving(serving)], [1000, 1500]);
+  await nextIteration();
+  assert.deepEqual([countReceiving(serving, notServing), countReceiving(serving)], [2000, 500]);
+  harness.service.cancel(2400);
+  harness.defragmenting(false);
+  for (let iteration = 0; iteration < 5; iteration++) await nextIteration();
+  for (let callId = 1; callId <= 2000; callId++) harness.service.writable(callId);
+  assert.deepEqual([countReceiving(serving, notServing, serving), countReceiving(serving)], [2000, 500]);
 });
 
 test("without the feature gate, defragmentation does not change the status", async () => {
-  const rig = new Rig(false);
-  rig.quick.add(1);
-  rig.ask("watch", 1);
-  await turn();
-  rig.defragmenting(true);
-  rig.ask("check", 2);
-  rig.defragmenting(false);
-  await turn();
-  assert.deepEqual(Object.fromEntries(rig.told), { 1: [serving], 2: [serving] });
+  const harness = new Harness(false);
+  harness.fastReaders.add(1);
+  harness.call("watch", 1);
+  await nextIteration();
+  harness.defragmenting(true);
+  harness.call("check", 2);
+  harness.defragmenting(false);
+  await nextIteration();
+  assert.deepEqual(Object.fromEntries(harness.sent), { 1: [serving], 2: [serving] });
 });

@@ -22,7 +22,7 @@ const status = { none: 0, serving: 1, notServing: 2, serviceUnknown: 3 } as cons
 
 const statusChanged = "grpc service status changed";
 /** Streams that hear of a change before others have their turn on the thread. */
-const toldAtATime = 1000;
+const notifyBatchSize = 1000;
 
 interface HealthOptions {
   /** The gate StopGRPCServiceOnDefrag. */
@@ -33,9 +33,9 @@ interface HealthOptions {
 /** A stream that is told of changes. */
 interface Watch {
   /** What it was told last. */
-  told: number;
+  sentStatus: number;
   /** The client has not taken that yet: it hears of what holds when it has. */
-  isBehind: boolean;
+  isBlocked: boolean;
 }
 
 /** The member, as far as this needs it. */
@@ -49,7 +49,7 @@ export class HealthService implements DefragmentListener {
   readonly #options: HealthOptions;
   readonly #watches = new Map<number, Watch>();
   /** Those that are still to be told of the last change; null: nobody. */
-  #telling: Iterator<[number, Watch]> | null = null;
+  #toNotify: Iterator<[number, Watch]> | null = null;
   #status: number = status.serving;
 
   constructor({ replies, defragmentations }: HealthOwner, options: HealthOptions) {
@@ -63,8 +63,8 @@ export class HealthService implements DefragmentListener {
   writable(callId: number): void {
     const watch = this.#watches.get(callId);
     if (watch === undefined) return;
-    watch.isBehind = false;
-    this.#tell(callId, watch);
+    watch.isBlocked = false;
+    this.#sendStatus(callId, watch);
   }
 
   /** The call is gone, whatever it was. */
@@ -96,9 +96,9 @@ export class HealthService implements DefragmentListener {
     // Nothing changes for a service that is not there: its stream stays open without a further message.
     if (service !== "")
       return this.#replies.message(callId, encodeHealthCheckResponse({ status: status.serviceUnknown }));
-    const watch = { told: status.none, isBehind: false };
+    const watch = { sentStatus: status.none, isBlocked: false };
     this.#watches.set(callId, watch);
-    this.#tell(callId, watch);
+    this.#sendStatus(callId, watch);
   }
 
   defragmenting(isActive: boolean): void {
@@ -107,25 +107,25 @@ export class HealthService implements DefragmentListener {
     if (!stopsOnDefragment) return;
     if (isActive) logger.warn(statusChanged, { service: "", status: "NOT_SERVING", reason: "defrag is active" });
     this.#status = isActive ? status.notServing : status.serving;
-    const isIdle = this.#telling === null;
-    this.#telling = this.#watches.entries();
-    if (isIdle) this.#tellSome();
+    const isIdle = this.#toNotify === null;
+    this.#toNotify = this.#watches.entries();
+    if (isIdle) this.#notifyBatch();
   }
 
-  #tellSome(): void {
-    for (let n = 0; n < toldAtATime && this.#telling !== null; n++) {
-      const next = this.#telling.next();
-      if (next.done === true) this.#telling = null;
-      else this.#tell(...next.value);
+  #notifyBatch(): void {
+    for (let n = 0; n < notifyBatchSize && this.#toNotify !== null; n++) {
+      const next = this.#toNotify.next();
+      if (next.done === true) this.#toNotify = null;
+      else this.#sendStatus(...next.value);
     }
     this.#replies.flush();
-    if (this.#telling !== null) setImmediate(() => this.#tellSome());
+    if (this.#toNotify !== null) setImmediate(() => this.#notifyBatch());
   }
 
-  #tell(callId: number, watch: Watch): void {
-    if (watch.isBehind || watch.told === this.#status) return;
-    watch.told = this.#status;
-    watch.isBehind = true;
+  #sendStatus(callId: number, watch: Watch): void {
+    if (watch.isBlocked || watch.sentStatus === this.#status) return;
+    watch.sentStatus = this.#status;
+    watch.isBlocked = true;
     this.#replies.message(callId, encodeHealthCheckResponse({ status: this.#status }), true);
   }
 

@@ -20,7 +20,7 @@ function message(length: number, first = 0): Uint8Array {
 test("delivers each record once and in order, without copying it again, when every record is held again", () => {
   const calls = new HeldCalls();
   let call = calls.hold(readerOf(message(4)));
-  for (let i = 1; i <= 3_000; i++) assert.ok(calls.follow(readerOf(message(4, i))));
+  for (let i = 1; i <= 3_000; i++) assert.ok(calls.enqueueIfHeld(readerOf(message(4, i))));
   const copies = new Set<Uint8Array>();
   const served: number[] = [];
   while (!calls.isEmpty) {

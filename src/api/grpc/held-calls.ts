@@ -37,10 +37,10 @@ export class HeldCalls {
   /** Holds the record that the reader stands at, the first of its call. */
   hold(record: CallBatchReader): HeldCall {
     const released = this.#released;
-    const isHeldAnew = released?.first === record.bytes;
-    const call: HeldCall = { callId: record.callId, records: isHeldAnew ? released! : new Fifo() };
+    const isHeldAgain = released?.first === record.bytes;
+    const call: HeldCall = { callId: record.callId, records: isHeldAgain ? released! : new Fifo() };
     this.#calls.set(call.callId, call);
-    if (!isHeldAnew) this.#keep(record);
+    if (!isHeldAgain) this.#enqueue(record);
     return call;
   }
 
@@ -50,14 +50,14 @@ export class HeldCalls {
   }
 
   /** Keeps a further record of a call that is held; false: the call is none of these. */
-  follow(record: CallBatchReader): boolean {
+  enqueueIfHeld(record: CallBatchReader): boolean {
     if (!this.#calls.has(record.callId) || record.kind === CallKind.Slow) return false;
-    if (record.kind !== CallKind.Cancel) this.#keep(record);
+    if (record.kind !== CallKind.Cancel) this.#enqueue(record);
     else {
-      const isBegun = this.#calls.get(record.callId)!.records.first![8] !== CallKind.Call;
+      const isStarted = this.#calls.get(record.callId)!.records.first![8] !== CallKind.Call;
       this.drop(record.callId);
       // Whoever has the stream must hear of its end.
-      return !isBegun;
+      return !isStarted;
     }
     return true;
   }
@@ -66,13 +66,13 @@ export class HeldCalls {
    * The call waits no longer: gives its records, in order; none if its client is gone. When `give` holds the call anew,
    * the records behind that one stay where they are.
    */
-  release(call: HeldCall, give: (record: Uint8Array, isFirst: boolean) => void): void {
+  release(call: HeldCall, dispatch: (record: Uint8Array, isFirst: boolean) => void): void {
     if (!this.has(call)) return;
     const { callId, records } = call;
     this.#calls.delete(callId);
     for (let isFirst = true; records.first !== undefined; isFirst = false) {
       this.#released = records;
-      give(records.first, isFirst);
+      dispatch(records.first, isFirst);
       this.#released = null;
       if (this.#calls.has(callId)) return;
       this.#dropFirst(records);
@@ -91,7 +91,7 @@ export class HeldCalls {
     records.dropFirst();
   }
 
-  #keep({ callId, bytes, recordStart, recordEnd }: CallBatchReader): void {
+  #enqueue({ callId, bytes, recordStart, recordEnd }: CallBatchReader): void {
     this.#calls.get(callId)!.records.push(copyOf(bytes, recordStart, recordEnd));
     this.#bytes += recordEnd - recordStart;
   }

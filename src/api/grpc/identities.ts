@@ -5,7 +5,7 @@
  */
 import type { TokenOwner, Tokens } from "../../state/auth/index.js";
 import { CallFlag, CallKind, MetadataTag, type CallBatchReader } from "../../platform/native/index.js";
-import { anonymous, type Callers, impostor } from "../../server/index.js";
+import { anonymousCaller, type Callers, invalidTokenCaller } from "../../server/index.js";
 import type { Connections } from "./connections.js";
 
 /** What a stream has brought when it began. */
@@ -17,14 +17,14 @@ interface Credentials {
 }
 
 /** A token whose owner was looked up, by its number. */
-interface Recent {
+interface CachedToken {
   readonly number: number;
   readonly owner: TokenOwner;
   readonly caller: number;
 }
 
 /** Tokens that need not be read again; a power of two. */
-const recentMax = 1024;
+const tokenCacheSize = 1024;
 
 /** Hears whose a token is. */
 export type NoteUser = (token: Uint8Array, user: string) => void;
@@ -42,7 +42,7 @@ export class Identities {
   /** By call ID, of streams that have any. */
   readonly #streams = new Map<number, Credentials>();
   /** By the last bits of the token's number. */
-  readonly #recent: (Recent | undefined)[] = Array.from({ length: recentMax }, () => undefined);
+  readonly #tokenCache: (CachedToken | undefined)[] = Array.from({ length: tokenCacheSize }, () => undefined);
 
   constructor(options: IdentitiesOptions) {
     this.#options = options;
@@ -67,32 +67,32 @@ export class Identities {
     const { callers, tokens, noteUser } = this.#options;
     if ((record.flags & CallFlag.Root) !== 0) return callers.own;
     const number = record.kind === CallKind.Call ? record.tokenNumber : 0;
-    const slot = number & (recentMax - 1);
-    const recent = this.#recent[slot];
-    const isKnown = number !== 0 && recent?.number === number;
-    if (isKnown && callers.isFresh(recent.caller) && tokens.isGood(recent.owner)) return recent.caller;
-    const { token, user } = this.#of(record);
-    if (token === undefined) return user === "" ? anonymous : callers.ofUser(user);
+    const slot = number & (tokenCacheSize - 1);
+    const cached = this.#tokenCache[slot];
+    const isKnown = number !== 0 && cached?.number === number;
+    if (isKnown && callers.isFresh(cached.caller) && tokens.isValid(cached.owner)) return cached.caller;
+    const { token, user } = this.#lookUpCredentials(record);
+    if (token === undefined) return user === "" ? anonymousCaller : callers.ofUser(user);
     const owner = tokens.find(token);
-    if (owner === null) return impostor;
+    if (owner === null) return invalidTokenCaller;
     noteUser?.(Buffer.from(token), owner.user);
     const caller = callers.ofUser(owner.user, owner.revision);
-    if (number !== 0) this.#recent[slot] = { number, owner, caller };
+    if (number !== 0) this.#tokenCache[slot] = { number, owner, caller };
     return caller;
   }
 
   /** As its client has sent it. */
   tokenOf(record: CallBatchReader): string | undefined {
-    return this.#of(record).token;
+    return this.#lookUpCredentials(record).token;
   }
 
   /** The entry that must be applied before the token of an `impostor` is found to be one; null: it is one. */
   awaitedIndexOf(record: CallBatchReader): number | null {
-    const { token } = this.#of(record);
+    const { token } = this.#lookUpCredentials(record);
     return token === undefined ? null : this.#options.tokens.indexOf(token);
   }
 
-  #of(record: CallBatchReader): Credentials {
+  #lookUpCredentials(record: CallBatchReader): Credentials {
     if (record.kind === CallKind.Call) return this.#credentialsOf(record);
     return this.#streams.get(record.callId) ?? { token: undefined, user: "" };
   }

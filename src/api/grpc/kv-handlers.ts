@@ -66,7 +66,7 @@ export class KvHandlers {
     const { callId, bytes, messageStart, messageEnd } = this.#call.record;
     const { space } = this.#server.core;
     const isParsed = error === undefined || error.code !== GrpcCode.Internal;
-    if (isParsed && space.hasNoRoom(field, bytes, messageStart, messageEnd)) space.refuse(callId);
+    if (isParsed && space.isOutOfSpace(field, bytes, messageStart, messageEnd)) space.rejectWithNoSpace(callId);
     else if (error !== undefined) this.#call.fail(error);
     else return true;
     return false;

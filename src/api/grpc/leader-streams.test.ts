@@ -12,27 +12,27 @@ test("fails streams at the third consecutive check without a leader, then stops 
     end: (callId) => ended.push(callId),
     after: (_milliseconds, run) => timers.push(run),
   });
-  const look = (): void => timers.shift()!();
+  const runCheck = (): void => timers.shift()!();
   streams.add(1, 8);
   streams.add(2, 8);
   streams.add(3, 8);
   assert.equal(timers.length, 1);
-  look();
+  runCheck();
   hasLeader = false;
-  look();
-  look();
+  runCheck();
+  runCheck();
   hasLeader = true;
-  look();
+  runCheck();
   hasLeader = false;
-  look();
-  look();
+  runCheck();
+  runCheck();
   streams.delete(2);
   assert.deepEqual(ended, []);
-  look();
+  runCheck();
   assert.deepEqual(ended, [1, 3]);
   assert.equal(timers.length, 0, "no streams are left to check");
   streams.add(4, 8);
-  look();
-  look();
+  runCheck();
+  runCheck();
   assert.deepEqual(ended, [1, 3], "the count restarts");
 });

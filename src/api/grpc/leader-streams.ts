@@ -3,7 +3,7 @@
  * at the third in a row without a leader they are ended, as reconnecting costs more than waiting for an election.
  * Thread: main.
  */
-const looksMax = 3;
+const leaderlessChecksMax = 3;
 
 interface LeaderStreamsOptions {
   readonly electionTimeoutMs: number;
@@ -18,7 +18,7 @@ export class LeaderStreams {
   readonly #options: LeaderStreamsOptions;
   /** Methods by call ID. */
   readonly #calls = new Map<number, number>();
-  #looks = 0;
+  #leaderlessChecks = 0;
   #armed = false;
 
   constructor(options: LeaderStreamsOptions) {
@@ -40,17 +40,17 @@ export class LeaderStreams {
     this.#armed = true;
     this.#options.after(this.#options.electionTimeoutMs, () => {
       this.#armed = false;
-      this.#look();
+      this.#checkLeader();
     });
   }
 
-  #look(): void {
-    this.#looks = this.#options.hasLeader() ? 0 : this.#looks + 1;
-    if (this.#looks >= looksMax) {
+  #checkLeader(): void {
+    this.#leaderlessChecks = this.#options.hasLeader() ? 0 : this.#leaderlessChecks + 1;
+    if (this.#leaderlessChecks >= leaderlessChecksMax) {
       for (const [callId, method] of this.#calls) this.#options.end(callId, method);
       this.#calls.clear();
     }
     if (this.#calls.size > 0) this.#arm();
-    else this.#looks = 0;
+    else this.#leaderlessChecks = 0;
   }
 }

@@ -26,17 +26,17 @@ const grantIdTag = 0x10;
  * Requests that wait, of all streams together; with one more, the stream that has most of them is ended. A single one
  * may have them all: clientv3 renews all leases of a client on one stream, and sends what is due in one go.
  */
-const heldMax = 1 << 19;
+const queuedRequestsMax = 1 << 19;
 
 /** One request of a stream, or its end. */
-type Held = { readonly low: number; readonly high: number } | { readonly end: EtcdError | null };
+type QueuedRequest = { readonly low: number; readonly high: number } | { readonly end: EtcdError | null };
 
 interface Stream {
   /** A request that waits and those behind it; empty: nothing waits. */
-  readonly held: Fifo<Held>;
+  readonly queue: Fifo<QueuedRequest>;
   ended: boolean;
   /** The first of `held` is with the leader; ends the wait for it. */
-  giveUp: (() => void) | null;
+  cancelForward: (() => void) | null;
 }
 
 /** A lease's ID in two halves. */
@@ -68,7 +68,7 @@ export class LeaseService implements LeaseListener {
   readonly #server: LeaseServiceOwner;
   readonly #streams = new Map<number, Stream>();
   readonly #waiting = new Set<number>();
-  #heldCount = 0;
+  #queuedCount = 0;
   #scratch = new Uint8Array(256);
 
   constructor(server: LeaseServiceOwner) {
@@ -86,8 +86,8 @@ export class LeaseService implements LeaseListener {
     if (length + 11 > this.#scratch.length) this.#scratch = new Uint8Array(2 * length + 11);
     this.#scratch.set(bytes.subarray(start, end));
     this.#scratch[length] = grantIdTag;
-    const granted = writeVarint64(requests.newLeaseId(), this.#scratch, length + 1);
-    return requests.propose(RequestField.LeaseGrant, this.#scratch, 0, granted, callId, caller);
+    const messageEnd = writeVarint64(requests.newLeaseId(), this.#scratch, length + 1);
+    return requests.propose(RequestField.LeaseGrant, this.#scratch, 0, messageEnd, callId, caller);
   }
 
   timeToLive(callId: number, bytes: Uint8Array, start: number, end: number): void {
@@ -101,7 +101,7 @@ export class LeaseService implements LeaseListener {
 
   /** A keepalive stream begins. */
   open(callId: number): void {
-    this.#streams.set(callId, { held: new Fifo(), ended: false, giveUp: null });
+    this.#streams.set(callId, { queue: new Fifo(), ended: false, cancelForward: null });
   }
 
   /** A message of a stream; nothing happens when it is none of these. */
@@ -109,49 +109,49 @@ export class LeaseService implements LeaseListener {
     const stream = this.#streams.get(callId);
     if (stream === undefined || stream.ended) return;
     const text = validate(LeaseKeepAliveRequestDescriptor, bytes, start, end);
-    if (text !== undefined) return this.#take(callId, stream, { end: unmarshalMessageError(text) });
+    if (text !== undefined) return this.#handleRequest(callId, stream, { end: unmarshalMessageError(text) });
     const { ID } = decodeLeaseKeepAliveRequest(bytes, start, end);
-    this.#take(callId, stream, { low: lowOf(ID), high: highOf(ID) });
+    this.#handleRequest(callId, stream, { low: lowOf(ID), high: highOf(ID) });
   }
 
   /** The stream ends with an error, behind what it has asked before. */
-  refuse(callId: number, error: EtcdError): void {
+  failStream(callId: number, error: EtcdError): void {
     const stream = this.#streams.get(callId);
-    if (stream !== undefined && !stream.ended) this.#take(callId, stream, { end: error });
+    if (stream !== undefined && !stream.ended) this.#handleRequest(callId, stream, { end: error });
   }
 
   /** The client has sent all that it will. */
   halfClosed(callId: number): void {
     const stream = this.#streams.get(callId);
-    if (stream !== undefined && !stream.ended) this.#take(callId, stream, { end: null });
+    if (stream !== undefined && !stream.ended) this.#handleRequest(callId, stream, { end: null });
   }
 
   /** The call is gone. */
   cancel(callId: number): void {
     const stream = this.#streams.get(callId);
     if (stream === undefined) return;
-    stream.giveUp?.();
-    this.#heldCount -= stream.held.length;
+    stream.cancelForward?.();
+    this.#queuedCount -= stream.queue.length;
     this.#streams.delete(callId);
     this.#waiting.delete(callId);
   }
 
-  #take(callId: number, stream: Stream, request: Held): void {
+  #handleRequest(callId: number, stream: Stream, request: QueuedRequest): void {
     if ("end" in request) stream.ended = true;
-    if (stream.held.length === 0 && this.#answer(callId, stream, request)) return;
-    stream.held.push(request);
-    this.#heldCount++;
+    if (stream.queue.length === 0 && this.#tryRespond(callId, stream, request)) return;
+    stream.queue.push(request);
+    this.#queuedCount++;
     this.#waiting.add(callId);
-    if (stream.held.length === 1) this.#askLeader(callId, stream);
-    if (this.#heldCount <= heldMax) return;
-    const waiting = (id: number): number => this.#streams.get(id)!.held.length;
-    const most = [...this.#waiting].reduce((one, other) => (waiting(other) > waiting(one) ? other : one));
-    this.#server.replies.error(most, new ErrTooManyRequests());
-    this.cancel(most);
+    if (stream.queue.length === 1) this.#forwardToLeader(callId, stream);
+    if (this.#queuedCount <= queuedRequestsMax) return;
+    const waiting = (id: number): number => this.#streams.get(id)!.queue.length;
+    const longestQueueId = [...this.#waiting].reduce((one, other) => (waiting(other) > waiting(one) ? other : one));
+    this.#server.replies.error(longestQueueId, new ErrTooManyRequests());
+    this.cancel(longestQueueId);
   }
 
   /** False: it must wait. */
-  #answer(callId: number, stream: Stream, request: Held): boolean {
+  #tryRespond(callId: number, stream: Stream, request: QueuedRequest): boolean {
     const { leases } = this.#server.core;
     if ("end" in request) {
       const { code, message } = request.end ?? { code: GrpcCode.OK, message: "" };
@@ -159,51 +159,51 @@ export class LeaseService implements LeaseListener {
       this.#streams.delete(callId);
       return true;
     }
-    if (stream.giveUp !== null || !this.#server.core.isLeader) return false;
+    if (stream.cancelForward !== null || !this.#server.core.isLeader) return false;
     return leases.keepAlive(callId, request.low, request.high);
   }
 
   leasesChanged(): void {
     const waiting = [...this.#waiting];
-    for (const callId of waiting) if (this.#waiting.has(callId)) this.#goOn(callId, this.#streams.get(callId)!);
+    for (const callId of waiting) if (this.#waiting.has(callId)) this.#drainQueue(callId, this.#streams.get(callId)!);
   }
 
-  #goOn(callId: number, stream: Stream): void {
-    const { held } = stream;
+  #drainQueue(callId: number, stream: Stream): void {
+    const { queue } = stream;
     // An answer may need what apply has told meanwhile, and leases that have changed by that let others go on, not this one.
     this.#waiting.delete(callId);
-    while (held.first !== undefined && this.#answer(callId, stream, held.first)) this.#dropFirst(stream);
-    if (held.length === 0) return;
+    while (queue.first !== undefined && this.#tryRespond(callId, stream, queue.first)) this.#dropFirst(stream);
+    if (queue.length === 0) return;
     this.#waiting.add(callId);
-    this.#askLeader(callId, stream);
+    this.#forwardToLeader(callId, stream);
   }
 
   /** The first request that waits has been answered. */
-  #dropFirst({ held }: Stream): void {
-    held.dropFirst();
-    this.#heldCount--;
+  #dropFirst({ queue }: Stream): void {
+    queue.dropFirst();
+    this.#queuedCount--;
   }
 
   /** Passes the first request that waits on to the leader, unless this member leads. */
-  #askLeader(callId: number, stream: Stream): void {
+  #forwardToLeader(callId: number, stream: Stream): void {
     const { core } = this.#server;
-    const request = stream.held.first;
-    if (stream.giveUp !== null || core.isLeader || request === undefined || "end" in request) return;
+    const request = stream.queue.first;
+    if (stream.cancelForward !== null || core.isLeader || request === undefined || "end" in request) return;
     const { low, high } = request;
-    let isOver = false;
-    const giveUp = core.leases.renewAtLeader(low, high, (answer) => {
-      isOver = true;
-      stream.giveUp = null;
-      if (answer === "here") return this.#goOn(callId, stream);
-      if ("error" in answer) {
-        this.#server.replies.error(callId, answer.error);
+    let isDone = false;
+    const cancelForward = core.leases.renewAtLeader(low, high, (result) => {
+      isDone = true;
+      stream.cancelForward = null;
+      if (result === "here") return this.#drainQueue(callId, stream);
+      if ("error" in result) {
+        this.#server.replies.error(callId, result.error);
         return this.cancel(callId);
       }
-      core.leases.renewed(callId, low, high, answer.ttl);
+      core.leases.sendRenewalResponse(callId, low, high, result.ttl);
       this.#dropFirst(stream);
-      this.#goOn(callId, stream);
+      this.#drainQueue(callId, stream);
       core.requests.calls.flush();
     });
-    if (!isOver) stream.giveUp = giveUp;
+    if (!isDone) stream.cancelForward = cancelForward;
   }
 }

@@ -14,10 +14,10 @@ import { Fifo } from "./fifo.js";
 import { RateLimits } from "./rate-limits.js";
 
 /** Limits with a clock of their own. */
-class Rig {
+class Harness {
   now = 5000;
   readonly due: [atMs: number, callId: number][] = [];
-  readonly refused: [atMs: number, callId: number][] = [];
+  readonly rejected: [atMs: number, callId: number][] = [];
   readonly registry = new Registry();
   readonly #timers: { readonly atMs: number; readonly run: () => void }[] = [];
   readonly #limits: RateLimits;
@@ -27,9 +27,9 @@ class Rig {
       counter: this.registry.counterVector("etcd_rate_limited_requests_total"),
       now: () => this.now,
       after: (milliseconds, run) => this.#timers.push({ atMs: this.now + milliseconds, run }),
-      onTurn: ({ due, refused }) => {
+      onSlotDue: ({ due, refused }) => {
         for (const { callId } of due) this.due.push([this.now, callId]);
-        for (const { callId } of refused) this.refused.push([this.now, callId]);
+        for (const { callId } of refused) this.rejected.push([this.now, callId]);
       },
     });
   }
@@ -38,14 +38,14 @@ class Rig {
     this.#limits.shared = settings;
   }
 
-  isTooSoon(callId: number, keys: string | TxnRequest, { user = "", bytes = 10 } = {}): boolean {
-    const asked = typeof keys === "string" ? Buffer.from(keys) : keys;
-    const queue = this.#limits.queueOf({ user: Buffer.from(user), keys: asked, bytes });
+  deferIfRateLimited(callId: number, keys: string | TxnRequest, { user = "", bytes = 10 } = {}): boolean {
+    const requestKeys = typeof keys === "string" ? Buffer.from(keys) : keys;
+    const queue = this.#limits.queueOf({ user: Buffer.from(user), keys: requestKeys, bytes });
     queue?.push({ callId, records: new Fifo() });
     return queue !== null;
   }
 
-  pass(milliseconds: number): void {
+  advance(milliseconds: number): void {
     const until = this.now + milliseconds;
     for (const { atMs, run } of this.#timers.splice(0).toSorted((a, b) => a.atMs - b.atMs)) {
       this.now = atMs;
@@ -64,29 +64,29 @@ const puts = (...keys: readonly string[]): RequestOp[] =>
   });
 
 test("admits limited requests in order at their rate, and does not delay others", () => {
-  const rig = new Rig(["a/=20"]);
+  const harness = new Harness(["a/=20"]);
   // What a tenth of a second allows, and one more, comes at once.
-  const waits = [1, 2, 3, 4, 5].map((callId) => rig.isTooSoon(callId, `a/${callId}`));
+  const waits = [1, 2, 3, 4, 5].map((callId) => harness.deferIfRateLimited(callId, `a/${callId}`));
   assert.deepEqual(waits, [false, false, false, true, true]);
-  assert.equal(rig.isTooSoon(6, "a"), false);
-  assert.equal(rig.isTooSoon(7, "b/"), false);
-  rig.pass(500);
-  assert.deepEqual(rig.due, [
+  assert.equal(harness.deferIfRateLimited(6, "a"), false);
+  assert.equal(harness.deferIfRateLimited(7, "b/"), false);
+  harness.advance(500);
+  assert.deepEqual(harness.due, [
     [5050, 4],
     [5100, 5],
   ]);
-  assert.equal(rig.isTooSoon(8, "a/"), false);
+  assert.equal(harness.deferIfRateLimited(8, "a/"), false);
 });
 
 test("rejects a request after one second if it would wait longer, without delaying others", () => {
-  const rig = new Rig(["a/=1"]);
-  const waits = [1, 2, 3, 4].map((callId) => rig.isTooSoon(callId, "a/"));
+  const harness = new Harness(["a/=1"]);
+  const waits = [1, 2, 3, 4].map((callId) => harness.deferIfRateLimited(callId, "a/"));
   assert.deepEqual(waits, [false, true, true, true]);
-  rig.pass(1900);
-  assert.deepEqual([rig.due, rig.refused.map(([, callId]) => callId)], [[[5900, 2]], [3, 4]]);
-  assert.ok(rig.refused.every(([atMs]) => atMs === 6000));
-  assert.equal(rig.isTooSoon(5, "a/"), false);
-  const text = rig.registry.text();
+  harness.advance(1900);
+  assert.deepEqual([harness.due, harness.rejected.map(([, callId]) => callId)], [[[5900, 2]], [3, 4]]);
+  assert.ok(harness.rejected.every(([atMs]) => atMs === 6000));
+  assert.equal(harness.deferIfRateLimited(5, "a/"), false);
+  const text = harness.registry.text();
   assert.match(text, /\{limit="prefix a\/",outcome="delayed"\} 1\n/);
   assert.match(text, /\{limit="prefix a\/",outcome="refused"\} 2\n/);
 });
@@ -100,29 +100,31 @@ test("weighs a request by its number of operations and its size", () => {
     ["a/", 5 << 14, 5],
     [newTxnRequest(), 10, 0],
   ] as const) {
-    const rig = new Rig(["a/=10"]);
-    rig.isTooSoon(1, keys, { bytes });
-    rig.isTooSoon(2, "a/");
-    rig.pass(1000);
+    const harness = new Harness(["a/=10"]);
+    harness.deferIfRateLimited(1, keys, { bytes });
+    harness.deferIfRateLimited(2, "a/");
+    harness.advance(1000);
     // The first second's tenth is free.
-    assert.deepEqual(rig.due, weight <= 1 ? [] : [[5000 + (weight - 1) * 100, 2]]);
+    assert.deepEqual(harness.due, weight <= 1 ? [] : [[5000 + (weight - 1) * 100, 2]]);
   }
 });
 
 test("applies user limits regardless of the keys", () => {
-  const rig = new Rig([], ["bob=1"]);
-  const waits = ["bob", "alice", "", "bobby", "bob"].map((user, callId) => rig.isTooSoon(callId, "k", { user }));
+  const harness = new Harness([], ["bob=1"]);
+  const waits = ["bob", "alice", "", "bobby", "bob"].map((user, callId) =>
+    harness.deferIfRateLimited(callId, "k", { user }),
+  );
   assert.deepEqual(waits, [false, false, false, false, true]);
 });
 
 test("applies cluster-wide limits in addition to the member's own", () => {
-  const rig = new Rig(["a/=1"]);
+  const harness = new Harness(["a/=1"]);
   const rate = { user: "", prefix: Buffer.from("b/"), perSecond: 1 };
-  rig.share([{ ...newTenantSetting(), rate }]);
-  const waits = ["a/", "a/", "b/", "b/", "c/", "c/"].map((key, callId) => rig.isTooSoon(callId, key));
+  harness.share([{ ...newTenantSetting(), rate }]);
+  const waits = ["a/", "a/", "b/", "b/", "c/", "c/"].map((key, callId) => harness.deferIfRateLimited(callId, key));
   assert.deepEqual(waits, [false, true, false, true, false, false]);
-  rig.share([]);
-  assert.equal(rig.isTooSoon(7, "b/"), false);
+  harness.share([]);
+  assert.equal(harness.deferIfRateLimited(7, "b/"), false);
 });
 
 test("rejects malformed rates", () => {

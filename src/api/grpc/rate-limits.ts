@@ -17,7 +17,7 @@ const waitMsMax = 1000;
 /** Turns come in steps, each with many calls. */
 const stepMs = 10;
 /** A request counts once for each of its operations, and at least once for so many bytes. */
-const bytesOfOne = 16 << 10;
+const bytesPerWeightUnit = 16 << 10;
 
 export interface LimitedRequest {
   /** Name in UTF-8; empty: none. */
@@ -28,7 +28,7 @@ export interface LimitedRequest {
 }
 
 /** Calls that wait for the same moment. */
-interface Turn {
+interface TimeSlot {
   readonly due: HeldCall[];
   readonly refused: HeldCall[];
 }
@@ -40,24 +40,24 @@ interface RateLimitsOptions {
   /** Runs a function once, later; does not keep the process alive. */
   readonly after: (milliseconds: number, run: () => void) => void;
   /** Hears of calls whose moment has come. */
-  readonly onTurn: (turn: Turn) => void;
+  readonly onSlotDue: (slot: TimeSlot) => void;
 }
 
 export class RateLimits {
   /** Those of this member's options. */
-  readonly #own: readonly Limit[];
+  readonly #localLimits: readonly Limit[];
   #isOff = true;
   /** By name of the user or prefix. */
-  #ofUsers = new PrefixMap<Limit>([]);
-  #ofPrefixes = new PrefixMap<Limit>([]);
+  #userLimits = new PrefixMap<Limit>([]);
+  #prefixLimits = new PrefixMap<Limit>([]);
   readonly #options: RateLimitsOptions;
   /** By the step in which they come. */
-  readonly #turns = new Map<number, Turn>();
+  readonly #slots = new Map<number, TimeSlot>();
 
   constructor(rates: readonly RequestRate[], options: RateLimitsOptions) {
-    this.#own = rates.map((rate) => new Limit(rate, options.counter));
+    this.#localLimits = rates.map((rate) => new Limit(rate, options.counter));
     this.#options = options;
-    this.#enforce(this.#own);
+    this.#enforce(this.#localLimits);
   }
 
   /** Nobody need be asked. */
@@ -73,28 +73,28 @@ export class RateLimits {
       const of = user === "" ? "prefix" : "user";
       return [{ of, name: Buffer.from(user === "" ? prefix : user), perSecond }];
     });
-    this.#enforce([...this.#own, ...rates.map((rate) => new Limit(rate, this.#options.counter))]);
+    this.#enforce([...this.#localLimits, ...rates.map((rate) => new Limit(rate, this.#options.counter))]);
   }
 
   #enforce(limits: readonly Limit[]): void {
     const mapOf = (of: RequestRate["of"]): PrefixMap<Limit> =>
       new PrefixMap(limits.flatMap((limit) => (limit.rate.of === of ? [[limit.rate.name, limit] as const] : [])));
     this.#isOff = limits.length === 0;
-    this.#ofUsers = mapOf("user");
-    this.#ofPrefixes = mapOf("prefix");
+    this.#userLimits = mapOf("user");
+    this.#prefixLimits = mapOf("prefix");
   }
 
   /** Counts the request. Not null: it is too soon, and its call is to be added to these, of whom `onTurn` will hear. */
   queueOf(request: LimitedRequest): HeldCall[] | null {
     const now = this.#options.now();
-    const concerned = this.#candidates(request).filter((limit) => limit.weigh(request) > 0);
-    const [slowest] = concerned.toSorted((a, b) => b.freeAt - a.freeAt);
+    const applicable = this.#candidates(request).filter((limit) => limit.weigh(request) > 0);
+    const [slowest] = applicable.toSorted((a, b) => b.freeAt - a.freeAt);
     const waitMs = slowest === undefined ? 0 : slowest.freeAt - now;
-    if (waitMs <= waitMsMax) for (const limit of concerned) limit.charge(now);
+    if (waitMs <= waitMsMax) for (const limit of applicable) limit.charge(now);
     if (slowest === undefined || waitMs <= 0) return null;
-    const isRefused = waitMs > waitMsMax;
-    slowest[isRefused ? "refused" : "delayed"].inc();
-    return this.#turnAt(now, Math.min(waitMs, waitMsMax))[isRefused ? "refused" : "due"];
+    const isRejected = waitMs > waitMsMax;
+    slowest[isRejected ? "refused" : "delayed"].inc();
+    return this.#slotAt(now, Math.min(waitMs, waitMsMax))[isRejected ? "refused" : "due"];
   }
 
   /** Those that the request may count for, however many there are. */
@@ -102,24 +102,24 @@ export class RateLimits {
     const found = new Set<Limit>();
     const add = (limits: PrefixMap<Limit>, name: Uint8Array): void => {
       let entry = limits.find(name, 0, name.length);
-      for (; entry !== null; entry = entry.around) found.add(entry.value);
+      for (; entry !== null; entry = entry.parent) found.add(entry.value);
     };
-    add(this.#ofUsers, user);
-    for (const key of keys instanceof Uint8Array ? [keys] : keysOf(keys)) add(this.#ofPrefixes, key);
+    add(this.#userLimits, user);
+    for (const key of keys instanceof Uint8Array ? [keys] : keysOf(keys)) add(this.#prefixLimits, key);
     return [...found];
   }
 
-  #turnAt(now: number, waitMs: number): Turn {
+  #slotAt(now: number, waitMs: number): TimeSlot {
     const step = Math.ceil((now + waitMs) / stepMs);
-    const known = this.#turns.get(step);
+    const known = this.#slots.get(step);
     if (known !== undefined) return known;
-    const turn: Turn = { due: [], refused: [] };
-    this.#turns.set(step, turn);
+    const slot: TimeSlot = { due: [], refused: [] };
+    this.#slots.set(step, slot);
     this.#options.after(step * stepMs - now, () => {
-      this.#turns.delete(step);
-      this.#options.onTurn(turn);
+      this.#slots.delete(step);
+      this.#options.onSlotDue(slot);
     });
-    return turn;
+    return slot;
   }
 }
 
@@ -142,9 +142,9 @@ class Limit {
   /** 0: the request is none of this limit's. */
   weigh({ user, keys, bytes }: LimitedRequest): number {
     const { of, name } = this.rate;
-    const isMeant = of === "user" ? () => name.equals(user) : (key: Uint8Array) => hasPrefix(key, 0, key.length, name);
-    const count = keys instanceof Uint8Array ? Number(isMeant(keys)) : operations(keys, isMeant);
-    this.#weight = count === 0 ? 0 : Math.max(count, Math.floor(bytes / bytesOfOne));
+    const matches = of === "user" ? () => name.equals(user) : (key: Uint8Array) => hasPrefix(key, 0, key.length, name);
+    const count = keys instanceof Uint8Array ? Number(matches(keys)) : countOperations(keys, matches);
+    this.#weight = count === 0 ? 0 : Math.max(count, Math.floor(bytes / bytesPerWeightUnit));
     return this.#weight;
   }
 
@@ -162,11 +162,12 @@ function keysOf({ success, failure }: TxnRequest): Uint8Array[] {
 }
 
 /** Those about keys that are meant, in whichever branch has more of them. */
-function operations(txn: TxnRequest, isMeant: (key: Uint8Array) => boolean): number {
-  const ofOne = ({ request }: RequestOp): number => {
+function countOperations(txn: TxnRequest, matches: (key: Uint8Array) => boolean): number {
+  const countInOp = ({ request }: RequestOp): number => {
     if (request === undefined) return 0;
-    return request.case === "requestTxn" ? operations(request.value, isMeant) : Number(isMeant(request.value.key));
+    return request.case === "requestTxn" ? countOperations(request.value, matches) : Number(matches(request.value.key));
   };
-  const ofAll = (branch: readonly RequestOp[]): number => branch.reduce((count, one) => count + ofOne(one), 0);
-  return Math.max(ofAll(txn.success), ofAll(txn.failure));
+  const countInBranch = (branch: readonly RequestOp[]): number =>
+    branch.reduce((count, one) => count + countInOp(one), 0);
+  return Math.max(countInBranch(txn.success), countInBranch(txn.failure));
 }

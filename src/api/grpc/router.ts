@@ -58,7 +58,7 @@ import { AuthService } from "./auth-service.js";
 import type { CallAuthorizer } from "./call-authorizer.js";
 import type { CallContext } from "./call-context.js";
 import type { Throttle } from "./call-throttle.js";
-import { clusterRequests, ClusterService, refusalOfAdding, type ClusterMethod } from "./cluster-service.js";
+import { clusterRequests, ClusterService, validateMemberAdd, type ClusterMethod } from "./cluster-service.js";
 import type { HandedOverCalls } from "./handed-over-calls.js";
 import { HealthService } from "./health.js";
 import type { Identities } from "./identities.js";
@@ -243,7 +243,7 @@ export class Router {
     const { low, high } = renewedLease(...this.#call.request());
     const renew = (): void => this.#leases.message(...this.#call.idAndRequest());
     this.#authorizer.ifPermitted(Permission.RenewLease, low, high, renew, (error) =>
-      this.#leases.refuse(callId, error),
+      this.#leases.failStream(callId, error),
     );
   }
 
@@ -324,7 +324,7 @@ export class Router {
   #clusterCall(name: ClusterMethod): void {
     if (!this.#call.requireWellFormed(clusterRequests[name])) return;
     // As in etcd a new member's URLs are validated before the caller is authorized.
-    const error = name === "memberAdd" ? refusalOfAdding(...this.#call.request()) : null;
+    const error = name === "memberAdd" ? validateMemberAdd(...this.#call.request()) : null;
     if (error !== null) this.#call.fail(error);
     else
       this.#authorizer.ifAdministrator(() =>

@@ -17,7 +17,7 @@ const validator = new KvValidator({ txnOpsMax: 128 });
 const malformed = "grpc: error unmarshalling request: proto: cannot parse invalid wire-format data";
 
 /** Puts the message between other bytes: scans must keep to [start, end). */
-function placed(message: Uint8Array): [Uint8Array, number, number] {
+function padded(message: Uint8Array): [Uint8Array, number, number] {
   const all = Buffer.concat([Buffer.alloc(3, 0xff), message, Buffer.alloc(3, 0xff)]);
   return [all, 3, 3 + message.length];
 }
@@ -25,19 +25,19 @@ const text = (all: Uint8Array, start: number, end: number): string => Buffer.fro
 
 test("put: reads fields in place", () => {
   const init: PutRequestInit = { key: bytes("k"), value: bytes("value"), lease: -2n, prevKv: true };
-  const [all, start, end] = placed(encodePutRequest(init));
+  const [all, start, end] = padded(encodePutRequest(init));
   assert.equal(validator.checkPut(all, start, end), undefined);
   const { put } = validator;
   assert.equal(text(all, put.keyStart, put.keyEnd), "k");
   assert.equal(text(all, put.valueStart, put.valueEnd), "value");
   assert.deepEqual([put.leaseLow, put.leaseHigh, put.prevKv, put.ignoreValue], [2 ** 32 - 2, 2 ** 32 - 1, true, false]);
-  assert.equal(validator.checkPut(...placed(encodePutRequest({ key: bytes("x") }))), undefined);
+  assert.equal(validator.checkPut(...padded(encodePutRequest({ key: bytes("x") }))), undefined);
   assert.deepEqual([put.hasLease, put.prevKv, put.valueEnd - put.valueStart], [false, false, 0], "cleared");
 });
 
 test("put: applies etcd's checks in etcd's order", () => {
   const check = (init: PutRequestInit): string | undefined =>
-    validator.checkPut(...placed(encodePutRequest(init)))?.message;
+    validator.checkPut(...padded(encodePutRequest(init)))?.message;
   const all = { value: bytes("v"), lease: 1n, ignoreValue: true, ignoreLease: true };
   assert.equal(check(all), "etcdserver: key is not provided");
   assert.equal(check({ ...all, key: bytes("k") }), "etcdserver: value is provided");
@@ -47,7 +47,7 @@ test("put: applies etcd's checks in etcd's order", () => {
 
 test("rejects malformed requests with grpc-go's message", () => {
   const check = (...message: number[]): string | undefined =>
-    validator.checkPut(...placed(Buffer.from(message)))?.message;
+    validator.checkPut(...padded(Buffer.from(message)))?.message;
   assert.equal(check(0x0a), malformed, "length missing");
   assert.equal(check(0x0a, 2, 1), malformed, "truncated");
   assert.equal(check(0x0c), malformed, "end-group tag without a group");
@@ -60,7 +60,7 @@ test("rejects malformed requests with grpc-go's message", () => {
 
 test("range: saturated operands and sort options", () => {
   const check = (init: RangeRequestInit): string | undefined =>
-    validator.checkRange(...placed(encodeRangeRequest(init)))?.message;
+    validator.checkRange(...padded(encodeRangeRequest(init)))?.message;
   assert.equal(check({ key: bytes("a"), limit: -1, serializable: true, maxCreateRevision: 7 }), undefined);
   const { range } = validator;
   assert.deepEqual([range.limit, range.serializable, range.maxCreateRevision], [-1, true, 7]);
@@ -74,7 +74,7 @@ test("range: saturated operands and sort options", () => {
 
 test("range stream: no sorting, no revision filters", () => {
   const check = (init: RangeRequestInit): string | undefined =>
-    validator.checkRangeStream(...placed(encodeRangeRequest({ key: bytes("a"), ...init })))?.message;
+    validator.checkRangeStream(...padded(encodeRangeRequest({ key: bytes("a"), ...init })))?.message;
   assert.equal(check({ sortOrder: 1 }), undefined);
   assert.equal(check({ sortTarget: 3 }), undefined);
   assert.equal(check({ sortOrder: 1, sortTarget: 1 }), "RangeStream does not support custom sort orders");
@@ -87,7 +87,7 @@ test("range stream: no sorting, no revision filters", () => {
 });
 
 test("delete range", () => {
-  const [all, start, end] = placed(encodeDeleteRangeRequest({ key: bytes("a"), rangeEnd: bytes("b"), prevKv: true }));
+  const [all, start, end] = padded(encodeDeleteRangeRequest({ key: bytes("a"), rangeEnd: bytes("b"), prevKv: true }));
   assert.equal(validator.checkDeleteRange(all, start, end), undefined);
   const { deleteRange } = validator;
   assert.equal(text(all, deleteRange.endStart, deleteRange.endEnd), "b");
@@ -97,7 +97,7 @@ test("delete range", () => {
 
 test("txn: decodes a valid request", () => {
   const message = encodeTxnRequest({ success: [{ request: { case: "requestPut", value: { key: bytes("k") } } }] });
-  assert.equal(validator.checkTxn(...placed(message)), undefined);
+  assert.equal(validator.checkTxn(...padded(message)), undefined);
   assert.equal(validator.txn.success.length, 1);
   assert.equal(validator.checkTxn(Buffer.from([0x12, 1]), 0, 2)?.message, malformed);
 });

@@ -13,7 +13,7 @@ import {
   isTxnReadonly,
   isTxnSerializable,
   type Deletion,
-  type Placed,
+  type OrderedPut,
 } from "./validate-txn.js";
 
 const bytes = (text: string): Uint8Array => Buffer.from(text, "latin1");
@@ -27,9 +27,9 @@ const del = (key: string, end = ""): RequestOpInit => ({
 const txn = (success: RequestOpInit[], failure: RequestOpInit[] = []): RequestOpInit => ({
   request: { case: "requestTxn", value: { success, failure } },
 });
-const made = (init: TxnRequestInit): TxnRequest => decodeTxnRequest(encodeTxnRequest(init));
+const txnRequest = (init: TxnRequestInit): TxnRequest => decodeTxnRequest(encodeTxnRequest(init));
 const check = (success: RequestOpInit[], failure: RequestOpInit[] = [], opsMax = 128): string | undefined =>
-  checkTxn(made({ success, failure }), opsMax)?.message;
+  checkTxn(txnRequest({ success, failure }), opsMax)?.message;
 
 const duplicate = "etcdserver: duplicate key given in txn request";
 const tooMany = "etcdserver: too many operations in txn request";
@@ -67,8 +67,8 @@ test("the op budget shrinks with depth, and is checked before the ops", () => {
   assert.equal(check([txn(many.slice(2))]), undefined);
   assert.equal(check([put(""), txn(many)]), emptyKey);
   assert.equal(check([txn(many), put("")]), tooMany);
-  assert.equal(checkTxn(made({ compare: [{}], success: many }), 128)?.message, tooMany);
-  assert.equal(checkTxn(made({ compare: [{}], success: many }), 129)?.message, emptyKey);
+  assert.equal(checkTxn(txnRequest({ compare: [{}], success: many }), 128)?.message, tooMany);
+  assert.equal(checkTxn(txnRequest({ compare: [{}], success: many }), 129)?.message, emptyKey);
 });
 
 test("checks each op like a standalone request", () => {
@@ -85,7 +85,7 @@ test("checks each op like a standalone request", () => {
 
 test("read-only and serializable", () => {
   const of = (success: RequestOpInit[], failure: RequestOpInit[] = []): boolean[] => {
-    const request = made({ success, failure });
+    const request = txnRequest({ success, failure });
     return [isTxnReadonly(request), isTxnSerializable(request)];
   };
   assert.deepEqual(of([]), [true, true]);
@@ -97,7 +97,7 @@ test("read-only and serializable", () => {
 });
 
 /** The rules by the plainest loops, on op lists. */
-function slow(ops: readonly RequestOpInit[]): { puts: string[]; dels: [string, string][] } | undefined {
+function naiveCheck(ops: readonly RequestOpInit[]): { puts: string[]; dels: [string, string][] } | undefined {
   const text = (key: Uint8Array | undefined): string => Buffer.from(key ?? []).toString("latin1");
   const dels: [string, string][] = [];
   let puts: string[] = [];
@@ -109,7 +109,7 @@ function slow(ops: readonly RequestOpInit[]): { puts: string[]; dels: [string, s
   }
   for (const { request } of ops) {
     if (request?.case !== "requestTxn") continue;
-    const branches = [slow(request.value.success ?? []), slow(request.value.failure ?? [])];
+    const branches = [naiveCheck(request.value.success ?? []), naiveCheck(request.value.failure ?? [])];
     const inner: string[] = [];
     for (const branch of branches) {
       if (!branch) return undefined;
@@ -130,27 +130,27 @@ function slow(ops: readonly RequestOpInit[]): { puts: string[]; dels: [string, s
 
 test("agrees with the naive implementation on random txns", () => {
   let state = 12345;
-  const below = (bound: number): number => {
+  const randomBelow = (bound: number): number => {
     state = (Math.imul(state, 1103515245) + 12345) >>> 0;
     return (state >>> 8) % bound;
   };
   const key = (): string =>
-    String.fromCharCode(97 + below(26)) + (below(3) === 0 ? String.fromCharCode(below(256)) : "");
-  const ops = (depth: number): RequestOpInit[] => Array.from({ length: below(5) }, () => op(depth));
+    String.fromCharCode(97 + randomBelow(26)) + (randomBelow(3) === 0 ? String.fromCharCode(randomBelow(256)) : "");
+  const ops = (depth: number): RequestOpInit[] => Array.from({ length: randomBelow(5) }, () => op(depth));
   const op = (depth: number): RequestOpInit => {
-    const kind = below(depth > 0 ? 8 : 6);
+    const kind = randomBelow(depth > 0 ? 8 : 6);
     if (kind < 3) return put(key());
-    if (kind < 6) return del(key(), ["", key(), "\0"][below(3)]);
+    if (kind < 6) return del(key(), ["", key(), "\0"][randomBelow(3)]);
     return txn(ops(depth - 1), ops(depth - 1));
   };
-  let refused = 0;
+  let rejected = 0;
   for (let i = 0; i < 5000; i++) {
     const success = ops(3);
-    const expected = slow(success) === undefined ? duplicate : undefined;
-    if (expected) refused++;
+    const expected = naiveCheck(success) === undefined ? duplicate : undefined;
+    if (expected) rejected++;
     assert.equal(check(success), expected, `round ${i}`);
   }
-  assert.ok(refused > 500 && refused < 4500, `${refused} rejected`);
+  assert.ok(rejected > 500 && rejected < 4500, `${rejected} rejected`);
 });
 
 const name = (i: number): string => String(i).padStart(6, "0");
@@ -178,11 +178,11 @@ test("checks keys against deleted ranges in less than quadratic time", () => {
         return Reflect.get(target, name) as unknown;
       },
     });
-  const placed = Array.from({ length: count }, (_, i): Placed => counted({ key: name(2 * i), order: 1 }));
+  const puts = Array.from({ length: count }, (_, i): OrderedPut => counted({ key: name(2 * i), order: 1 }));
   const deletions = Array.from({ length: count }, (_, i): Deletion =>
     counted({ begin: name(2 * i + 1), end: name(2 * i + 2), since: 0 }),
   );
-  assert.equal(isAnyDeleted(placed, deletions), false);
+  assert.equal(isAnyDeleted(puts, deletions), false);
   // Two sorts are n log n comparisons of two fields each.
   assert.ok(reads < 10 * count * Math.log2(count), `${reads} fields were read`);
 });

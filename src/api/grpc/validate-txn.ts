@@ -73,16 +73,16 @@ function checkShape(txn: TxnRequest, budget: number): EtcdError | undefined {
 export function checkTxn(txn: TxnRequest, opsMax: number): EtcdError | undefined {
   const error = checkShape(txn, opsMax);
   if (error) return error;
-  const isSound = touchedBy(txn.success) !== undefined && touchedBy(txn.failure) !== undefined;
-  if (!isSound) return new ErrDuplicateKey();
+  const hasNoConflicts = writeSetOf(txn.success) !== undefined && writeSetOf(txn.failure) !== undefined;
+  if (!hasNoConflicts) return new ErrDuplicateKey();
   for (const ops of [txn.success, txn.failure]) {
-    if (openDeletionAfter(ops, noKeyReaches) === undefined) return new ErrDuplicateKey();
+    if (openDeletionAfter(ops, aboveAllKeys) === undefined) return new ErrDuplicateKey();
   }
   return undefined;
 }
 
 /** Above every key. */
-const noKeyReaches = "\u{10ffff}";
+const aboveAllKeys = "\u{10ffff}";
 
 /**
  * Walks `ops` as they will run: from which key on everything has been deleted after them, given from where before;
@@ -123,13 +123,13 @@ export interface Deletion {
 }
 
 /** A put to be held against deletions that hold before sibling `order`. */
-export interface Placed {
+export interface OrderedPut {
   readonly key: string;
   readonly order: number;
 }
 
 /** What a list of ops puts and deletes, nested ones included. */
-interface Touched {
+interface WriteSet {
   readonly puts: Set<string>;
   readonly deletions: Deletion[];
 }
@@ -145,21 +145,21 @@ function deletionOf({ key, rangeEnd }: DeleteRangeRequest, since: number): Delet
  * As in etcd, nested txns are looked at in order: a put in an earlier sibling below a later sibling's delete passes,
  * the reverse does not. The branches of one txn exclude each other, so they may put the same key.
  */
-function touchedBy(ops: readonly RequestOp[]): Touched | undefined {
+function writeSetOf(ops: readonly RequestOp[]): WriteSet | undefined {
   const puts = new Set<string>();
   const deletions: Deletion[] = [];
-  const placed: Placed[] = [];
+  const orderedPuts: OrderedPut[] = [];
   for (const { request } of ops)
     if (request?.case === "requestDeleteRange") deletions.push(deletionOf(request.value, 0));
   let sibling = 0;
   for (const { request } of ops) {
     if (request?.case !== "requestTxn") continue;
     sibling++;
-    const success = touchedBy(request.value.success);
-    const failure = success && touchedBy(request.value.failure);
+    const success = writeSetOf(request.value.success);
+    const failure = success && writeSetOf(request.value.failure);
     if (!failure || !addPuts(puts, success, failure)) return undefined;
     for (const { puts: keys, deletions: ranges } of [success, failure]) {
-      for (const key of keys) placed.push({ key, order: sibling });
+      for (const key of keys) orderedPuts.push({ key, order: sibling });
       for (const { begin, end } of ranges) deletions.push({ begin, end, since: sibling });
     }
   }
@@ -168,13 +168,13 @@ function touchedBy(ops: readonly RequestOp[]): Touched | undefined {
     const key = latin1Of(request.value.key);
     if (puts.has(key)) return undefined;
     puts.add(key);
-    placed.push({ key, order: sibling + 1 });
+    orderedPuts.push({ key, order: sibling + 1 });
   }
-  return isAnyDeleted(placed, deletions) ? undefined : { puts, deletions };
+  return isAnyDeleted(orderedPuts, deletions) ? undefined : { puts, deletions };
 }
 
 /** Adds a nested txn's puts; false when another op on the path puts one of them. */
-function addPuts(puts: Set<string>, success: Touched, failure: Touched): boolean {
+function addPuts(puts: Set<string>, success: WriteSet, failure: WriteSet): boolean {
   for (const key of failure.puts) if (puts.has(key)) return false;
   for (const key of success.puts) {
     if (puts.has(key)) return false;
@@ -189,9 +189,9 @@ const compareText = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 
 const plainComparisonsMax = 4096;
 
 /** Whether a deletion that holds before a put's order covers its key. */
-export function isAnyDeleted(placed: Placed[], deletions: Deletion[]): boolean {
-  if (placed.length * deletions.length > plainComparisonsMax) return sweep(placed, deletions);
-  return placed.some(({ key, order }) =>
+export function isAnyDeleted(puts: OrderedPut[], deletions: Deletion[]): boolean {
+  if (puts.length * deletions.length > plainComparisonsMax) return sweep(puts, deletions);
+  return puts.some(({ key, order }) =>
     deletions.some(({ begin, end, since }) => since < order && begin <= key && key < end),
   );
 }
@@ -200,15 +200,15 @@ export function isAnyDeleted(placed: Placed[], deletions: Deletion[]): boolean {
  * The same in n log n, since a request may hold 200,000 ops: keys and begins in ascending order, and of the deletions
  * begun so far a heap by `since`, from whose top those that have ended are dropped.
  */
-function sweep(placed: Placed[], deletions: readonly Deletion[]): boolean {
-  const begun = new DeletionHeap();
+function sweep(puts: OrderedPut[], deletions: readonly Deletion[]): boolean {
+  const active = new DeletionHeap();
   const byBegin = deletions.filter(({ begin, end }) => begin < end).toSorted((a, b) => compareText(a.begin, b.begin));
-  placed.sort((a, b) => compareText(a.key, b.key));
+  puts.sort((a, b) => compareText(a.key, b.key));
   let next = 0;
-  for (const { key, order } of placed) {
-    while (next < byBegin.length && byBegin[next]!.begin <= key) begun.push(byBegin[next++]!);
-    while (begun.top !== undefined && begun.top.end <= key) begun.pop();
-    if (begun.top !== undefined && begun.top.since < order) return true;
+  for (const { key, order } of puts) {
+    while (next < byBegin.length && byBegin[next]!.begin <= key) active.push(byBegin[next++]!);
+    while (active.top !== undefined && active.top.end <= key) active.pop();
+    if (active.top !== undefined && active.top.since < order) return true;
   }
   return false;
 }

@@ -6,36 +6,36 @@
 import { copyOf } from "../../platform/base/index.js";
 
 /** Takes a piece, which is gone when this has returned. */
-export type TakePiece = (piece: Uint8Array, isLast: boolean) => void;
+export type ChunkHandler = (chunk: Uint8Array, isLast: boolean) => void;
 
-export class BodyPieces {
+export class BodyChunks {
   readonly #bytesMax: number;
-  readonly #kept: { readonly piece: Uint8Array; readonly isLast: boolean }[] = [];
-  #keptBytes = 0;
-  #take: TakePiece | undefined;
+  readonly #buffered: { readonly chunk: Uint8Array; readonly isLast: boolean }[] = [];
+  #bufferedBytes = 0;
+  #handler: ChunkHandler | undefined;
 
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax;
   }
 
   /** `take` gets the pieces that have come, and all further ones. */
-  onPiece(take: TakePiece): void {
-    this.#take = take;
-    for (const { piece, isLast } of this.#kept.splice(0)) take(piece, isLast);
+  onChunk(handler: ChunkHandler): void {
+    this.#handler = handler;
+    for (const { chunk, isLast } of this.#buffered.splice(0)) handler(chunk, isLast);
   }
 
   /** Hands a piece over, or keeps a copy of it. False: there is no room for that. */
-  push(piece: Uint8Array, isLast: boolean): boolean {
-    if (this.#take === undefined) {
-      this.#keptBytes += piece.length;
-      if (this.#keptBytes > this.#bytesMax) return false;
-      this.#kept.push({ piece: copyOf(piece), isLast });
-    } else this.#take(piece, isLast);
+  push(chunk: Uint8Array, isLast: boolean): boolean {
+    if (this.#handler === undefined) {
+      this.#bufferedBytes += chunk.length;
+      if (this.#bufferedBytes > this.#bytesMax) return false;
+      this.#buffered.push({ chunk: copyOf(chunk), isLast });
+    } else this.#handler(chunk, isLast);
     return true;
   }
 
   /** The request is answered, or its client gone: pieces that nobody has asked for by now are dropped. */
-  over(): void {
-    if (this.#take === undefined) this.onPiece(() => {});
+  discardIfUnread(): void {
+    if (this.#handler === undefined) this.onChunk(() => {});
   }
 }

@@ -6,7 +6,7 @@ import { copyOf } from "../../platform/base/index.js";
 import { GrpcCode } from "../../proto/errors/index.js";
 import { MetadataTag, type AuditedCall } from "../../platform/native/index.js";
 import { emptyBytes } from "../../proto/index.js";
-import { answerFacts } from "../request-facts.js";
+import { summarizeResponse } from "../request-facts.js";
 
 export type Audit = (call: AuditedCall) => void;
 
@@ -50,7 +50,7 @@ export class CallAudit {
 
   /** A response has arrived. `isFinal`: it ends the call. */
   received(response: Uint8Array, isFinal: boolean): void {
-    if (isFinal) this.#revision = answerFacts(response).revision;
+    if (isFinal) this.#revision = summarizeResponse(response).revision;
     this.#logDeferred();
   }
 

@@ -83,7 +83,7 @@ test("sends the calls of one event loop iteration in one batch, with distinct ID
     two.reply,
     (error) => error instanceof EtcdError && error.code === 5 && error.message === "not hére",
   );
-  assert.equal(client.waiting, 0);
+  assert.equal(client.inFlightCount, 0);
 });
 
 test("reports a canceled call to the main thread and settles it once", async () => {
@@ -107,12 +107,12 @@ test("rejects calls over the limit, on a full queue, and after close", async () 
   const tooMany = { message: "etcdserver: too many requests" };
   client.start(call("a")).reply.catch(() => {});
   main.accepts = false;
-  const refused = client.start(call("b"));
+  const rejected = client.start(call("b"));
   assert.throws(() => client.start(call("c")), tooMany);
   const [own, canceled] = ["own", "canceled"].map((text) => client.start({ ...call(text), flags: CallFlag.Root }));
   client.cancel(canceled!.id, new ErrContextCanceled());
   await assert.rejects(canceled!.reply, ErrContextCanceled);
-  await assert.rejects(refused.reply, tooMany);
+  await assert.rejects(rejected.reply, tooMany);
   main.accepts = true;
   await main.next();
   assert.deepEqual(
@@ -129,10 +129,10 @@ test("rejects calls over the limit, on a full queue, and after close", async () 
 test("delivers a stream's messages in order, and its end once", async () => {
   const main = new FakeMain();
   const client = new CallClient(main.submit, { callsMax: 10 });
-  const heard: string[] = [];
+  const events: string[] = [];
   const stream = client.open(call(""), {
-    message: (bytes, asks) => heard.push(`${Buffer.from(bytes).toString()}${asks ? " asks" : ""}`),
-    end: (error) => heard.push(error === undefined ? "end" : `end ${error.code} ${error.message}`),
+    message: (bytes, wantsWritable) => events.push(`${Buffer.from(bytes).toString()}${wantsWritable ? " asks" : ""}`),
+    end: (error) => events.push(error === undefined ? "end" : `end ${error.code} ${error.message}`),
   });
   stream.send(Buffer.from("one"));
   stream.halfClose();
@@ -157,17 +157,17 @@ test("delivers a stream's messages in order, and its end once", async () => {
   replies.status(stream.id, 11, "over");
   client.receive(replies.bytes, 0, replies.length);
   stream.cancel(new ErrContextCanceled());
-  assert.deepEqual(heard, ["a", " asks", "before", "bcd", "end 11 over"]);
-  const told = async (): Promise<unknown[]> => {
+  assert.deepEqual(events, ["a", " asks", "before", "bcd", "end 11 over"]);
+  const nextBatch = async (): Promise<unknown[]> => {
     await main.next();
     return main.batches.at(-1)!.map(({ id, kind, method }) => [id, kind, method]);
   };
-  assert.deepEqual(await told(), [[stream.id, CallKind.Cancel, 3]]);
+  assert.deepEqual(await nextBatch(), [[stream.id, CallKind.Cancel, 3]]);
   replies.clear();
   replies.message(stream.id, ReplyKind.Message, Buffer.from("late"));
   replies.message(stream.id, ReplyKind.Message, Buffer.from("late, and more to come"), true);
   client.receive(replies.bytes, 0, replies.length);
-  assert.deepEqual(await told(), [[stream.id, CallKind.Cancel, 0]]);
+  assert.deepEqual(await nextBatch(), [[stream.id, CallKind.Cancel, 0]]);
 });
 
 test("fails a stream if the main thread's queue is full, and sends the cancellation once there is space", async () => {
@@ -192,7 +192,7 @@ test("fails a stream if the main thread's queue is full, and sends the cancellat
       [two.id, CallKind.Cancel],
     ],
   );
-  assert.equal(client.waiting, 0);
+  assert.equal(client.inFlightCount, 0);
 });
 
 test("retries a stream's cancellation that was rejected in the same batch as a large message", async () => {
@@ -202,8 +202,8 @@ test("retries a stream's cancellation that was rejected in the same batch as a l
   await main.next();
   main.accepts = false;
   stream.cancel(new ErrContextCanceled());
-  const refused = client.start(call("x".repeat(3 << 20)));
-  await assert.rejects(refused.reply, { message: "etcdserver: too many requests" });
+  const rejected = client.start(call("x".repeat(3 << 20)));
+  await assert.rejects(rejected.reply, { message: "etcdserver: too many requests" });
   main.accepts = true;
   await main.next();
   assert.deepEqual(
@@ -233,10 +233,10 @@ test("exempts internal calls from the metrics and the call limit", async () => {
   const client = new CallClient(main.submit, { callsMax: 1, counter });
   const internal = { ...call("internal"), isInternal: true, connectionId: 9 } as const;
   const own = [client.start(internal), client.start(internal)];
-  const theirs = client.start(call("theirs"));
+  const clientCall = client.start(call("theirs"));
   assert.throws(() => client.start(call("theirs")), { message: "etcdserver: too many requests" });
   assert.equal(started, 1);
-  for (const { id, reply } of [...own, theirs]) {
+  for (const { id, reply } of [...own, clientCall]) {
     client.cancel(id, new ErrContextCanceled());
     await assert.rejects(reply);
   }

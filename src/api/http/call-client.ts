@@ -48,7 +48,7 @@ interface PendingCall {
 /** Who hears what a stream answers. */
 export interface StreamListener {
   /** A message, in a buffer that is gone afterwards. With `asks`, `writable` is wanted once little waits to be sent. */
-  message(bytes: Uint8Array, asks: boolean): void;
+  message(bytes: Uint8Array, wantsWritable: boolean): void;
   /** Nothing more comes; undefined: the call ended well. */
   end(error: EtcdError | undefined): void;
 }
@@ -66,7 +66,7 @@ export interface StreamCall {
   cancel(error: EtcdError): void;
 }
 
-interface Waiting {
+interface CallState {
   /** Undefined if there is no audit log, or the call is internal. */
   readonly audit: CallAudit | undefined;
   readonly method: number;
@@ -79,7 +79,7 @@ interface Waiting {
   readonly counter: CallCounter | undefined;
   /** Of a message that is not whole. */
   parts: Uint8Array[];
-  message(bytes: Uint8Array, asks: boolean): void;
+  message(bytes: Uint8Array, wantsWritable: boolean): void;
   end(error: EtcdError | undefined): void;
 }
 
@@ -106,9 +106,9 @@ const batchBytesMax = 1 << 20;
 export class CallClient {
   readonly #submit: Submit;
   readonly #callsMax: number;
-  readonly #waiting = new Map<number, Waiting>();
+  readonly #inFlight = new Map<number, CallState>();
   /** Internal ones among them. */
-  #internal = 0;
+  #internalCount = 0;
   #sequence = 0;
   #batch = new Uint8Array(1 << 16);
   #view = new DataView(this.#batch.buffer);
@@ -126,18 +126,18 @@ export class CallClient {
   }
 
   /** How many calls wait for their reply. */
-  get waiting(): number {
-    return this.#waiting.size;
+  get inFlightCount(): number {
+    return this.#inFlight.size;
   }
 
   /** Starts a unary call. Throws ErrTooManyRequests when too many wait, and ErrStopped after `close`. */
   start(call: Call): PendingCall {
     let settle: { resolve(message: Uint8Array): void; reject(error: EtcdError): void } | undefined;
     const reply = new Promise<Uint8Array>((resolve, reject) => (settle = { resolve, reject }));
-    let answer = nothing;
-    const id = this.#begin(call, false, {
-      message: (bytes) => (answer = copyOf(bytes)),
-      end: (error) => (error === undefined ? settle?.resolve(answer) : settle?.reject(error)),
+    let response = emptyMessage;
+    const id = this.#startCall(call, false, {
+      message: (bytes) => (response = copyOf(bytes)),
+      end: (error) => (error === undefined ? settle?.resolve(response) : settle?.reject(error)),
     });
     return { id, reply };
   }
@@ -148,26 +148,26 @@ export class CallClient {
    */
   open(call: Call, listener: StreamListener): StreamCall {
     const { method } = call;
-    const id = this.#begin(call, true, {
-      message: (bytes, asks) => listener.message(bytes, asks),
+    const id = this.#startCall(call, true, {
+      message: (bytes, wantsWritable) => listener.message(bytes, wantsWritable),
       end: (error) => listener.end(error),
     });
-    const tell = (kind: CallKind, message = nothing): void => {
-      if (this.#waiting.has(id)) this.#append(id, kind, { method, flags: call.flags, metadata: [], message });
+    const sendRecord = (kind: CallKind, message = emptyMessage): void => {
+      if (this.#inFlight.has(id)) this.#append(id, kind, { method, flags: call.flags, metadata: [], message });
     };
     return {
       id,
       send: (message) => {
-        const waiting = this.#waiting.get(id);
-        waiting?.counter?.received(method, message.length);
-        waiting?.audit?.sent(message);
-        tell(CallKind.Message, message);
+        const state = this.#inFlight.get(id);
+        state?.counter?.received(method, message.length);
+        state?.audit?.sent(message);
+        sendRecord(CallKind.Message, message);
       },
       halfClose: () => {
-        this.#receivesNoMore(id);
-        tell(CallKind.HalfClose);
+        this.#stopReceiving(id);
+        sendRecord(CallKind.HalfClose);
       },
-      writable: () => tell(CallKind.Writable),
+      writable: () => sendRecord(CallKind.Writable),
       cancel: (error) => this.cancel(id, error),
     };
   }
@@ -179,28 +179,28 @@ export class CallClient {
 
   /** Gives a call up: its reply, if one comes, is dropped, and its promise rejects with `error`. */
   cancel(id: number, error: EtcdError): void {
-    const waiting = this.#take(id, error.code);
-    if (!waiting) return;
-    if (!this.#closed) this.#append(id, CallKind.Cancel, cancelOf(waiting.method));
-    waiting.end(error);
+    const state = this.#removeCall(id, error.code);
+    if (!state) return;
+    if (!this.#closed) this.#append(id, CallKind.Cancel, cancelOf(state.method));
+    state.end(error);
   }
 
   /** Takes a run of reply records, [start, end) of `bytes`; what is kept of them is copied. */
   receive(bytes: Uint8Array, start: number, end: number): void {
     const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-    for (let at = start; at < end; at += view.getUint32(at, true)) this.#settle(bytes, view, at);
+    for (let at = start; at < end; at += view.getUint32(at, true)) this.#handleReply(bytes, view, at);
   }
 
   /** Ends all waiting calls: the server stops. */
   close(): void {
     this.#closed = true;
-    for (const id of this.#waiting.keys()) this.cancel(id, new ErrStopped());
+    for (const id of this.#inFlight.keys()) this.cancel(id, new ErrStopped());
   }
 
-  #begin(call: Call, isStream: boolean, hears: Pick<Waiting, "message" | "end">): number {
+  #startCall(call: Call, isStream: boolean, listener: Pick<CallState, "message" | "end">): number {
     const isInternal = call.isInternal === true || (call.flags & CallFlag.Root) !== 0;
     const audit = this.#audit === undefined || isInternal ? undefined : new CallAudit(this.#audit, call);
-    if (this.#closed || (!isInternal && this.#waiting.size - this.#internal >= this.#callsMax)) {
+    if (this.#closed || (!isInternal && this.#inFlight.size - this.#internalCount >= this.#callsMax)) {
       const error = this.#closed ? new ErrStopped() : new ErrTooManyRequests();
       audit?.ended(error.code);
       throw error;
@@ -208,9 +208,9 @@ export class CallClient {
     const id = this.#nextId();
     const { method, clientStreams: receives = false } = call;
     const counter = isInternal ? undefined : this.#counter;
-    if (isInternal) this.#internal++;
+    if (isInternal) this.#internalCount++;
     const about = { method, sinceMs: performance.now(), receives, isStream, isInternal, counter };
-    this.#waiting.set(id, { ...hears, ...about, audit, parts: [] });
+    this.#inFlight.set(id, { ...listener, ...about, audit, parts: [] });
     counter?.started(method, isStream, versionOf(call));
     if (!receives) counter?.received(method, call.message.length);
     this.#append(id, CallKind.Call, call);
@@ -218,59 +218,59 @@ export class CallClient {
   }
 
   /** Forgets a waiting call, which ends with `code`. */
-  #take(id: number, code: GrpcCode): Waiting | undefined {
-    this.#receivesNoMore(id);
-    const waiting = this.#waiting.get(id);
-    if (waiting === undefined) return undefined;
-    this.#waiting.delete(id);
-    if (waiting.isInternal) this.#internal--;
-    waiting.counter?.ended(waiting.method, code, (performance.now() - waiting.sinceMs) / 1000);
-    waiting.audit?.ended(code);
-    return waiting;
+  #removeCall(id: number, code: GrpcCode): CallState | undefined {
+    this.#stopReceiving(id);
+    const state = this.#inFlight.get(id);
+    if (state === undefined) return undefined;
+    this.#inFlight.delete(id);
+    if (state.isInternal) this.#internalCount--;
+    state.counter?.ended(state.method, code, (performance.now() - state.sinceMs) / 1000);
+    state.audit?.ended(code);
+    return state;
   }
 
   /** Go's middleware counts the end of a client's messages as one more. */
-  #receivesNoMore(id: number): void {
-    const waiting = this.#waiting.get(id);
-    if (waiting?.receives !== true) return;
-    waiting.receives = false;
-    waiting.counter?.received(waiting.method, 0);
+  #stopReceiving(id: number): void {
+    const state = this.#inFlight.get(id);
+    if (state?.receives !== true) return;
+    state.receives = false;
+    state.counter?.received(state.method, 0);
   }
 
-  #settle(bytes: Uint8Array, view: DataView, at: number): void {
+  #handleReply(bytes: Uint8Array, view: DataView, at: number): void {
     const id = view.getUint32(at + 4, true);
     const kind = view.getUint8(at + 8);
     const code = view.getUint8(at + 9);
-    const waiting = this.#waiting.get(id);
-    const isStreams = kind === ReplyKind.Message || kind === ReplyKind.LastPart;
-    if (!waiting) {
+    const state = this.#inFlight.get(id);
+    const isStreamMessage = kind === ReplyKind.Message || kind === ReplyKind.LastPart;
+    if (!state) {
       // As the edge does: who would go on answering hears that nobody waits.
-      const goesOn = kind === ReplyKind.Part ? code === 0 : isStreams && code === 1;
-      if (goesOn && !this.#closed) this.#append(id, CallKind.Cancel, cancelOf(0));
+      const hasMore = kind === ReplyKind.Part ? code === 0 : isStreamMessage && code === 1;
+      if (hasMore && !this.#closed) this.#append(id, CallKind.Cancel, cancelOf(0));
       return;
     }
     const messageEnd = at + 16 + view.getUint32(at + 12, true);
-    if (kind === ReplyKind.Part) return keepPart(waiting, bytes.subarray(at + 16, messageEnd), code === 1);
+    if (kind === ReplyKind.Part) return bufferPart(state, bytes.subarray(at + 16, messageEnd), code === 1);
     if (kind !== ReplyKind.End) {
       let message = bytes.subarray(at + 16, messageEnd);
-      if (kind === ReplyKind.LastPart) message = Buffer.concat([...waiting.parts.splice(0), message]);
-      waiting.counter?.sent(waiting.method, message.length);
-      waiting.audit?.received(message, !isStreams);
-      waiting.message(message, isStreams && code === 1);
+      if (kind === ReplyKind.LastPart) message = Buffer.concat([...state.parts.splice(0), message]);
+      state.counter?.sent(state.method, message.length);
+      state.audit?.received(message, !isStreamMessage);
+      state.message(message, isStreamMessage && code === 1);
     }
-    if (isStreams) return;
+    if (isStreamMessage) return;
     const status = (kind === ReplyKind.MessageAndEnd ? GrpcCode.OK : code) as GrpcCode;
     // Its listener may have given it up meanwhile.
-    if (this.#take(id, status) === undefined) return;
-    if (waiting.isStream) this.#append(id, CallKind.Cancel, cancelOf(waiting.method));
-    if (status === GrpcCode.OK) return waiting.end(undefined);
+    if (this.#removeCall(id, status) === undefined) return;
+    if (state.isStream) this.#append(id, CallKind.Cancel, cancelOf(state.method));
+    if (status === GrpcCode.OK) return state.end(undefined);
     const text = Buffer.from(bytes.subarray(messageEnd, messageEnd + view.getUint16(at + 10, true))).toString();
-    waiting.end(new EtcdError(status, text));
+    state.end(new EtcdError(status, text));
   }
 
   #nextId(): number {
     do this.#sequence = this.#sequence >= sequenceMax ? 1 : this.#sequence + 1;
-    while (this.#waiting.has(gatewayCallBit + this.#sequence));
+    while (this.#inFlight.has(gatewayCallBit + this.#sequence));
     return gatewayCallBit + this.#sequence;
   }
 
@@ -280,8 +280,8 @@ export class CallClient {
     for (const { value } of metadata) metadataLength += 4 + value.length;
     const length = (callHeaderBytes + metadataLength + message.length + 7) & ~7;
     const start = this.#reserve(length);
-    const what = (kind | (flags << 8) | (method << 16)) >>> 0;
-    const words = [length, id, what, message.length, metadataLength, connectionId, 0, 0];
+    const kindFlagsMethod = (kind | (flags << 8) | (method << 16)) >>> 0;
+    const words = [length, id, kindFlagsMethod, message.length, metadataLength, connectionId, 0, 0];
     for (const [i, word] of words.entries()) this.#view.setUint32(start + 4 * i, word, true);
     let at = start + callHeaderBytes;
     for (const { tag, value } of metadata) {
@@ -323,53 +323,53 @@ export class CallClient {
       this.#batch = new Uint8Array(1 << 16);
       this.#view = new DataView(this.#batch.buffer);
     }
-    if (this.#submit(batch, length) === false) this.#refuse(copyOf(batch, 0, length));
+    if (this.#submit(batch, length) === false) this.#handleRejectedBatch(copyOf(batch, 0, length));
   }
 
   /**
    * Main's queue is full: the batch's calls and messages fail as in an overloaded etcd. The member's own calls, and what
    * main must hear of calls that it has, are kept for later.
    */
-  #refuse(refused: Uint8Array): void {
-    const { length } = refused;
-    const view = new DataView(refused.buffer, refused.byteOffset);
-    const gone = new Set<number>();
+  #handleRejectedBatch(batch: Uint8Array): void {
+    const { length } = batch;
+    const view = new DataView(batch.buffer, batch.byteOffset);
+    const failedIds = new Set<number>();
     for (let at = 0; at < length; at += view.getUint32(at, true)) {
       if (view.getUint32(at, true) === 0) fail("call batch: empty record", { at, length });
       const id = view.getUint32(at + 4, true);
       const kind = view.getUint8(at + 8);
       const flags = view.getUint8(at + 9);
-      const isOwn = (flags & CallFlag.Root) !== 0 && this.#waiting.has(id);
-      if (kind === CallKind.Call && !isOwn) gone.add(id);
-      else if (kind !== CallKind.Message && !gone.has(id)) {
+      const isOwn = (flags & CallFlag.Root) !== 0 && this.#inFlight.has(id);
+      if (kind === CallKind.Call && !isOwn) failedIds.add(id);
+      else if (kind !== CallKind.Message && !failedIds.has(id)) {
         const messageAt = at + callHeaderBytes;
-        const message = refused.subarray(messageAt, messageAt + view.getUint32(at + 12, true));
+        const message = batch.subarray(messageAt, messageAt + view.getUint32(at + 12, true));
         const method = view.getUint16(at + 10, true);
         this.#append(id, kind as CallKind, { method, flags, metadata: [], message }, retryMs);
         continue;
       }
       const error = new ErrTooManyRequests();
-      const waiting = this.#take(id, error.code);
-      if (waiting === undefined) continue;
-      if (kind === CallKind.Message && !gone.has(id))
-        this.#append(id, CallKind.Cancel, cancelOf(waiting.method), retryMs);
-      waiting.end(error);
+      const state = this.#removeCall(id, error.code);
+      if (state === undefined) continue;
+      if (kind === CallKind.Message && !failedIds.has(id))
+        this.#append(id, CallKind.Cancel, cancelOf(state.method), retryMs);
+      state.end(error);
     }
   }
 }
 
-const nothing: Uint8Array = new Uint8Array(0);
+const emptyMessage: Uint8Array = new Uint8Array(0);
 
 function cancelOf(method: number): Call {
-  return { method, flags: 0, metadata: [], message: nothing };
+  return { method, flags: 0, metadata: [], message: emptyMessage };
 }
 /** Main's queue is tried again after this. */
 const retryMs = 5;
 
 /** Keeps a part of a message, or drops those that have come. */
-function keepPart(waiting: Waiting, bytes: Uint8Array, isDropped: boolean): void {
-  if (isDropped) waiting.parts = [];
-  else waiting.parts.push(copyOf(bytes));
+function bufferPart(state: CallState, bytes: Uint8Array, isDropped: boolean): void {
+  if (isDropped) state.parts = [];
+  else state.parts.push(copyOf(bytes));
 }
 
 /** The client's API version, if it sent one. */

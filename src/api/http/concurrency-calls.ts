@@ -65,7 +65,7 @@ interface ConcurrencyCallsOptions {
   readonly ended: (callId: number) => void;
 }
 
-interface Running {
+interface RunningCall {
   readonly controller: AbortController;
   /** Little waits to be sent to its client. */
   writable: () => void;
@@ -74,7 +74,7 @@ interface Running {
 export class ConcurrencyCalls {
   readonly #options: ConcurrencyCallsOptions;
   readonly #methods: ReadonlyMap<string, number>;
-  readonly #running = new Map<number, Running>();
+  readonly #running = new Map<number, RunningCall>();
   readonly #writer = new ReplyBatchWriter();
 
   constructor(options: ConcurrencyCallsOptions) {
@@ -84,7 +84,7 @@ export class ConcurrencyCalls {
 
   start(call: ConcurrencyCall): void {
     const { id } = call;
-    const running: Running = { controller: new AbortController(), writable: () => {} };
+    const running: RunningCall = { controller: new AbortController(), writable: () => {} };
     this.#running.set(id, running);
     void this.#serve(call, running).finally(() => {
       this.#running.delete(id);
@@ -104,25 +104,25 @@ export class ConcurrencyCalls {
   }
 
   /** What is no EtcdError is a fault of ours, and ends the thread. */
-  async #serve(call: ConcurrencyCall, running: Running): Promise<void> {
+  async #serve(call: ConcurrencyCall, running: RunningCall): Promise<void> {
     const path = this.#options.served[call.method]!;
     const client = this.#clientOf(call, running.controller.signal);
     try {
       if (path === observePath) await this.#observe(call, running, client);
-      else this.#answer(call.id, await unaryMethods[path]!(client, call.message));
+      else this.#respond(call.id, await unaryMethods[path]!(client, call.message));
     } catch (error) {
       if (!(error instanceof EtcdError)) throw error;
       this.#end(call.id, error);
     }
   }
 
-  async #observe({ id, message }: ConcurrencyCall, running: Running, client: ConcurrencyClient): Promise<void> {
+  async #observe({ id, message }: ConcurrencyCall, running: RunningCall, client: ConcurrencyClient): Promise<void> {
     for await (const response of observe(client, decodeLeaderRequest(message))) {
-      if (client.isGone) break;
-      const taken = new Promise<void>((resolve) => (running.writable = resolve));
+      if (client.isCanceled) break;
+      const drained = new Promise<void>((resolve) => (running.writable = resolve));
       this.#writer.message(id, ReplyKind.Message, encodeLeaderResponse(response), true);
       this.#flush();
-      await taken;
+      await drained;
     }
     this.#end(id, undefined);
   }
@@ -138,7 +138,7 @@ export class ConcurrencyCalls {
     });
   }
 
-  #answer(callId: number, message: Uint8Array): void {
+  #respond(callId: number, message: Uint8Array): void {
     this.#writer.message(callId, ReplyKind.MessageAndEnd, message);
     this.#flush();
   }

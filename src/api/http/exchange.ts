@@ -18,9 +18,9 @@ export interface HttpRequest {
   /** Length of a body that is too long to be kept, and was dropped; undefined: it was not. */
   readonly droppedBytes?: number | undefined;
   /** Where the body's pieces go, for those who asked for them; each is gone when `take` has returned. */
-  onBody(take: (piece: Uint8Array, isLast: boolean) => void): void;
+  onBody(handler: (chunk: Uint8Array, isLast: boolean) => void): void;
   /** `callback` runs when the client has gone away; no answer is wanted any more. */
-  onGone(callback: () => void): void;
+  onDisconnect(callback: () => void): void;
 }
 
 /** What a handler wants of a request's body: nothing, the whole of it at once, or its pieces as they come. */
@@ -43,7 +43,7 @@ export type StreamBody = (sink: BodySink) => void;
  * the edge takes them apart and gives the client each message as one chunk, whole at once, or without chunks to one of
  * HTTP/1.0 (native/core/src/edge/http1/response.rs).
  */
-export function messageHead(messageBytes: number): Uint8Array {
+export function lengthPrefix(messageBytes: number): Uint8Array {
   const head = Buffer.allocUnsafe(4);
   head.writeUInt32BE(messageBytes);
   return head;
@@ -64,7 +64,7 @@ export interface HttpHandlers {
   handle(request: HttpRequest): ReturnType<Handler>;
   bodyOf(request: Pick<HttpRequest, "method" | "path">): BodyUse;
   /** Whether a WebSocket may be opened with this request. */
-  takesWebSocket(request: HttpRequest): boolean;
+  acceptsWebSocket(request: HttpRequest): boolean;
 }
 
 export const textType = ["Content-Type", "text/plain; charset=utf-8"] as const;

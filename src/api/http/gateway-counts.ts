@@ -61,7 +61,7 @@ export class GatewayCounter implements CallCounter {
     this.#numbers[method * edgeCounters.perMethod + edgeCounters.handlingMicroseconds]! += seconds * 1e6;
   }
 
-  #add(method: number, what: number): void {
-    this.#numbers[method * edgeCounters.perMethod + what]!++;
+  #add(method: number, offset: number): void {
+    this.#numbers[method * edgeCounters.perMethod + offset]!++;
   }
 }

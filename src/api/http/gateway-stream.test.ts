@@ -8,24 +8,24 @@ import type { BodySink, HttpRequest, HttpResponse } from "./exchange.js";
 import { GatewayStream } from "./gateway-stream.js";
 
 const method = methods.find(({ path }) => path === "/etcdserverpb.Maintenance/Snapshot")!;
-const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
+const nextIteration = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 /** A call's two ends: what main hears and says, and what the client takes. */
-class Rig implements BodySink {
-  readonly heard: number[] = [];
+class Harness implements BodySink {
+  readonly recordKinds: number[] = [];
   readonly lines: string[] = [];
   /** The client takes what it is sent. */
-  takes = true;
+  isReading = true;
   isEnded = false;
   drained: () => void = () => {};
-  gone: () => void = () => {};
+  disconnect: () => void = () => {};
   readonly #client: CallClient;
   readonly stream: GatewayStream;
 
   constructor() {
     const submit = (bytes: Uint8Array, length: number): boolean => {
       const reader = new CallBatchReader();
-      for (reader.reset(bytes, length); reader.next();) this.heard.push(reader.kind);
+      for (reader.reset(bytes, length); reader.next();) this.recordKinds.push(reader.kind);
       return true;
     };
     this.#client = new CallClient(submit, { callsMax: 10 });
@@ -33,15 +33,15 @@ class Rig implements BodySink {
       ...{ method: "POST", path: "/v3/maintenance/snapshot", query: "", body: new Uint8Array(0) },
       header: () => "",
       onBody: () => {},
-      onGone: (callback) => void (this.gone = callback),
+      onDisconnect: (callback) => void (this.disconnect = callback),
     };
     const call = { method: 3, flags: 2, metadata: [], message: new Uint8Array(0) };
     this.stream = new GatewayStream(this.#client, method, call, request);
   }
 
-  write(piece: Uint8Array): boolean {
-    this.lines.push(Buffer.from(piece).toString());
-    return this.takes;
+  write(chunk: Uint8Array): boolean {
+    this.lines.push(Buffer.from(chunk).toString());
+    return this.isReading;
   }
   onDrain(callback: () => void): void {
     this.drained = callback;
@@ -51,23 +51,23 @@ class Rig implements BodySink {
   }
 
   /** Main sends a message, and may ask to hear when it has been taken. */
-  message(asks: boolean): void {
+  message(wantsWritable: boolean): void {
     const replies = new ReplyBatchWriter();
     const bytes = encodeSnapshotResponse({ version: "3.7.0" });
     const at = replies.begin(this.stream.call.id, ReplyKind.Message, bytes.length);
     replies.bytes.set(bytes, at);
-    replies.finish(at + bytes.length, asks);
+    replies.finish(at + bytes.length, wantsWritable);
     this.#client.receive(replies.bytes, 0, replies.length);
   }
-  ends(code: number, text: string): void {
+  endCall(code: number, text: string): void {
     const replies = new ReplyBatchWriter();
     replies.status(this.stream.call.id, code, text);
     this.#client.receive(replies.bytes, 0, replies.length);
   }
 
   /** The answer's head is sent, and its body begins. */
-  async answered(): Promise<HttpResponse> {
-    const response = (await this.stream.answer)!;
+  async startResponse(): Promise<HttpResponse> {
+    const response = (await this.stream.response)!;
     if (typeof response.body === "function") response.body(this);
     return response;
   }
@@ -76,53 +76,53 @@ class Rig implements BodySink {
 const line = '{"result":{"version":"3.7.0"}}\n';
 
 test("notifies the main thread that the stream is writable only after the client has drained it", async () => {
-  const rig = new Rig();
-  await turn();
-  assert.deepEqual(rig.heard.splice(0), [CallKind.Call]);
-  rig.message(true);
-  await turn();
-  assert.deepEqual(rig.heard, [], "the response has not started");
-  await rig.answered();
-  await turn();
-  assert.deepEqual([rig.lines.splice(0), rig.heard.splice(0)], [[line], [CallKind.Writable]]);
-  rig.takes = false;
-  rig.message(false);
-  rig.message(true);
-  await turn();
-  assert.deepEqual([rig.lines.splice(0), rig.heard], [[line, line], []]);
-  rig.drained();
-  await turn();
-  assert.deepEqual(rig.heard.splice(0), [CallKind.Writable]);
-  rig.drained();
-  await turn();
-  assert.deepEqual(rig.heard, [], "no notification was requested");
+  const harness = new Harness();
+  await nextIteration();
+  assert.deepEqual(harness.recordKinds.splice(0), [CallKind.Call]);
+  harness.message(true);
+  await nextIteration();
+  assert.deepEqual(harness.recordKinds, [], "the response has not started");
+  await harness.startResponse();
+  await nextIteration();
+  assert.deepEqual([harness.lines.splice(0), harness.recordKinds.splice(0)], [[line], [CallKind.Writable]]);
+  harness.isReading = false;
+  harness.message(false);
+  harness.message(true);
+  await nextIteration();
+  assert.deepEqual([harness.lines.splice(0), harness.recordKinds], [[line, line], []]);
+  harness.drained();
+  await nextIteration();
+  assert.deepEqual(harness.recordKinds.splice(0), [CallKind.Writable]);
+  harness.drained();
+  await nextIteration();
+  assert.deepEqual(harness.recordKinds, [], "no notification was requested");
 });
 
 test("an error sets the HTTP status only if it precedes the first message", async () => {
-  const early = new Rig();
-  early.ends(14, "etcdserver: no leader");
-  assert.equal((await early.answered()).status, 503);
+  const early = new Harness();
+  early.endCall(14, "etcdserver: no leader");
+  assert.equal((await early.startResponse()).status, 503);
   assert.deepEqual([early.lines, early.isEnded], [['{"error":{"code":14,"message":"etcdserver: no leader"}}\n'], true]);
-  const late = new Rig();
+  const late = new Harness();
   late.message(false);
-  assert.equal((await late.answered()).status, 200);
-  late.ends(14, "etcdserver: no leader");
+  assert.equal((await late.startResponse()).status, 200);
+  late.endCall(14, "etcdserver: no leader");
   assert.deepEqual(late.lines, [line, ...early.lines]);
-  const empty = new Rig();
-  empty.ends(0, "");
-  assert.equal((await empty.answered()).status, 200);
+  const empty = new Harness();
+  empty.endCall(0, "");
+  assert.equal((await empty.startResponse()).status, 200);
   assert.deepEqual([empty.lines, empty.isEnded], [[], true]);
 });
 
 test("cancels the call and stops writing when the client disconnects", async () => {
-  const rig = new Rig();
-  rig.message(false);
-  await rig.answered();
-  await turn();
-  rig.heard.length = 0;
-  rig.gone();
-  await turn();
-  assert.deepEqual(rig.heard, [CallKind.Cancel]);
-  rig.message(true);
-  assert.deepEqual(rig.lines, [line]);
+  const harness = new Harness();
+  harness.message(false);
+  await harness.startResponse();
+  await nextIteration();
+  harness.recordKinds.length = 0;
+  harness.disconnect();
+  await nextIteration();
+  assert.deepEqual(harness.recordKinds, [CallKind.Cancel]);
+  harness.message(true);
+  assert.deepEqual(harness.lines, [line]);
 });

@@ -16,94 +16,95 @@ const resultEnd = Buffer.from("}\n");
 
 export class GatewayStream {
   readonly #method: MethodDescriptor;
-  readonly #answer: Promise<HttpResponse | undefined>;
+  readonly #response: Promise<HttpResponse | undefined>;
   #resolve: (response: HttpResponse | undefined) => void = () => {};
   /** The client's deadline; cleared when the stream is over. */
   timer: NodeJS.Timeout | undefined;
-  #begun = false;
+  #hasResponded = false;
   #call: StreamCall | undefined;
   #sink: BodySink | undefined;
   /** Lines that came before the sink. */
-  #early: Uint8Array[] = [];
+  #pendingLines: Uint8Array[] = [];
   #ended = false;
   /** The sink has much to send; the call's owner wants to know when not. */
-  #full = false;
-  #asked = false;
+  #isFull = false;
+  /** True while the call's owner is waiting for a writable notification. */
+  #wantsWritable = false;
 
   /** Starts the call for a request. Throws what `CallClient.open` throws. */
   constructor(client: CallClient, method: MethodDescriptor, call: Call, request: HttpRequest) {
     this.#method = method;
-    this.#answer = new Promise((resolve) => (this.#resolve = resolve));
+    this.#response = new Promise((resolve) => (this.#resolve = resolve));
     this.#call = client.open(call, {
-      message: (bytes, asks) => this.#message(bytes, asks),
+      message: (bytes, wantsWritable) => this.#message(bytes, wantsWritable),
       end: (error) => this.#end(error),
     });
-    request.onGone(() => {
-      this.#begin(undefined);
-      this.#over();
+    request.onDisconnect(() => {
+      this.#resolveResponse(undefined);
+      this.#markEnded();
       this.#call?.cancel(new ErrContextCanceled());
     });
   }
 
   /** The answer; undefined when the client has gone before it. */
-  get answer(): Promise<HttpResponse | undefined> {
-    return this.#answer;
+  get response(): Promise<HttpResponse | undefined> {
+    return this.#response;
   }
 
   get call(): StreamCall {
     return this.#call!;
   }
 
-  #message(bytes: Uint8Array, asks: boolean): void {
+  #message(bytes: Uint8Array, wantsWritable: boolean): void {
     if (this.#ended) return;
-    this.#begin({ status: 200, headers: [jsonType, metadataTypeHeader] });
+    this.#resolveResponse({ status: 200, headers: [jsonType, metadataTypeHeader] });
     this.#write(Buffer.concat([resultStart, encodeJson(this.#method.response, bytes, ","), resultEnd]));
-    this.#asked ||= asks;
-    this.#tellWritable();
+    this.#wantsWritable ||= wantsWritable;
+    this.#notifyIfWritable();
   }
 
   #end(error: EtcdError | undefined): void {
     if (this.#ended) return;
-    if (error === undefined) this.#begin({ status: 200, headers: [] });
+    if (error === undefined) this.#resolveResponse({ status: 200, headers: [] });
     else {
-      this.#begin({ status: httpStatuses[error.code], headers: [jsonType] });
+      this.#resolveResponse({ status: httpStatuses[error.code], headers: [jsonType] });
       const text = error.message === "" ? "" : `,"message":${goJsonString(error.message)}`;
       this.#write(Buffer.from(`{"error":{"code":${error.code}${text}}}\n`));
     }
-    this.#over();
+    this.#markEnded();
     this.#sink?.end();
   }
 
-  #over(): void {
+  #markEnded(): void {
     this.#ended = true;
     clearTimeout(this.timer);
   }
 
-  #begin(head: Pick<HttpResponse, "status" | "headers"> | undefined): void {
-    if (this.#begun) return;
-    this.#begun = true;
+  #resolveResponse(head: Pick<HttpResponse, "status" | "headers"> | undefined): void {
+    if (this.#hasResponded) return;
+    this.#hasResponded = true;
     this.#resolve(head && { ...head, body: (sink) => this.#start(sink) });
   }
 
   #start(sink: BodySink): void {
     this.#sink = sink;
     sink.onDrain(() => {
-      this.#full = false;
-      this.#tellWritable();
+      this.#isFull = false;
+      this.#notifyIfWritable();
     });
-    for (const line of this.#early.splice(0)) this.#write(line);
+    for (const line of this.#pendingLines.splice(0)) this.#write(line);
     if (this.#ended) sink.end();
-    else this.#tellWritable();
+    else this.#notifyIfWritable();
   }
 
   #write(line: Uint8Array): void {
-    if (this.#sink === undefined) this.#early.push(line);
-    else this.#full = !this.#sink.write(line);
+    if (this.#sink === undefined) this.#pendingLines.push(line);
+    else this.#isFull = !this.#sink.write(line);
   }
 
-  #tellWritable(): void {
-    if (!this.#asked || this.#full || this.#sink === undefined) return;
-    this.#asked = false;
+  #notifyIfWritable(): void {
+    if (!this.#wantsWritable || this.#isFull || this.#sink === undefined) return;
+    this.#wantsWritable = false;
     this.#call?.writable();
   }
 }

@@ -13,7 +13,7 @@ import {
 } from "../../proto/errors/index.js";
 import { CallFlag, MetadataTag } from "../../platform/native/index.js";
 import { emptyBytes, methods, type MethodDescriptor } from "../../proto/index.js";
-import { answerFacts } from "../request-facts.js";
+import { summarizeResponse } from "../request-facts.js";
 import type { RequestLog } from "../request-stats.js";
 import type { Call, CallClient } from "./call-client.js";
 import { type BodyUse, type HttpRequest, type HttpResponse, jsonType } from "./exchange.js";
@@ -28,7 +28,7 @@ import { JsonStream } from "./json-stream.js";
 /** JSON may take so many times the room of the message that it stands for. */
 export const jsonGrowthMax = 4;
 /** As much of a request as the edge keeps for the log. */
-const requestBytesShownMax = 16 << 10;
+const loggedRequestBytesMax = 16 << 10;
 const timerMsMax = 2 ** 31 - 1;
 const metadataPrefix = "grpc-metadata-";
 
@@ -38,7 +38,7 @@ interface Route {
   readonly index: number | undefined;
 }
 
-interface ReadRequest {
+interface ParsedRequest {
   readonly call: Call;
   readonly timeoutMs: number | undefined;
 }
@@ -93,10 +93,10 @@ export class Gateway {
     const { call, timeoutMs } = this.#readOrAudit(request, route);
     if (method.clientStreams) return this.#requestStream(request, method, call, timeoutMs);
     if (!method.serverStreams) return this.#unary(request, method, call, timeoutMs);
-    return this.#answered(new GatewayStream(this.#client, method, call, request), timeoutMs);
+    return this.#respondWithDeadline(new GatewayStream(this.#client, method, call, request), timeoutMs);
   }
 
-  #readOrAudit(request: HttpRequest, route: Route): ReadRequest {
+  #readOrAudit(request: HttpRequest, route: Route): ParsedRequest {
     try {
       return this.#read(request, route);
     } catch (error) {
@@ -111,7 +111,7 @@ export class Gateway {
   }
 
   /** Throws if the request cannot become a call. The messages of a client's stream are read later. */
-  #read(request: HttpRequest, { method, index }: Route): ReadRequest {
+  #read(request: HttpRequest, { method, index }: Route): ParsedRequest {
     const timeoutMs = timeoutOf(request);
     const message = method.clientStreams && index !== undefined ? emptyBytes : this.#readMessage(request, method);
     if (index === undefined) throw unknownMethodError(method.path, this.#services);
@@ -134,9 +134,9 @@ export class Gateway {
     timeoutMs: number | undefined,
   ): Promise<HttpResponse | undefined> {
     const { id, reply } = this.#client.start(call);
-    let isGone = false;
-    request.onGone(() => {
-      isGone = true;
+    let isDisconnected = false;
+    request.onDisconnect(() => {
+      isDisconnected = true;
       this.#client.cancel(id, new ErrContextCanceled());
     });
     const timer = this.#deadline(id, timeoutMs);
@@ -149,7 +149,7 @@ export class Gateway {
       const body = encodeJson(method.response, message);
       return { status: 200, headers: [jsonType, metadataTypeHeader], body };
     } catch (error) {
-      if (isGone) return undefined;
+      if (isDisconnected) return undefined;
       throw error;
     } finally {
       clearTimeout(timer);
@@ -159,15 +159,15 @@ export class Gateway {
 
   #log(path: string, milliseconds: number, request: Uint8Array, response: Uint8Array): void {
     const { requestLog } = this.#options;
-    if (milliseconds < requestLog.fromMs) return;
+    if (milliseconds < requestLog.thresholdMs) return;
     requestLog.add({
       milliseconds,
       remote: "gateway",
       path,
       requestBytes: request.length,
       responseBytes: response.length,
-      answer: answerFacts(response),
-      request: request.subarray(0, requestBytesShownMax),
+      response: summarizeResponse(response),
+      request: request.subarray(0, loggedRequestBytesMax),
     });
   }
 
@@ -187,22 +187,22 @@ export class Gateway {
       this.#checkLength(message);
       stream.call.send(message);
     });
-    let isOver = false;
-    request.onBody((piece, isLast) => {
-      if (isOver) return;
-      const error = this.#feed(objects, piece, isLast);
-      isOver = isLast || objects.state !== "open";
+    let isBodyDone = false;
+    request.onBody((chunk, isLast) => {
+      if (isBodyDone) return;
+      const error = this.#feed(objects, chunk, isLast);
+      isBodyDone = isLast || objects.state !== "open";
       if (error !== undefined) stream.call.cancel(error);
-      else if (isOver) stream.call.halfClose();
+      else if (isBodyDone) stream.call.halfClose();
       if (error === undefined && objects.state === "broken") this.#auditUnreadable(call, GrpcCode.InvalidArgument);
     });
-    return this.#answered(stream, timeoutMs);
+    return this.#respondWithDeadline(stream, timeoutMs);
   }
 
   /** Takes a piece of a body; the error that ends the call, if there is one. */
-  #feed(objects: JsonStream, piece: Uint8Array, isLast: boolean): EtcdError | undefined {
+  #feed(objects: JsonStream, chunk: Uint8Array, isLast: boolean): EtcdError | undefined {
     try {
-      objects.push(piece);
+      objects.push(chunk);
       if (isLast) objects.end();
     } catch (error) {
       if (error instanceof EtcdError) return error;
@@ -212,15 +212,15 @@ export class Gateway {
   }
 
   /** The stream's answer, with the client's deadline on the whole of it. */
-  #answered(stream: GatewayStream, timeoutMs: number | undefined): Promise<HttpResponse | undefined> {
+  #respondWithDeadline(stream: GatewayStream, timeoutMs: number | undefined): Promise<HttpResponse | undefined> {
     stream.timer = this.#deadline(stream.call.id, timeoutMs);
-    return stream.answer;
+    return stream.response;
   }
 
   #deadline(callId: number, timeoutMs: number | undefined): NodeJS.Timeout | undefined {
     if (timeoutMs === undefined) return undefined;
-    const giveUp = (): void => this.#client.cancel(callId, new ErrContextDeadlineExceeded());
-    return setTimeout(giveUp, Math.min(timeoutMs, timerMsMax));
+    const expire = (): void => this.#client.cancel(callId, new ErrContextDeadlineExceeded());
+    return setTimeout(expire, Math.min(timeoutMs, timerMsMax));
   }
 
   #checkLength(message: Uint8Array): void {

@@ -54,7 +54,7 @@ function readCheck({ client, read }: HealthChecksOptions, isSerializable: boolea
   return async (request) => {
     try {
       const { id, reply } = read(isSerializable);
-      request.onGone(() => client.cancel(id, new ErrContextCanceled()));
+      request.onDisconnect(() => client.cancel(id, new ErrContextCanceled()));
       await reply;
       return undefined;
     } catch (error) {
@@ -79,10 +79,10 @@ class CheckGroup {
 
   handlers(): [string, Handler][] {
     const names = Object.keys(this.#checks);
-    const all: Handler = (request) => this.#answer(request, `/${this.#type}`, this.#toRun(request));
+    const all: Handler = (request) => this.#respond(request, `/${this.#type}`, this.#toRun(request));
     const single = names.map((name): [string, Handler] => {
       const path = `/${this.#type}/${name}`;
-      return [path, (request) => this.#answer(request, path, [name])];
+      return [path, (request) => this.#respond(request, path, [name])];
     });
     return [[`/${this.#type}`, all], ...single];
   }
@@ -110,7 +110,7 @@ class CheckGroup {
     return wanted;
   }
 
-  async #answer(request: HttpRequest, path: string, names: readonly string[]): Promise<HttpResponse> {
+  async #respond(request: HttpRequest, path: string, names: readonly string[]): Promise<HttpResponse> {
     if (request.method !== "GET") {
       this.#logger.warn("Health request error", { path, "status-code": 405 });
       return methodNotAllowed();

@@ -3,13 +3,13 @@
  * HTTP for where no binary of that loads.
  */
 import type { HttpHandlers, HttpRequest, HttpResponse } from "./exchange.js";
-import type { SlowAnswer, UnsentBytes } from "./unsent-bytes.js";
+import type { PendingResponse, UnsentBytes } from "./unsent-bytes.js";
 
 /** A request as a listener has read it, and the way to answer it. */
-export interface Exchange extends HttpRequest, SlowAnswer {
+export interface Exchange extends HttpRequest, PendingResponse {
   body: Uint8Array;
   droppedBytes: number | undefined;
-  answer(response: HttpResponse, closesConnection?: boolean): void;
+  respond(response: HttpResponse, closesConnection?: boolean): void;
 }
 
 /** What a listener's requests are given to. */
@@ -26,7 +26,7 @@ export interface ListenerOptions {
 /** Reads requests from connections and writes the answers into them. */
 export interface HttpListener {
   /** Answers that are on their way to clients. */
-  readonly slow: Iterable<SlowAnswer>;
+  readonly pending: Iterable<PendingResponse>;
   /** Listens on a Unix socket; rejects when that fails. */
   listen(path: string): Promise<void>;
   /** Stops listening and closes all connections. */

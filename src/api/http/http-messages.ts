@@ -2,7 +2,7 @@
  * What main and the HTTP worker tell each other by MessagePort: rare things, and calls of locks and elections. All
  * other calls, and all replies, go by the addon.
  */
-import type { LogFields, ProfileQuestion } from "../../platform/base/index.js";
+import type { LogFields, ProfileRequest } from "../../platform/base/index.js";
 import type { GatewayCounts } from "./gateway-counts.js";
 import type { ServerState } from "./server-state.js";
 
@@ -80,7 +80,7 @@ export type FromHttpWorker =
   /** Asks for what /debug/vars tells. */
   | { readonly kind: "vars"; readonly id: number }
   /** Asks for a `ThreadProfile` of each other thread, as JSON; none: one is being made already. */
-  | { readonly kind: "profiles"; readonly id: number; readonly question: ProfileQuestion }
+  | { readonly kind: "profiles"; readonly id: number; readonly request: ProfileRequest }
   /** Asks for a health check's read while main takes no calls yet; answered by why it fails, or nothing. */
   | { readonly kind: "read"; readonly id: number; readonly isSerializable: boolean }
   /** The thread cannot go on; it ends after this. */

@@ -11,20 +11,20 @@ import { UnsentBytes, unsentBytesDefaults } from "./unsent-bytes.js";
 import { loadUws, type Uws } from "./uws.js";
 
 /** A server under test, and what its requests are answered with, by their path. */
-class Served {
+class TestServer {
   readonly name: string;
-  readonly answers = new Map<string, (request: HttpRequest) => HttpResponse | Promise<HttpResponse>>();
+  readonly routes = new Map<string, (request: HttpRequest) => HttpResponse | Promise<HttpResponse>>();
   readonly unsent = new UnsentBytes({ ...unsentBytesDefaults, bytesMax: 8 << 20 });
   readonly #path: string;
   readonly #server: HttpServer;
 
   constructor(name: string, uws: Uws | undefined) {
     this.name = name;
-    this.#path = join(folder, name);
+    this.#path = join(dir, name);
     const handlers = {
-      handle: (request: HttpRequest) => this.answers.get(request.path)!(request),
+      handle: (request: HttpRequest) => this.routes.get(request.path)!(request),
       bodyOf: ({ path }: { path: string }) => (path.startsWith("/pieces") ? ("pieces" as const) : ("whole" as const)),
-      takesWebSocket: () => false,
+      acceptsWebSocket: () => false,
     };
     this.#server = new HttpServer({ uws, handlers, logger: silentLogger, unsent: this.unsent, bodyBytesMax: 1 << 20 });
   }
@@ -42,24 +42,24 @@ class Served {
   }
 }
 
-const folder = mkdtempSync(join(tmpdir(), "etcd-ts-http-"));
+const dir = mkdtempSync(join(tmpdir(), "etcd-ts-http-"));
 const uws = loadUws();
-const servers = [new Served("node", undefined), ...(typeof uws === "string" ? [] : [new Served("uws", uws)])];
+const servers = [new TestServer("node", undefined), ...(typeof uws === "string" ? [] : [new TestServer("uws", uws)])];
 
 before(() => Promise.all(servers.map((server) => server.listen())));
 
 after(() => {
   for (const server of servers) server.close();
-  rmSync(folder, { recursive: true });
+  rmSync(dir, { recursive: true });
 });
 
 /** What hangs has failed. */
-const within = { timeout: 600_000 };
+const withTimeout = { timeout: 600_000 };
 
 /** A client that keeps all it reads. */
 class Reader {
   readonly socket: Socket;
-  readonly #pieces: Buffer[] = [];
+  readonly #chunks: Buffer[] = [];
   #wake: () => void = () => {};
   isClosed = false;
   length = 0;
@@ -67,9 +67,9 @@ class Reader {
   constructor(path: string, request: string) {
     this.socket = connect(path);
     this.socket.write(request);
-    this.socket.on("data", (piece) => {
-      this.#pieces.push(piece);
-      this.length += piece.length;
+    this.socket.on("data", (chunk) => {
+      this.#chunks.push(chunk);
+      this.length += chunk.length;
       this.#wake();
     });
     this.socket.on("close", () => {
@@ -79,11 +79,11 @@ class Reader {
   }
 
   get bytes(): Buffer {
-    return Buffer.concat(this.#pieces);
+    return Buffer.concat(this.#chunks);
   }
 
-  async until(holds: () => boolean): Promise<void> {
-    while (!holds()) {
+  async until(condition: () => boolean): Promise<void> {
+    while (!condition()) {
       assert.ok(!this.isClosed, "the connection was closed");
       await new Promise<void>((resolve) => (this.#wake = resolve));
     }
@@ -127,17 +127,17 @@ function lineOf(index: number): Buffer {
 }
 
 /** A test of each server. */
-function each(name: string, options: { timeout?: number }, run: (server: Served) => Promise<void>): void {
+function testEachServer(name: string, options: { timeout?: number }, run: (server: TestServer) => Promise<void>): void {
   for (const server of servers) test(`${server.name}: ${name}`, options, () => run(server));
 }
 
-each(
+testEachServer(
   "delivers every message of a stream to a reader that pauses and resumes, with backpressure",
-  within,
+  withTimeout,
   async (server) => {
     const lines = Array.from({ length: 80 }, (_, index) => lineOf(index));
-    let asked = 0;
-    server.answers.set("/lines", () => ({
+    let drains = 0;
+    server.routes.set("/lines", () => ({
       status: 200,
       headers: [],
       body: (sink) => {
@@ -147,7 +147,7 @@ each(
           sink.end();
         };
         sink.onDrain(() => {
-          asked++;
+          drains++;
           // As when the owner lives in another thread: not within the callback.
           setImmediate(step);
         });
@@ -167,17 +167,17 @@ each(
       lines.map(({ length }) => length),
     );
     assert.ok(Buffer.concat(got).equals(Buffer.concat(lines)));
-    assert.ok(asked > 10, `${asked} times`);
+    assert.ok(drains > 10, `${drains} times`);
     reader.socket.destroy();
   },
 );
 
-each(
+testEachServer(
   "delivers the last chunk of a stream to a paused reader, even though no further write follows",
-  within,
+  withTimeout,
   async (server) => {
     const line = Buffer.alloc(1 << 20, "x");
-    server.answers.set("/line", () => ({ status: 200, headers: [], body: (sink) => void sink.write(line) }));
+    server.routes.set("/line", () => ({ status: 200, headers: [], body: (sink) => void sink.write(line) }));
     const reader = server.read("GET /line HTTP/1.1\r\nHost: x\r\n\r\n");
     reader.socket.pause();
     while (server.unsent.total === 0) await new Promise((resolve) => setImmediate(resolve));
@@ -187,12 +187,12 @@ each(
   },
 );
 
-each(
+testEachServer(
   "delivers large responses to a reader that pauses and resumes, and keeps the connection open",
-  within,
+  withTimeout,
   async (server) => {
     const body = Buffer.alloc(3 << 20, "abcdefg");
-    server.answers.set("/long", () => ({ status: 200, headers: [], body }));
+    server.routes.set("/long", () => ({ status: 200, headers: [], body }));
     const request = "GET /long HTTP/1.1\r\nHost: x\r\n\r\n";
     const reader = server.read(request);
     reader.socket.on("data", () => {
@@ -212,57 +212,61 @@ each(
   },
 );
 
-each("limits the buffering of large unread responses, but still sends small ones", within, async (server) => {
-  const body = Buffer.alloc(3 << 20, "x");
-  server.answers.set("/kept", () => ({ status: 200, headers: [], body }));
-  server.answers.set("/short", () => ({ status: 200, headers: [], body: "short" }));
-  const readers: Reader[] = [];
-  let refused = 0;
-  while (refused === 0) {
-    const reader = server.read("GET /kept HTTP/1.1\r\nHost: x\r\n\r\n");
-    readers.push(reader);
-    await reader.until(() => reader.length > 0);
-    reader.socket.pause();
-    if (reader.bytes.includes("too many requests")) refused++;
-    assert.ok(readers.length < 10);
-  }
-  assert.ok(server.unsent.total > 4 << 20 && server.unsent.total <= 8 << 20, `${server.unsent.total}`);
-  const short = server.read("GET /short HTTP/1.1\r\nHost: x\r\n\r\n");
-  await short.until(() => short.bytes.includes("short"));
-  readers[0]!.socket.resume();
-  await readers[0]!.until(() => readers[0]!.length > body.length);
-  for (const { socket } of [...readers, short]) socket.destroy();
-  while (server.unsent.total > 0) await new Promise((resolve) => setImmediate(resolve));
-});
+testEachServer(
+  "limits the buffering of large unread responses, but still sends small ones",
+  withTimeout,
+  async (server) => {
+    const body = Buffer.alloc(3 << 20, "x");
+    server.routes.set("/kept", () => ({ status: 200, headers: [], body }));
+    server.routes.set("/short", () => ({ status: 200, headers: [], body: "short" }));
+    const readers: Reader[] = [];
+    let rejected = 0;
+    while (rejected === 0) {
+      const reader = server.read("GET /kept HTTP/1.1\r\nHost: x\r\n\r\n");
+      readers.push(reader);
+      await reader.until(() => reader.length > 0);
+      reader.socket.pause();
+      if (reader.bytes.includes("too many requests")) rejected++;
+      assert.ok(readers.length < 10);
+    }
+    assert.ok(server.unsent.total > 4 << 20 && server.unsent.total <= 8 << 20, `${server.unsent.total}`);
+    const short = server.read("GET /short HTTP/1.1\r\nHost: x\r\n\r\n");
+    await short.until(() => short.bytes.includes("short"));
+    readers[0]!.socket.resume();
+    await readers[0]!.until(() => readers[0]!.length > body.length);
+    for (const { socket } of [...readers, short]) socket.destroy();
+    while (server.unsent.total > 0) await new Promise((resolve) => setImmediate(resolve));
+  },
+);
 
-each("buffers a streamed body until a delayed handler reads it", within, async (server) => {
-  let goOn = (): void => {};
-  const waits = new Promise<void>((resolve) => (goOn = resolve));
-  server.answers.set("/pieces/early", async (request) => {
+testEachServer("buffers a streamed body until a delayed handler reads it", withTimeout, async (server) => {
+  let resume = (): void => {};
+  const waits = new Promise<void>((resolve) => (resume = resolve));
+  server.routes.set("/pieces/early", async (request) => {
     await waits;
-    const pieces: Buffer[] = [];
+    const chunks: Buffer[] = [];
     await new Promise<void>((resolve) => {
-      request.onBody((piece, isLast) => {
-        pieces.push(Buffer.from(piece));
+      request.onBody((chunk, isLast) => {
+        chunks.push(Buffer.from(chunk));
         if (isLast) resolve();
       });
     });
-    return { status: 200, headers: [], body: `[${Buffer.concat(pieces).toString()}]` };
+    return { status: 200, headers: [], body: `[${Buffer.concat(chunks).toString()}]` };
   });
-  server.answers.set("/other", () => ({ status: 200, headers: [], body: "other" }));
+  server.routes.set("/other", () => ({ status: 200, headers: [], body: "other" }));
   const head = "POST /pieces/early HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n";
   const reader = server.read(`${head}5\r\nhello\r\n`);
   await new Promise((resolve) => reader.socket.write("6\r\n world\r\n0\r\n\r\n", resolve));
   // Once a later request is answered, the server has read the body.
   const other = server.read("GET /other HTTP/1.1\r\nHost: x\r\n\r\n");
   await other.until(() => other.bytes.includes("other"));
-  goOn();
+  resume();
   await reader.until(() => reader.bytes.includes("[hello world]"));
   for (const { socket } of [reader, other]) socket.destroy();
 });
 
-each("ignores an offer to upgrade the protocol, and still reads the body", within, async (server) => {
-  server.answers.set("/offer", (request) => ({
+testEachServer("ignores an offer to upgrade the protocol, and still reads the body", withTimeout, async (server) => {
+  server.routes.set("/offer", (request) => ({
     status: 200,
     headers: [],
     body: `${request.header("upgrade")} ${Buffer.from(request.body).toString()};`,
@@ -276,28 +280,32 @@ each("ignores an offer to upgrade the protocol, and still reads the body", withi
   reader.socket.destroy();
 });
 
-each("decodes request headers as Latin-1 and encodes response headers as UTF-8", within, async (server) => {
-  server.answers.set("/bytes", (request) => ({
-    status: 200,
-    headers: [["X-Origin", Buffer.from(request.header("origin"), "latin1").toString()]],
-    body: "done",
-  }));
-  const reader = server.read("GET /bytes HTTP/1.1\r\nHost: x\r\nOrigin: a\u20acb\r\nOrigin: second\r\n\r\n");
-  await reader.until(() => reader.bytes.includes("done"));
-  assert.ok(reader.bytes.includes("X-Origin: a\u20acb\r\n"), reader.bytes.toString());
-  reader.socket.destroy();
-});
+testEachServer(
+  "decodes request headers as Latin-1 and encodes response headers as UTF-8",
+  withTimeout,
+  async (server) => {
+    server.routes.set("/bytes", (request) => ({
+      status: 200,
+      headers: [["X-Origin", Buffer.from(request.header("origin"), "latin1").toString()]],
+      body: "done",
+    }));
+    const reader = server.read("GET /bytes HTTP/1.1\r\nHost: x\r\nOrigin: a\u20acb\r\nOrigin: second\r\n\r\n");
+    await reader.until(() => reader.bytes.includes("done"));
+    assert.ok(reader.bytes.includes("X-Origin: a\u20acb\r\n"), reader.bytes.toString());
+    reader.socket.destroy();
+  },
+);
 
-each("honors Connection: close", within, async (server) => {
-  server.answers.set("/last", (request) => ({ status: 200, headers: [], body: `[${request.header("host")}]` }));
+testEachServer("honors Connection: close", withTimeout, async (server) => {
+  server.routes.set("/last", (request) => ({ status: 200, headers: [], body: `[${request.header("host")}]` }));
   const reader = server.read("GET /last HTTP/1.1\r\nHost: :\r\nConnection: close\r\n\r\n");
   await reader.until(() => reader.bytes.includes("[:]"));
   while (!reader.isClosed) await new Promise((resolve) => reader.socket.once("close", resolve));
 });
 
-test("Node's server accepts 1 MiB of headers", within, async () => {
+test("Node's server accepts 1 MiB of headers", withTimeout, async () => {
   const server = servers[0]!;
-  server.answers.set("/long", (request) => ({ status: 200, headers: [], body: `${request.header("cookie").length};` }));
+  server.routes.set("/long", (request) => ({ status: 200, headers: [], body: `${request.header("cookie").length};` }));
   const reader = server.read(`GET /long HTTP/1.1\r\nHost: x\r\nCookie: ${"x".repeat(1 << 20)}\r\n\r\n`);
   await reader.until(() => reader.bytes.includes(`${1 << 20};`));
   reader.socket.destroy();
@@ -305,31 +313,31 @@ test("Node's server accepts 1 MiB of headers", within, async () => {
 
 /** More than uWebSockets.js waits by itself. */
 const longMs = 14_000;
-const passed = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, longMs));
+const waitPastIdleTimeout = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, longMs));
 
-describe("a client may pause for a long time", { ...within, concurrency: true }, () => {
-  each("while sending its body or reading the response", within, async (server) => {
+describe("a client may pause for a long time", { ...withTimeout, concurrency: true }, () => {
+  testEachServer("while sending its body or reading the response", withTimeout, async (server) => {
     const long = Buffer.alloc(4 << 20, "y");
-    server.answers.set("/echo", ({ body }) => ({ status: 200, headers: [], body }));
-    server.answers.set("/slow", () => ({ status: 200, headers: [], body: long }));
+    server.routes.set("/echo", ({ body }) => ({ status: 200, headers: [], body }));
+    server.routes.set("/slow", () => ({ status: 200, headers: [], body: long }));
     const sender = server.read("POST /echo HTTP/1.1\r\nHost: x\r\nContent-Length: 10\r\n\r\nhello");
-    const taker = server.read("GET /slow HTTP/1.1\r\nHost: x\r\n\r\n");
-    await taker.until(() => taker.length > 0);
-    taker.socket.pause();
-    await passed();
+    const reader = server.read("GET /slow HTTP/1.1\r\nHost: x\r\n\r\n");
+    await reader.until(() => reader.length > 0);
+    reader.socket.pause();
+    await waitPastIdleTimeout();
     sender.socket.write("world");
-    taker.socket.resume();
+    reader.socket.resume();
     await sender.until(() => sender.bytes.includes("helloworld"));
-    await taker.until(() => taker.length > long.length);
-    for (const { socket } of [sender, taker]) socket.destroy();
+    await reader.until(() => reader.length > long.length);
+    for (const { socket } of [sender, reader]) socket.destroy();
   });
 
-  each("while sending a request stream or reading a response stream", within, async (server) => {
-    const taken: string[] = [];
+  testEachServer("while sending a request stream or reading a response stream", withTimeout, async (server) => {
+    const received: string[] = [];
     const long = Buffer.alloc(4 << 20, "y");
-    server.answers.set("/pieces/answers", () => ({ status: 200, headers: [], body: (sink) => void sink.write(long) }));
+    server.routes.set("/pieces/answers", () => ({ status: 200, headers: [], body: (sink) => void sink.write(long) }));
     // Part by part, until one has to wait: what is left is kept by uWebSockets.js alone.
-    server.answers.set("/pieces/parts", () => ({
+    server.routes.set("/pieces/parts", () => ({
       status: 200,
       headers: [],
       body: (sink) => {
@@ -337,31 +345,31 @@ describe("a client may pause for a long time", { ...within, concurrency: true },
         step();
       },
     }));
-    server.answers.set("/pieces/requests", (request) => ({
+    server.routes.set("/pieces/requests", (request) => ({
       status: 200,
       headers: [],
       body: (sink) =>
-        request.onBody((piece) => {
-          taken.push(Buffer.from(piece).toString());
+        request.onBody((chunk) => {
+          received.push(Buffer.from(chunk).toString());
           sink.write(Buffer.from("answer"));
         }),
     }));
     const head = "HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n";
     const sender = server.read(`POST /pieces/requests ${head}1\r\na\r\n`);
-    const taker = server.read(`POST /pieces/answers ${head}`);
-    const sated = server.read(`POST /pieces/parts ${head}0\r\n\r\n`);
-    sated.socket.pause();
-    await taker.until(() => taker.length > 0);
-    taker.socket.pause();
-    await passed();
-    assert.ok(!sated.isClosed);
-    sated.socket.resume();
-    await sated.until(() => sated.length > 12 << 10);
+    const reader = server.read(`POST /pieces/answers ${head}`);
+    const blockedReader = server.read(`POST /pieces/parts ${head}0\r\n\r\n`);
+    blockedReader.socket.pause();
+    await reader.until(() => reader.length > 0);
+    reader.socket.pause();
+    await waitPastIdleTimeout();
+    assert.ok(!blockedReader.isClosed);
+    blockedReader.socket.resume();
+    await blockedReader.until(() => blockedReader.length > 12 << 10);
     sender.socket.write("1\r\nb\r\n");
-    taker.socket.resume();
+    reader.socket.resume();
     await sender.until(() => sender.bytes.toString().split("answer").length === 3);
-    assert.equal(taken.join(""), "ab");
-    await taker.until(() => taker.length > long.length);
-    for (const { socket } of [sender, taker, sated]) socket.destroy();
+    assert.equal(received.join(""), "ab");
+    await reader.until(() => reader.length > long.length);
+    for (const { socket } of [sender, reader, blockedReader]) socket.destroy();
   });
 });

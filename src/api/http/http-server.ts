@@ -23,7 +23,7 @@ interface HttpServerOptions {
   readonly unsent: UnsentBytes;
 }
 
-const looksMs = 4000;
+const slowClientCheckMs = 4000;
 
 export class HttpServer {
   readonly #options: HttpServerOptions;
@@ -45,8 +45,8 @@ export class HttpServer {
 
   async listen(path: string): Promise<void> {
     await this.#listener.listen(path);
-    const look = (): void => this.#options.unsent.check(this.#listener.slow, performance.now());
-    this.#timer ??= setInterval(look, looksMs).unref();
+    const checkSlowClients = (): void => this.#options.unsent.check(this.#listener.pending, performance.now());
+    this.#timer ??= setInterval(checkSlowClients, slowClientCheckMs).unref();
   }
 
   close(): void {
@@ -55,25 +55,25 @@ export class HttpServer {
   }
 
   #accept(exchange: Exchange): void {
-    if (this.#options.handlers.bodyOf(exchange) === "pieces") return void this.#answer(exchange);
-    const pieces: Uint8Array[] = [];
+    if (this.#options.handlers.bodyOf(exchange) === "pieces") return void this.#respond(exchange);
+    const chunks: Uint8Array[] = [];
     let length = 0;
-    exchange.onBody((piece, isLast) => {
-      length += piece.length;
+    exchange.onBody((chunk, isLast) => {
+      length += chunk.length;
       if (length > this.#options.bodyBytesMax) {
         // Read to its end and dropped: a client that still sends would not see an answer, only a broken connection.
-        pieces.length = 0;
+        chunks.length = 0;
         if (isLast) exchange.droppedBytes = length;
-      } else if (piece.length > 0) pieces.push(copyOf(piece));
+      } else if (chunk.length > 0) chunks.push(copyOf(chunk));
       if (!isLast) return;
-      exchange.body = pieces.length === 1 ? pieces[0]! : Buffer.concat(pieces);
-      void this.#answer(exchange);
+      exchange.body = chunks.length === 1 ? chunks[0]! : Buffer.concat(chunks);
+      void this.#respond(exchange);
     });
   }
 
-  async #answer(exchange: Exchange): Promise<void> {
+  async #respond(exchange: Exchange): Promise<void> {
     const response = await this.#handle(exchange);
-    if (response) exchange.answer(response, response.status === 500);
+    if (response) exchange.respond(response, response.status === 500);
   }
 
   /** What the handler answers; a handler that fails is our own fault. */

@@ -7,7 +7,7 @@ import {
   assert,
   type LogFields,
   type Logger,
-  type ProfileQuestion,
+  type ProfileRequest,
   profileThread,
   sampleHeap,
   type ThreadProfile,
@@ -40,7 +40,7 @@ const textsTimeoutMs = 10_000;
 const anyKey = Uint8Array.of(0);
 
 /** How the service reaches main. */
-interface HttpServiceWires {
+interface HttpServiceChannels {
   readonly submit: Submit;
   readonly send: (message: FromHttpWorker) => void;
   /** Sends reply records, `bytes[0, length)`, to whoever made the calls. */
@@ -57,18 +57,18 @@ export class HttpService {
   readonly #metricsServer: HttpServer | null;
   readonly #counter: GatewayCounter;
   /** What main has been asked for. */
-  readonly #asked = new Map<number, (texts: readonly string[]) => void>();
-  #askId = 0;
+  readonly #pendingRequests = new Map<number, (texts: readonly string[]) => void>();
+  #lastRequestId = 0;
   readonly #board: AlarmBoard;
   readonly #logger: PortLogger;
   readonly #requestLog: RequestLog;
   #state: ServerState;
   /** Main has told the member's state: it serves clients. */
   #isServing = false;
-  #serves = (): void => {};
-  readonly #served = new Promise<void>((resolve) => (this.#serves = resolve));
+  #resolveReady = (): void => {};
+  readonly #ready = new Promise<void>((resolve) => (this.#resolveReady = resolve));
 
-  constructor(data: HttpWorkerData, { submit, send, reply }: HttpServiceWires) {
+  constructor(data: HttpWorkerData, { submit, send, reply }: HttpServiceChannels) {
     this.#data = data;
     this.#send = send;
     this.#state = data.state;
@@ -115,15 +115,15 @@ export class HttpService {
       case "state":
         this.#state = message.state;
         this.#isServing = true;
-        this.#serves();
+        this.#resolveReady();
         break;
       case "logsDebug":
         this.#logger.logsDebug = message.logsDebug;
         this.#requestLog.logsDebug = message.logsDebug;
         break;
       case "texts":
-        this.#asked.get(message.id)?.(message.texts);
-        this.#asked.delete(message.id);
+        this.#pendingRequests.get(message.id)?.(message.texts);
+        this.#pendingRequests.delete(message.id);
         break;
       case "call":
         this.#concurrency.start(message.call);
@@ -160,7 +160,7 @@ export class HttpService {
     const checked = { client, logger, state: () => this.#healthState(), read };
     const health = new HealthHandler({ ...checked, requestTimeoutMs });
     const metrics = new MetricsHandler(() =>
-      this.#askMain((id) => ({ kind: "metrics", id, counts: this.#counter.counts })),
+      this.#queryMain((id) => ({ kind: "metrics", id, counts: this.#counter.counts })),
     );
     return new Map<string, Handler>([
       ["/health", (request) => health.handle(request)],
@@ -172,7 +172,7 @@ export class HttpService {
   /** Main takes no calls before a quorum is there, and a member that waits for one is alive all the same. */
   async #readEarly(isSerializable: boolean): Promise<void> {
     const timeoutMs = this.#data.requestTimeoutMs + textsTimeoutMs;
-    const [failure] = await this.#askMain((id) => ({ kind: "read", id, isSerializable }), timeoutMs);
+    const [failure] = await this.#queryMain((id) => ({ kind: "read", id, isSerializable }), timeoutMs);
     if (failure !== undefined) throw new Error(failure);
   }
 
@@ -196,40 +196,40 @@ export class HttpService {
       corsOrigins,
       hostWhitelist,
       serverVersion,
-      served: this.#served,
+      ready: this.#ready,
     });
   }
 
   /** Of every thread; null: one of them is being looked at already. */
-  async #profiles(question: ProfileQuestion): Promise<readonly ThreadProfile[] | null> {
-    const lastsMs = question.kind === "cpu" ? question.seconds * 1000 : 0;
+  async #profiles(request: ProfileRequest): Promise<readonly ThreadProfile[] | null> {
+    const durationMs = request.kind === "cpu" ? request.seconds * 1000 : 0;
     const [own, others] = await Promise.all([
-      profileThread("http", question).catch(() => null),
-      this.#askMain((id) => ({ kind: "profiles", id, question }), lastsMs + textsTimeoutMs),
+      profileThread("http", request).catch(() => null),
+      this.#queryMain((id) => ({ kind: "profiles", id, request }), durationMs + textsTimeoutMs),
     ]);
     if (own === null || others.length === 0) return null;
     return [...others, own].map((text) => JSON.parse(text) as ThreadProfile);
   }
 
-  #askMain(question: (id: number) => FromHttpWorker, timeoutMs = textsTimeoutMs): Promise<readonly string[]> {
-    const id = ++this.#askId;
+  #queryMain(makeRequest: (id: number) => FromHttpWorker, timeoutMs = textsTimeoutMs): Promise<readonly string[]> {
+    const id = ++this.#lastRequestId;
     return new Promise((resolve, reject) => {
       const timer = setTimeout(() => {
-        this.#asked.delete(id);
+        this.#pendingRequests.delete(id);
         reject(new Error("timed out waiting for the server's other threads"));
       }, timeoutMs);
-      this.#asked.set(id, (texts) => {
+      this.#pendingRequests.set(id, (texts) => {
         clearTimeout(timer);
         resolve(texts);
       });
-      this.#send(question(id));
+      this.#send(makeRequest(id));
     });
   }
 
   /** etcd serves it to clients, and not where metrics alone are. */
   async #debugVars({ method }: HttpRequest): Promise<HttpResponse> {
     if (method !== "GET") return methodNotAllowed();
-    const texts = await this.#askMain((id) => ({ kind: "vars", id }));
+    const texts = await this.#queryMain((id) => ({ kind: "vars", id }));
     return { status: 200, headers: [["Content-Type", "application/json; charset=utf-8"]], body: texts.join("") };
   }
 }

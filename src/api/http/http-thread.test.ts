@@ -10,15 +10,15 @@ import type { HttpWorkerData } from "./http-messages.js";
 import { HttpThread } from "./http-thread.js";
 import { unknownState } from "./server-state.js";
 
-const folder = mkdtempSync(join(tmpdir(), "etcd-ts-http-"));
-after(() => rmSync(folder, { recursive: true }));
+const dir = mkdtempSync(join(tmpdir(), "etcd-ts-http-"));
+after(() => rmSync(dir, { recursive: true }));
 
 async function start(
   change: Partial<HttpWorkerData>,
   onFailure: (error: Error) => void = () => {},
 ): Promise<HttpThread> {
   const data: HttpWorkerData = {
-    socketPath: join(folder, "http"),
+    socketPath: join(dir, "http"),
     metricsSocketPath: undefined,
     logsDebug: false,
     isAudited: false,
@@ -52,7 +52,7 @@ async function start(
   return thread;
 }
 
-function ask(socketPath: string, path: string): Promise<string> {
+function httpGet(socketPath: string, path: string): Promise<string> {
   return new Promise((resolve, reject) => {
     get({ socketPath, path, agent: false }, (response) => {
       response.setEncoding("utf8");
@@ -67,57 +67,57 @@ const versions = '{"etcdserver":"3.7.5","etcdcluster":"3.7.0","storage":"3.7.0"}
 const undecided = '{"etcdserver":"3.7.5","etcdcluster":"not_decided","storage":"unknown"}';
 
 test("listens on its sockets, and closes them", async () => {
-  const [socketPath, metricsSocketPath] = [join(folder, "both"), join(folder, "metrics")];
+  const [socketPath, metricsSocketPath] = [join(dir, "both"), join(dir, "metrics")];
   const thread = await start({ socketPath, metricsSocketPath });
   thread.setState(unknownState);
-  assert.equal(await ask(socketPath, "/version"), undecided);
-  assert.equal(await ask(metricsSocketPath, "/version"), "404 page not found\n");
-  assert.equal(await ask(metricsSocketPath, "/readyz/non_learner"), "ok\n");
+  assert.equal(await httpGet(socketPath, "/version"), undecided);
+  assert.equal(await httpGet(metricsSocketPath, "/version"), "404 page not found\n");
+  assert.equal(await httpGet(metricsSocketPath, "/readyz/non_learner"), "ok\n");
   await thread.close();
-  await assert.rejects(ask(socketPath, "/version"));
-  await assert.rejects(ask(metricsSocketPath, "/version"));
+  await assert.rejects(httpGet(socketPath, "/version"));
+  await assert.rejects(httpGet(metricsSocketPath, "/version"));
   rmSync(socketPath, { force: true });
   const again = await start({ socketPath });
   again.setState(unknownState);
-  assert.equal(await ask(socketPath, "/version"), undecided);
+  assert.equal(await httpGet(socketPath, "/version"), undecided);
   await again.close();
 });
 
 test("client requests wait until the member serves, but metrics listeners respond immediately", async () => {
-  const [socketPath, metricsSocketPath] = [join(folder, "early"), join(folder, "early-metrics")];
+  const [socketPath, metricsSocketPath] = [join(dir, "early"), join(dir, "early-metrics")];
   const thread = await start({ socketPath, metricsSocketPath });
-  let answered = false;
-  const early = ask(socketPath, "/version").finally(() => (answered = true));
+  let hasResponded = false;
+  const early = httpGet(socketPath, "/version").finally(() => (hasResponded = true));
   // Two requests of another connection have come and gone meanwhile.
-  for (let i = 0; i < 2; i++) assert.match(await ask(metricsSocketPath, "/health"), /RAFT NO LEADER/);
-  assert.equal(await ask(metricsSocketPath, "/livez"), "ok\n");
-  assert.match(await ask(metricsSocketPath, "/health?serializable=true"), /"health":"true"/);
-  assert.match(await ask(metricsSocketPath, "/readyz"), /^\[-\]linearizable_read failed: no quorum$/m);
-  assert.equal(answered, false);
+  for (let i = 0; i < 2; i++) assert.match(await httpGet(metricsSocketPath, "/health"), /RAFT NO LEADER/);
+  assert.equal(await httpGet(metricsSocketPath, "/livez"), "ok\n");
+  assert.match(await httpGet(metricsSocketPath, "/health?serializable=true"), /"health":"true"/);
+  assert.match(await httpGet(metricsSocketPath, "/readyz"), /^\[-\]linearizable_read failed: no quorum$/m);
+  assert.equal(hasResponded, false);
   thread.setState(decided);
   assert.equal(await early, versions);
   await thread.close();
 });
 
 test("/health and /readyz fail while storage is stalled, without waiting for a read", async () => {
-  const socketPath = join(folder, "stalled-metrics");
-  const thread = await start({ socketPath: join(folder, "stalled"), metricsSocketPath: socketPath });
+  const socketPath = join(dir, "stalled-metrics");
+  const thread = await start({ socketPath: join(dir, "stalled"), metricsSocketPath: socketPath });
   const reason = "backend commits are not completing";
   const ready = "/readyz?verbose&exclude=linearizable_read&exclude=serializable_read";
   const etcdOutput = "[+]data_corruption ok\n[+]non_learner ok\nok\n";
   thread.setState({ ...unknownState, storageStall: reason });
   const health = "/health?serializable=true";
-  assert.equal(await ask(socketPath, health), `{"health":"false","reason":"STORAGE STALLED:${reason}"}\n`);
-  assert.equal(await ask(socketPath, "/readyz"), `[-]storage_progress failed: ${reason}\n\n`);
-  assert.equal(await ask(socketPath, `${ready}&exclude=storage_progress`), etcdOutput);
+  assert.equal(await httpGet(socketPath, health), `{"health":"false","reason":"STORAGE STALLED:${reason}"}\n`);
+  assert.equal(await httpGet(socketPath, "/readyz"), `[-]storage_progress failed: ${reason}\n\n`);
+  assert.equal(await httpGet(socketPath, `${ready}&exclude=storage_progress`), etcdOutput);
   thread.setState(unknownState);
-  assert.equal(await ask(socketPath, ready), etcdOutput);
-  assert.equal(await ask(socketPath, "/readyz/storage_progress"), "ok\n");
+  assert.equal(await httpGet(socketPath, ready), etcdOutput);
+  assert.equal(await httpGet(socketPath, "/readyz/storage_progress"), "ok\n");
   await thread.close();
 });
 
 test("fails to start, and exits the thread cleanly, if a socket cannot be created", async () => {
-  const metricsSocketPath = join(folder, "nowhere", "socket");
+  const metricsSocketPath = join(dir, "nowhere", "socket");
   await assert.rejects(start({ metricsSocketPath }), { message: `cannot listen for HTTP on ${metricsSocketPath}` });
 });
 

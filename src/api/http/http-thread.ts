@@ -6,7 +6,7 @@
  * Thread: main.
  */
 import { Worker } from "node:worker_threads";
-import { heapLimits, threadFile, type Logger, type ProfileQuestion } from "../../platform/base/index.js";
+import { heapLimits, threadFile, type Logger, type ProfileRequest } from "../../platform/base/index.js";
 import type { GatewayCounts } from "./gateway-counts.js";
 import type { ConcurrencyMessage, FromHttpWorker, HttpWorkerData, ToHttpWorker } from "./http-messages.js";
 import type { ServerState } from "./server-state.js";
@@ -18,7 +18,7 @@ interface HttpThreadOptions {
   /** What /debug/vars tells. */
   readonly debugVars: () => string;
   /** A `ThreadProfile` of each thread but the HTTP thread, as JSON; none: one is being made already. */
-  readonly profiles: (question: ProfileQuestion) => Promise<readonly string[]>;
+  readonly profiles: (request: ProfileRequest) => Promise<readonly string[]>;
   /** Goes the way of a health check's read before calls are taken; why that fails, or nothing. */
   readonly earlyRead: (isSerializable: boolean) => Promise<readonly string[]>;
   /** A call that was handed over has ended. */
@@ -36,17 +36,17 @@ export class HttpThread {
   readonly #closed: Promise<void>;
   /** Resolves once the worker listens; rejects when it cannot. */
   readonly listening: Promise<void>;
-  #listens: () => void = () => {};
+  #onListening: () => void = () => {};
   #isClosing = false;
-  #failed: (error: Error) => void = () => {};
+  #onFailure: (error: Error) => void = () => {};
 
   /** Starts the worker. What it is given before it listens waits for it. */
   constructor(options: HttpThreadOptions) {
     this.#options = options;
     this.listening = new Promise((resolve, reject) => {
-      this.#failed = reject;
-      this.#listens = () => {
-        this.#failed = options.onFailure;
+      this.#onFailure = reject;
+      this.#onListening = () => {
+        this.#onFailure = options.onFailure;
         resolve();
       };
     });
@@ -85,19 +85,19 @@ export class HttpThread {
   #receive(message: FromHttpWorker): void {
     switch (message.kind) {
       case "listening":
-        this.#listens();
+        this.#onListening();
         break;
       case "metrics":
-        void this.#answerMetrics(message.id, message.counts);
+        void this.#respondWithMetrics(message.id, message.counts);
         break;
       case "vars":
         this.#post({ kind: "texts", id: message.id, texts: [this.#options.debugVars()] });
         break;
       case "profiles":
-        void this.#answer(message.id, this.#options.profiles(message.question));
+        void this.#respond(message.id, this.#options.profiles(message.request));
         break;
       case "read":
-        void this.#answer(message.id, this.#options.earlyRead(message.isSerializable));
+        void this.#respond(message.id, this.#options.earlyRead(message.isSerializable));
         break;
       case "callEnded":
         this.#options.onCallEnded(message.id);
@@ -114,15 +114,15 @@ export class HttpThread {
     }
   }
 
-  #answerMetrics(id: number, counts: GatewayCounts): Promise<void> {
+  #respondWithMetrics(id: number, counts: GatewayCounts): Promise<void> {
     const texts = this.#options.metricsTexts(counts).catch((error: unknown) => {
       this.#options.logger.error("failed to collect metrics from a worker thread", { error });
       return [];
     });
-    return this.#answer(id, texts);
+    return this.#respond(id, texts);
   }
 
-  async #answer(id: number, texts: Promise<readonly string[]>): Promise<void> {
+  async #respond(id: number, texts: Promise<readonly string[]>): Promise<void> {
     this.#post({ kind: "texts", id, texts: await texts });
   }
 
@@ -133,6 +133,6 @@ export class HttpThread {
   #fail(error: Error): void {
     if (this.#isClosing) return;
     this.#isClosing = true;
-    this.#failed(error);
+    this.#onFailure(error);
   }
 }

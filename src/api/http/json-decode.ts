@@ -46,7 +46,7 @@ function readMessage(reader: JsonReader, descriptor: MessageDescriptor): Draft {
   reader.open("{");
   const fields: DraftField[] = [];
   const seen = new Set<number | string>();
-  while (!reader.closes("}")) {
+  while (!reader.tryClose("}")) {
     const position = reader.position;
     const name = reader.name();
     const raw = reader.lastRaw;
@@ -57,7 +57,7 @@ function readMessage(reader: JsonReader, descriptor: MessageDescriptor): Draft {
     }
     if (seen.has(field.number)) throw reader.error(position, `duplicate field ${raw}`);
     seen.add(field.number);
-    if (reader.takesNull()) continue;
+    if (reader.tryReadNull()) continue;
     if (field.repeated) {
       readList(reader, field, fields);
       continue;
@@ -70,8 +70,8 @@ function readMessage(reader: JsonReader, descriptor: MessageDescriptor): Draft {
     const value = readValue(reader, field);
     if (value !== undefined && (field.oneof !== undefined || !isZero(value))) fields.push(draftField(field, value));
   }
-  const isLate = ({ number }: DraftField): number => (descriptor.byNumber.get(number)!.oneof === undefined ? 0 : 1);
-  fields.sort((a, b) => isLate(a) - isLate(b) || a.number - b.number);
+  const oneofRank = ({ number }: DraftField): number => (descriptor.byNumber.get(number)!.oneof === undefined ? 0 : 1);
+  fields.sort((a, b) => oneofRank(a) - oneofRank(b) || a.number - b.number);
   let size = 0;
   for (const field of fields) size += field.size;
   return { fields, size };
@@ -80,7 +80,7 @@ function readMessage(reader: JsonReader, descriptor: MessageDescriptor): Draft {
 function readList(reader: JsonReader, field: FieldDescriptor, fields: DraftField[]): void {
   reader.open("[");
   const packed: bigint[] = [];
-  while (!reader.closes("]")) {
+  while (!reader.tryClose("]")) {
     const value = readValue(reader, field);
     if (typeof value === "bigint") packed.push(value);
     else if (value !== undefined) fields.push(draftField(field, value));

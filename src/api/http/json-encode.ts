@@ -7,7 +7,7 @@
 import { type FieldDescriptor, type MessageDescriptor, WireReader } from "../../proto/index.js";
 
 /** Text is collected in pieces of this size, so that a response may be longer than a string can be. */
-const pieceLengthMax = 1 << 22;
+const chunkLengthMax = 1 << 22;
 
 /** A message that is not as our own server writes it. */
 class EncodeJsonError extends Error {
@@ -25,7 +25,7 @@ class JsonWriter {
   readonly #message: Uint8Array;
   readonly #reader: WireReader;
   readonly #separator: string;
-  readonly #pieces: Buffer[] = [];
+  readonly #chunks: Buffer[] = [];
   #text = "";
 
   constructor(message: Uint8Array, separator: string) {
@@ -36,7 +36,7 @@ class JsonWriter {
 
   finish(): Uint8Array {
     this.#flush();
-    return this.#pieces.length === 1 ? this.#pieces[0]! : Buffer.concat(this.#pieces);
+    return this.#chunks.length === 1 ? this.#chunks[0]! : Buffer.concat(this.#chunks);
   }
 
   /** Writes the message that ends at `end`. */
@@ -52,10 +52,10 @@ class JsonWriter {
         reader.skip(tag, end);
         continue;
       }
-      const isMore = field.number === last && field.repeated;
-      if (field.number <= last && !isMore) throw new EncodeJsonError(`${descriptor.name}: fields out of order`);
+      const continuesList = field.number === last && field.repeated;
+      if (field.number <= last && !continuesList) throw new EncodeJsonError(`${descriptor.name}: fields out of order`);
       const before = this.#text.length;
-      if (isMore) this.#text += this.#separator;
+      if (continuesList) this.#text += this.#separator;
       else this.#head(field, isFirst, last > 0 && isListOpen(descriptor, last));
       const isWritten = this.#values(field, tag, end);
       if (!isWritten) {
@@ -64,7 +64,7 @@ class JsonWriter {
       }
       last = field.number;
       isFirst = false;
-      if (this.#text.length > pieceLengthMax) this.#flush();
+      if (this.#text.length > chunkLengthMax) this.#flush();
     }
     this.#text += last > 0 && isListOpen(descriptor, last) ? "]}" : "}";
   }
@@ -147,7 +147,7 @@ class JsonWriter {
   }
 
   #flush(): void {
-    if (this.#text.length > 0 || this.#pieces.length === 0) this.#pieces.push(Buffer.from(this.#text));
+    if (this.#text.length > 0 || this.#chunks.length === 0) this.#chunks.push(Buffer.from(this.#text));
     this.#text = "";
   }
 }

@@ -37,7 +37,7 @@ export class JsonReader {
 
   /** An error at a token. */
   error(position: number, text: string): ProtoJsonError {
-    return new ProtoJsonError(`proto: (${this.#place(position)}): ${text}`);
+    return new ProtoJsonError(`proto: (${this.#formatPosition(position)}): ${text}`);
   }
 
   /** Takes `{` or `[`; any other token is refused. */
@@ -53,7 +53,7 @@ export class JsonReader {
   }
 
   /** Takes `}` or `]` if it is next. */
-  closes(bracket: "}" | "]"): boolean {
+  tryClose(bracket: "}" | "]"): boolean {
     this.#toToken();
     if (this.#bytes[this.#at] !== bracket.charCodeAt(0)) return false;
     this.#at++;
@@ -69,7 +69,7 @@ export class JsonReader {
   }
 
   /** Takes `null` if it is next. */
-  takesNull(): boolean {
+  tryReadNull(): boolean {
     this.#toToken();
     if (this.#bytes[this.#at] !== 0x6e) return false;
     this.#token();
@@ -191,11 +191,11 @@ export class JsonReader {
   }
 
   #syntaxError(position: number, text: string): ProtoJsonError {
-    return new ProtoJsonError(`proto: syntax error (${this.#place(position)}): ${text}`);
+    return new ProtoJsonError(`proto: syntax error (${this.#formatPosition(position)}): ${text}`);
   }
 
   /** "line 1:7": both from 1, columns in characters. */
-  #place(position: number): string {
+  #formatPosition(position: number): string {
     const before = this.#bytes.subarray(0, position);
     let line = 1;
     for (const byte of before) if (byte === 0x0a) line++;

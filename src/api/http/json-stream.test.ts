@@ -3,15 +3,15 @@ import { test } from "node:test";
 import { JsonStream } from "./json-stream.js";
 
 /** The objects of a text that comes in pieces of `size`, and how it ended. */
-function cut(text: string, size: number, bytesMax = 1000): { objects: string[]; state: string } {
+function split(text: string, size: number, bytesMax = 1000): { objects: string[]; state: string } {
   const objects: string[] = [];
   const stream = new JsonStream(bytesMax, (json) => objects.push(Buffer.from(json).toString()));
   const bytes = Buffer.from(text);
   for (let at = 0; at < bytes.length; at += size) {
     // The memory of a piece is used again.
-    const piece = Uint8Array.from(bytes.subarray(at, at + size));
-    stream.push(piece);
-    piece.fill(0x21);
+    const chunk = Uint8Array.from(bytes.subarray(at, at + size));
+    stream.push(chunk);
+    chunk.fill(0x21);
   }
   stream.end();
   return { objects, state: stream.state };
@@ -35,26 +35,27 @@ const cases: readonly (readonly [text: string, objects: readonly string[], state
 
 test("yields the same objects regardless of the chunk size", () => {
   for (const [text, objects, state] of cases) {
-    for (const size of [1, 2, 3, 7, 1000]) assert.deepEqual(cut(text, size), { objects, state }, `${text} by ${size}`);
+    for (const size of [1, 2, 3, 7, 1000])
+      assert.deepEqual(split(text, size), { objects, state }, `${text} by ${size}`);
   }
 });
 
 test("stops at an oversized object, whether or not it is complete", () => {
   const long = JSON.stringify({ a: "x".repeat(20) });
-  assert.deepEqual(cut(`{}${long}{}`, 1000, long.length), { objects: ["{}", long, "{}"], state: "open" });
+  assert.deepEqual(split(`{}${long}{}`, 1000, long.length), { objects: ["{}", long, "{}"], state: "open" });
   for (const size of [1, 5, 1000]) {
-    assert.deepEqual(cut(`{}${long}{}`, size, long.length - 1), { objects: ["{}"], state: "tooLarge" });
-    assert.deepEqual(cut(`{}${long.slice(0, -2)}`, size, 10), { objects: ["{}"], state: "tooLarge" });
+    assert.deepEqual(split(`{}${long}{}`, size, long.length - 1), { objects: ["{}"], state: "tooLarge" });
+    assert.deepEqual(split(`{}${long.slice(0, -2)}`, size, 10), { objects: ["{}"], state: "tooLarge" });
   }
 });
 
 test("stops if the callback throws", () => {
-  let taken = 0;
+  let callCount = 0;
   const stream = new JsonStream(100, () => {
-    taken++;
+    callCount++;
     throw new Error("not for me");
   });
   assert.throws(() => stream.push(Buffer.from("{}{}")), /not for me/);
   stream.push(Buffer.from("{}"));
-  assert.deepEqual([stream.state, taken], ["broken", 1]);
+  assert.deepEqual([stream.state, callCount], ["broken", 1]);
 });

@@ -8,7 +8,7 @@ import { copyOf } from "../../platform/base/index.js";
 const quote = 0x22;
 const backslash = 0x5c;
 /** A buffer that has grown beyond this goes with its object. */
-const bufferBytesKept = 4096;
+const retainedBufferBytesMax = 4096;
 
 function isSpace(byte: number): boolean {
   return byte === 0x20 || byte === 0x0a || byte === 0x0d || byte === 0x09;
@@ -16,7 +16,7 @@ function isSpace(byte: number): boolean {
 
 export class JsonStream {
   readonly #bytesMax: number;
-  readonly #take: (value: Uint8Array) => void;
+  readonly #onObject: (value: Uint8Array) => void;
   #buffer = new Uint8Array(256);
   #length = 0;
   /** Objects and arrays that are open; 0: between values. */
@@ -26,9 +26,9 @@ export class JsonStream {
   #state: "open" | "broken" | "tooLarge" = "open";
 
   /** `take` gets each object, in memory of its own. It may throw: then the stream is broken. */
-  constructor(bytesMax: number, take: (value: Uint8Array) => void) {
+  constructor(bytesMax: number, onObject: (value: Uint8Array) => void) {
     this.#bytesMax = bytesMax;
-    this.#take = take;
+    this.#onObject = onObject;
   }
 
   /** "broken": something was no object. "tooLarge": one was too long. Then nothing more is taken. */
@@ -37,21 +37,21 @@ export class JsonStream {
   }
 
   /** Takes a piece, which is copied where it must be kept. */
-  push(piece: Uint8Array): void {
+  push(chunk: Uint8Array): void {
     let start = 0;
-    for (let at = 0; at < piece.length && this.#state === "open"; at++) {
-      const byte = piece[at]!;
+    for (let at = 0; at < chunk.length && this.#state === "open"; at++) {
+      const byte = chunk[at]!;
       if (this.#depth === 0) {
         if (isSpace(byte)) continue;
         if (byte !== 0x7b) return this.#stop("broken");
         start = at;
         this.#depth = 1;
-      } else if (this.#closes(byte)) {
-        this.#keep(piece.subarray(start, at + 1));
-        this.#give();
+      } else if (this.#consumeByte(byte)) {
+        this.#append(chunk.subarray(start, at + 1));
+        this.#emitObject();
       }
     }
-    if (this.#state === "open" && this.#depth > 0) this.#keep(piece.subarray(start));
+    if (this.#state === "open" && this.#depth > 0) this.#append(chunk.subarray(start));
   }
 
   /** The body is over: what is unfinished breaks it. */
@@ -60,7 +60,7 @@ export class JsonStream {
   }
 
   /** Takes a byte within an object; true when it is its last. */
-  #closes(byte: number): boolean {
+  #consumeByte(byte: number): boolean {
     if (this.#isInString) {
       if (this.#isEscaped) this.#isEscaped = false;
       else if (byte === backslash) this.#isEscaped = true;
@@ -73,25 +73,25 @@ export class JsonStream {
     return this.#depth === 0;
   }
 
-  #keep(piece: Uint8Array): void {
-    const length = this.#length + piece.length;
+  #append(chunk: Uint8Array): void {
+    const length = this.#length + chunk.length;
     if (length > this.#bytesMax) return this.#stop("tooLarge");
     if (length > this.#buffer.length) {
       const larger = new Uint8Array(Math.max(length, 2 * this.#buffer.length));
       larger.set(this.#buffer.subarray(0, this.#length));
       this.#buffer = larger;
     }
-    this.#buffer.set(piece, this.#length);
+    this.#buffer.set(chunk, this.#length);
     this.#length = length;
   }
 
-  #give(): void {
+  #emitObject(): void {
     if (this.#state !== "open") return;
     const value = copyOf(this.#buffer, 0, this.#length);
     this.#length = 0;
-    if (this.#buffer.length > bufferBytesKept) this.#buffer = new Uint8Array(0);
+    if (this.#buffer.length > retainedBufferBytesMax) this.#buffer = new Uint8Array(0);
     try {
-      this.#take(value);
+      this.#onObject(value);
     } catch (error) {
       this.#stop("broken");
       throw error;

@@ -51,7 +51,7 @@ interface MemberClientOptions {
   readonly messageBytesMax: number;
 }
 
-const nothing: Uint8Array = new Uint8Array(0);
+const emptyMessage: Uint8Array = new Uint8Array(0);
 
 export class MemberClient implements ConcurrencyClient {
   readonly #calls: CallClient;
@@ -62,7 +62,7 @@ export class MemberClient implements ConcurrencyClient {
     this.#options = options;
   }
 
-  get isGone(): boolean {
+  get isCanceled(): boolean {
     return this.#options.signal.aborted;
   }
 
@@ -86,35 +86,35 @@ export class MemberClient implements ConcurrencyClient {
     const { signal } = this.#options;
     if (signal.aborted) throw new ErrContextCanceled();
     const inbox = new WatchInbox();
-    const message = this.#checked(encodeWatchRequest({ requestUnion: { case: "createRequest", value: request } }));
-    const stream = this.#calls.open({ ...this.#call("watch", nothing), clientStreams: true }, inbox);
-    const giveUp = (): void => stream.cancel(new ErrContextCanceled());
-    signal.addEventListener("abort", giveUp);
+    const message = this.#checkSize(encodeWatchRequest({ requestUnion: { case: "createRequest", value: request } }));
+    const stream = this.#calls.open({ ...this.#call("watch", emptyMessage), clientStreams: true }, inbox);
+    const cancelWatch = (): void => stream.cancel(new ErrContextCanceled());
+    signal.addEventListener("abort", cancelWatch);
     stream.send(message);
     try {
       for (;;) {
         const responses = await inbox.next();
         if (responses === undefined) return;
         for (const bytes of responses) yield decodeWatchResponse(bytes);
-        if (inbox.takeAsked()) stream.writable();
+        if (inbox.consumeWritableRequest()) stream.writable();
       }
     } finally {
-      signal.removeEventListener("abort", giveUp);
-      giveUp();
+      signal.removeEventListener("abort", cancelWatch);
+      cancelWatch();
     }
   }
 
   /** As Go's client hands errors on: with their texts, but without their codes. */
   async #unary(name: keyof typeof paths, message: Uint8Array): Promise<Uint8Array> {
     try {
-      return await this.#calls.start(this.#call(name, this.#checked(message))).reply;
+      return await this.#calls.start(this.#call(name, this.#checkSize(message))).reply;
     } catch (error) {
       throw error instanceof EtcdError ? new EtcdError(GrpcCode.Unknown, error.message) : error;
     }
   }
 
   /** A name is in a transaction many times, so that this may be longer than what main takes. */
-  #checked(message: Uint8Array): Uint8Array {
+  #checkSize(message: Uint8Array): Uint8Array {
     if (message.length <= this.#options.messageBytesMax) return message;
     throw new EtcdError(GrpcCode.Unknown, ErrRequestTooLarge.message);
   }

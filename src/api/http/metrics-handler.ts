@@ -9,7 +9,7 @@ const compress = promisify(gzip);
 const contentType = ["Content-Type", "text/plain; version=0.0.4; charset=utf-8; escaping=underscores"] as const;
 
 /** Whether the client takes gzip: named, and not with a weight of zero. */
-function takesGzip(accept: string): boolean {
+function acceptsGzip(accept: string): boolean {
   return accept.split(",").some((part) => {
     const [name, ...parameters] = part.split(";").map((text) => text.trim());
     return name === "gzip" && !parameters.some((text) => /^q=0(\.0*)?$/.test(text));
@@ -29,7 +29,7 @@ export class MetricsHandler {
     try {
       const text = mergeTexts([registry.text(), ...(await this.#otherTexts())]);
       scrapesByCode[200].inc();
-      if (!takesGzip(request.header("accept-encoding"))) return { status: 200, headers: [contentType], body: text };
+      if (!acceptsGzip(request.header("accept-encoding"))) return { status: 200, headers: [contentType], body: text };
       return { status: 200, headers: [["Content-Encoding", "gzip"], contentType], body: await compress(text) };
     } catch (error) {
       scrapesByCode[500].inc();

@@ -29,7 +29,7 @@ export class Mux implements HttpHandlers {
     return "none";
   }
 
-  takesWebSocket(): boolean {
+  acceptsWebSocket(): boolean {
     return false;
   }
 

@@ -4,19 +4,19 @@
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { ErrTooManyRequests } from "../../proto/errors/index.js";
-import { type BodySink, type HttpRequest, type HttpResponse, messageHead, statusTexts } from "./exchange.js";
+import { type BodySink, type HttpRequest, type HttpResponse, lengthPrefix, statusTexts } from "./exchange.js";
 import { errorResponse } from "./gateway-status.js";
 import type { Exchange } from "./http-listener.js";
-import type { SlowAnswer, UnsentBytes } from "./unsent-bytes.js";
+import type { PendingResponse, UnsentBytes } from "./unsent-bytes.js";
 
 const noBody = new Uint8Array(0);
 /** A longer body counts as kept until the client has taken it. */
-const wholeBytesMax = 8 << 10;
+const smallBodyBytesMax = 8 << 10;
 /** Of a long piece so much is given to the socket at once, so that it is seen how much the client takes. */
 const partBytesMax = 64 << 10;
 
 /** Carries the Upgrade field of a request that is read a second time; no client's field of this name gets here. */
-export const upgradeAgain = "upgrade-again";
+export const renamedUpgradeHeader = "upgrade-again";
 
 /** A request as its head has it, without its body and its end. */
 export function headOf(request: IncomingMessage): HttpRequest {
@@ -27,17 +27,17 @@ export function headOf(request: IncomingMessage): HttpRequest {
     method: request.method ?? "",
     path: queryAt < 0 ? url : url.slice(0, queryAt),
     query: queryAt < 0 ? "" : url.slice(queryAt + 1),
-    header: (name) => (fields[name] ?? (name === "upgrade" ? fields[upgradeAgain] : undefined))?.[0] ?? "",
+    header: (name) => (fields[name] ?? (name === "upgrade" ? fields[renamedUpgradeHeader] : undefined))?.[0] ?? "",
     body: noBody,
     onBody: () => {},
-    onGone: () => {},
+    onDisconnect: () => {},
   };
 }
 
 /** What exchanges share. */
 interface NodeExchangeShared {
   /** Those whose client takes the answer as it likes. */
-  readonly slow: Set<SlowAnswer>;
+  readonly pending: Set<PendingResponse>;
   readonly unsent: UnsentBytes;
 }
 
@@ -51,8 +51,8 @@ export class NodeExchange implements Exchange {
   readonly #request: IncomingMessage;
   readonly #response: ServerResponse;
   readonly #shared: NodeExchangeShared;
-  readonly #onGone: (() => void)[] = [];
-  #isGone = false;
+  readonly #disconnectCallbacks: (() => void)[] = [];
+  #isDisconnected = false;
   #stream: NodeStream | undefined;
 
   constructor(request: IncomingMessage, response: ServerResponse, shared: NodeExchangeShared) {
@@ -68,18 +68,18 @@ export class NodeExchange implements Exchange {
   }
 
   /** Nothing of the body is read before somebody asks for it. */
-  onBody(take: (piece: Uint8Array, isLast: boolean) => void): void {
-    this.#request.on("data", (piece: Buffer) => take(piece, false));
-    this.#request.on("end", () => take(noBody, true));
+  onBody(handler: (chunk: Uint8Array, isLast: boolean) => void): void {
+    this.#request.on("data", (chunk: Buffer) => handler(chunk, false));
+    this.#request.on("end", () => handler(noBody, true));
   }
 
-  onGone(callback: () => void): void {
-    if (this.#isGone) callback();
-    else this.#onGone.push(callback);
+  onDisconnect(callback: () => void): void {
+    if (this.#isDisconnected) callback();
+    else this.#disconnectCallbacks.push(callback);
   }
 
-  answer({ status, headers, body }: HttpResponse, closesConnection = false): void {
-    if (this.#isGone) return;
+  respond({ status, headers, body }: HttpResponse, closesConnection = false): void {
+    if (this.#isDisconnected) return;
     const fields = closesConnection ? [...headers, ["Connection", "close"] as const] : headers;
     if (typeof body === "function") {
       this.#writeHead(status, fields);
@@ -88,9 +88,9 @@ export class NodeExchange implements Exchange {
       return body(this.#startStream());
     }
     const bytes = typeof body === "string" ? Buffer.from(body) : body;
-    const isLong = this.method !== "HEAD" && bytes.length > wholeBytesMax;
-    if (isLong && !this.#shared.unsent.hasRoom(bytes.length))
-      return this.answer(errorResponse(new ErrTooManyRequests()));
+    const isLong = this.method !== "HEAD" && bytes.length > smallBodyBytesMax;
+    if (isLong && !this.#shared.unsent.hasCapacity(bytes.length))
+      return this.respond(errorResponse(new ErrTooManyRequests()));
     this.#writeHead(status, [...fields, ["Content-Length", `${bytes.length}`]]);
     if (!isLong) {
       this.#response.end(bytes);
@@ -101,11 +101,11 @@ export class NodeExchange implements Exchange {
     stream.end();
   }
 
-  takenBytes(): number {
-    return this.#stream?.takenBytes() ?? Number.POSITIVE_INFINITY;
+  pollSentBytes(): number {
+    return this.#stream?.pollSentBytes() ?? Number.POSITIVE_INFINITY;
   }
 
-  cutOff(): void {
+  disconnect(): void {
     this.#response.destroy();
   }
 
@@ -117,18 +117,18 @@ export class NodeExchange implements Exchange {
   }
 
   #startStream(): NodeStream {
-    const { slow, unsent } = this.#shared;
-    slow.add(this);
+    const { pending, unsent } = this.#shared;
+    pending.add(this);
     return (this.#stream = new NodeStream(this.#response, (bytes) => unsent.change(bytes)));
   }
 
   /** The answer is with the client, or that has gone. */
   #closed(): void {
-    this.#shared.slow.delete(this);
+    this.#shared.pending.delete(this);
     this.#stream?.abandon();
     if (this.#response.writableFinished) return;
-    this.#isGone = true;
-    for (const callback of this.#onGone.splice(0)) callback();
+    this.#isDisconnected = true;
+    for (const callback of this.#disconnectCallbacks.splice(0)) callback();
   }
 }
 
@@ -136,32 +136,32 @@ export class NodeExchange implements Exchange {
 class NodeStream implements BodySink {
   readonly #response: ServerResponse;
   /** More is kept for the client, or, below zero, less. */
-  readonly #changed: (bytes: number) => void;
+  readonly #onBufferedChange: (bytes: number) => void;
   readonly #waiting: Uint8Array[] = [];
-  #keptBytes = 0;
-  #takenBytes = 0;
+  #bufferedBytes = 0;
+  #sentBytes = 0;
   /** The socket has enough. */
   #isFull = false;
-  #endsAfterwards = false;
-  #isOver = false;
+  #endRequested = false;
+  #isClosed = false;
   #onDrain: () => void = () => {};
 
-  constructor(response: ServerResponse, changed: (bytes: number) => void) {
+  constructor(response: ServerResponse, onBufferedChange: (bytes: number) => void) {
     this.#response = response;
-    this.#changed = changed;
+    this.#onBufferedChange = onBufferedChange;
     response.on("drain", () => this.#drained());
   }
 
   write(message: Uint8Array): boolean {
-    this.send(messageHead(message.length));
+    this.send(lengthPrefix(message.length));
     return this.send(message);
   }
 
   /** Writes bytes as they are. */
   send(bytes: Uint8Array): boolean {
-    if (this.#isOver) return true;
+    if (this.#isClosed) return true;
     for (let at = 0; at < bytes.length; at += partBytesMax) this.#waiting.push(bytes.subarray(at, at + partBytesMax));
-    this.#keep(bytes.length);
+    this.#addBuffered(bytes.length);
     this.#pump();
     return !this.#isFull;
   }
@@ -171,52 +171,52 @@ class NodeStream implements BodySink {
   }
 
   end(): void {
-    this.#endsAfterwards = true;
+    this.#endRequested = true;
     this.#pump();
   }
 
   /** Nothing more can be written. */
   abandon(): void {
-    this.#isOver = true;
+    this.#isClosed = true;
     this.#waiting.length = 0;
-    this.#keep(-this.#keptBytes);
+    this.#addBuffered(-this.#bufferedBytes);
   }
 
   /** Bytes that the client has taken since this was last asked; who is owed nothing is no slow reader. */
-  takenBytes(): number {
-    const taken = this.#takenBytes;
-    this.#takenBytes = 0;
-    return this.#keptBytes === 0 ? Number.POSITIVE_INFINITY : taken;
+  pollSentBytes(): number {
+    const sent = this.#sentBytes;
+    this.#sentBytes = 0;
+    return this.#bufferedBytes === 0 ? Number.POSITIVE_INFINITY : sent;
   }
 
-  #keep(bytes: number): void {
-    this.#keptBytes += bytes;
-    this.#changed(bytes);
+  #addBuffered(bytes: number): void {
+    this.#bufferedBytes += bytes;
+    this.#onBufferedChange(bytes);
   }
 
   #pump(): void {
     let count = 0;
     while (!this.#isFull && count < this.#waiting.length) {
       const part = this.#waiting[count++]!;
-      this.#isFull = !this.#response.write(part, () => this.#taken(part.length));
+      this.#isFull = !this.#response.write(part, () => this.#onSent(part.length));
     }
     this.#waiting.splice(0, count);
-    if (this.#waiting.length > 0 || !this.#endsAfterwards || this.#isOver) return;
-    this.#isOver = true;
+    if (this.#waiting.length > 0 || !this.#endRequested || this.#isClosed) return;
+    this.#isClosed = true;
     this.#response.end();
   }
 
-  #taken(bytes: number): void {
+  #onSent(bytes: number): void {
     // Nothing of what was abandoned is kept any more.
-    if (this.#keptBytes === 0) return;
-    this.#takenBytes += bytes;
-    this.#keep(-bytes);
+    if (this.#bufferedBytes === 0) return;
+    this.#sentBytes += bytes;
+    this.#addBuffered(-bytes);
   }
 
   #drained(): void {
     this.#isFull = false;
     this.#pump();
-    if (!this.#isFull && !this.#isOver) this.#onDrain();
+    if (!this.#isFull && !this.#isClosed) this.#onDrain();
   }
 }
 

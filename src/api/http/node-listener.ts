@@ -7,9 +7,9 @@ import type { IncomingMessage, Server, ServerOptions } from "node:http";
 import type { Duplex } from "node:stream";
 import type { WebSocketServer } from "ws";
 import type { HttpListener, ListenerOptions } from "./http-listener.js";
-import { headOf, NodeExchange, upgradeAgain } from "./node-exchange.js";
+import { headOf, NodeExchange, renamedUpgradeHeader } from "./node-exchange.js";
 import { NodeWebSocket } from "./node-web-socket.js";
-import type { SlowAnswer } from "./unsent-bytes.js";
+import type { PendingResponse } from "./unsent-bytes.js";
 import { type SocketData, webSocketBehavior } from "./web-socket.js";
 
 /** The edge has seen to it that heads are neither too long nor too late; all else may take as long as it likes. */
@@ -22,7 +22,7 @@ const serverOptions: ServerOptions = {
 };
 
 export class NodeListener implements HttpListener {
-  readonly slow = new Set<SlowAnswer>();
+  readonly pending = new Set<PendingResponse>();
   readonly #options: ListenerOptions;
   readonly #servers: Server[] = [];
   readonly #behavior: ReturnType<typeof webSocketBehavior>;
@@ -40,12 +40,12 @@ export class NodeListener implements HttpListener {
     this.#webSockets ??= webSocketServer(WebSocketServer, this.#behavior.maxPayloadLength);
     const { accept, handlers, unsent } = this.#options;
     // Node 24.9 and later ask this; what older ones hand over unasked is read again.
-    const shouldUpgradeCallback = (request: IncomingMessage): boolean => handlers.takesWebSocket(headOf(request));
+    const shouldUpgradeCallback = (request: IncomingMessage): boolean => handlers.acceptsWebSocket(headOf(request));
     const server = createServer({ ...serverOptions, shouldUpgradeCallback } as ServerOptions, (request, response) => {
-      accept(new NodeExchange(request, response, { slow: this.slow, unsent }));
+      accept(new NodeExchange(request, response, { pending: this.pending, unsent }));
     });
     server.on("upgrade", (request, socket, rest) => {
-      if (!this.#upgrade(request, socket, rest)) readAgain(server, request, socket, rest);
+      if (!this.#upgrade(request, socket, rest)) reparseAsHttp(server, request, socket, rest);
     });
     this.#servers.push(server);
     await new Promise<void>((resolve, reject) => {
@@ -69,7 +69,7 @@ export class NodeListener implements HttpListener {
   #upgrade(request: IncomingMessage, socket: Duplex, rest: Buffer): boolean {
     const { handlers } = this.#options;
     const head = headOf(request);
-    if (!handlers.takesWebSocket(head)) return false;
+    if (!handlers.acceptsWebSocket(head)) return false;
     // `ws` reads these fields more strictly than Go does; they have been looked at.
     Object.assign(request.headers, { upgrade: "websocket", "sec-websocket-version": "13" });
     delete request.headers["sec-websocket-protocol"];
@@ -86,8 +86,8 @@ export class NodeListener implements HttpListener {
 function webSocketServer(Server: typeof WebSocketServer, maxPayload: number): WebSocketServer {
   const server = new Server({ noServer: true, clientTracking: false, maxPayload });
   server.on("headers", (lines: string[], request) => {
-    const asked = request.headersDistinct["sec-websocket-protocol"]?.[0] ?? "";
-    if (asked.startsWith("Bearer")) lines.push("Sec-WebSocket-Protocol: Bearer");
+    const protocol = request.headersDistinct["sec-websocket-protocol"]?.[0] ?? "";
+    if (protocol.startsWith("Bearer")) lines.push("Sec-WebSocket-Protocol: Bearer");
   });
   return server;
 }
@@ -96,12 +96,12 @@ function webSocketServer(Server: typeof WebSocketServer, maxPayload: number): We
  * Older Nodes take each request that names another protocol out of HTTP, also one that offers HTTP/2 (`curl --http2`)
  * and has a body. They get it once more, with that field under another name.
  */
-function readAgain(server: Server, request: IncomingMessage, socket: Duplex, rest: Buffer): void {
+function reparseAsHttp(server: Server, request: IncomingMessage, socket: Duplex, rest: Buffer): void {
   const { method, url, httpVersion, rawHeaders } = request;
   let head = `${method} ${url} HTTP/${httpVersion}\r\n`;
   for (let i = 0; i < rawHeaders.length; i += 2) {
     const name = rawHeaders[i]!;
-    head += `${name.toLowerCase() === "upgrade" ? upgradeAgain : name}: ${rawHeaders[i + 1]}\r\n`;
+    head += `${name.toLowerCase() === "upgrade" ? renamedUpgradeHeader : name}: ${rawHeaders[i + 1]}\r\n`;
   }
   socket.unshift(Buffer.concat([Buffer.from(`${head}\r\n`, "latin1"), rest]));
   server.emit("connection", socket);

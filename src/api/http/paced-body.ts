@@ -6,7 +6,7 @@
  * when the socket has room again, what uWebSockets.js keeps is sent first.
  * Invariant: uWebSockets.js keeps at most two parts of a stream; the rest waits here.
  */
-import { type BodySink, messageHead } from "./exchange.js";
+import { type BodySink, lengthPrefix } from "./exchange.js";
 import type { UwsResponse } from "./uws.js";
 
 /** With a chunk's frame this fits into uWebSockets.js's cork buffer, which has 16 KiB. */
@@ -26,20 +26,20 @@ export class PacedStream implements BodySink {
   readonly #response: UwsResponse;
   readonly #waiting: Uint8Array[] = [];
   /** Written since the event loop went round: it may all be in one cork buffer. */
-  #turnBytes: number;
+  #corkedBytes: number;
   #isScheduled = false;
   /** uWebSockets.js has to wait for the client. */
   #isFull = false;
   #wasFull = false;
-  #endsAfterwards = false;
+  #endRequested = false;
   readonly #ended: () => void;
   readonly #changed: (bytes: number) => void;
-  #isOver = false;
+  #isClosed = false;
   #drained: () => void = () => {};
 
   constructor(response: UwsResponse, { headBytes, ended, changed }: PacedStreamOptions) {
     this.#response = response;
-    this.#turnBytes = headBytes;
+    this.#corkedBytes = headBytes;
     this.#ended = ended;
     this.#changed = changed;
     this.#schedule();
@@ -50,10 +50,10 @@ export class PacedStream implements BodySink {
   }
 
   write(message: Uint8Array): boolean {
-    if (this.#isOver) return true;
-    const head = messageHead(message.length);
+    if (this.#isClosed) return true;
+    const head = lengthPrefix(message.length);
     const bytes = head.length + message.length;
-    if (bytes + this.#turnBytes <= partBytesMax && this.#waiting.length === 0 && !this.#isFull) {
+    if (bytes + this.#corkedBytes <= partBytesMax && this.#waiting.length === 0 && !this.#isFull) {
       this.#writePart(Buffer.concat([head, message]));
     } else {
       this.#waiting.push(head);
@@ -72,13 +72,13 @@ export class PacedStream implements BodySink {
   }
 
   end(): void {
-    this.#endsAfterwards = true;
+    this.#endRequested = true;
     this.#pump();
   }
 
   /** The client has gone, and the response with it. */
   abandon(): void {
-    this.#isOver = true;
+    this.#isClosed = true;
     this.#changed(-this.#waiting.splice(0).reduce((sum, { length }) => sum + length, 0));
   }
 
@@ -88,13 +88,13 @@ export class PacedStream implements BodySink {
     this.#isScheduled = true;
     setImmediate(() => {
       this.#isScheduled = false;
-      this.#turnBytes = 0;
+      this.#corkedBytes = 0;
       this.#pump();
     });
   }
 
   #writable(): void {
-    if (this.#isOver) return;
+    if (this.#isClosed) return;
     this.#isFull = false;
     // Sends what uWebSockets.js keeps; if that does not go, this is called again.
     this.#response.cork(() => {});
@@ -103,20 +103,20 @@ export class PacedStream implements BodySink {
   }
 
   #pump(): void {
-    if (this.#isOver) return;
+    if (this.#isClosed) return;
     let count = 0;
     let bytes = 0;
     while (!this.#isScheduled && !this.#isFull && count < this.#waiting.length) {
       const part = this.#waiting[count++]!;
       bytes += part.length;
       this.#writePart(part);
-      this.#turnBytes = 0;
+      this.#corkedBytes = 0;
     }
     this.#waiting.splice(0, count);
     if (bytes > 0) this.#changed(-bytes);
     if (this.#waiting.length > 0) return;
-    if (this.#endsAfterwards) {
-      this.#isOver = true;
+    if (this.#endRequested) {
+      this.#isClosed = true;
       this.#response.cork(() => this.#response.end());
       this.#ended();
     } else if (this.#wasFull && !this.#isFull) {
@@ -126,7 +126,7 @@ export class PacedStream implements BodySink {
   }
 
   #writePart(part: Uint8Array): void {
-    this.#turnBytes += part.length + 16;
+    this.#corkedBytes += part.length + 16;
     this.#response.cork(() => (this.#isFull = !this.#response.write(part)));
   }
 }

@@ -5,7 +5,7 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { promisify } from "node:util";
 import { gzip } from "node:zlib";
-import type { ProfileQuestion, ThreadProfile } from "../../platform/base/index.js";
+import type { ProfileRequest, ThreadProfile } from "../../platform/base/index.js";
 import { type Handler, type HttpRequest, type HttpResponse, plainError, textType } from "./exchange.js";
 import { redirect } from "./mux.js";
 import { ProfileWriter } from "./profile-writer.js";
@@ -19,7 +19,7 @@ const secondsMax = 600;
 
 interface PprofOptions {
   /** Asks every thread; null: a profile is being made already. */
-  readonly profiles: (question: ProfileQuestion) => Promise<readonly ThreadProfile[] | null>;
+  readonly profiles: (request: ProfileRequest) => Promise<readonly ThreadProfile[] | null>;
   readonly commandLine: readonly string[];
 }
 
@@ -41,16 +41,16 @@ export function pprofHandlers({ profiles, commandLine }: PprofOptions): readonly
     const seconds = secondsOf(request);
     const threads = await profiles({ kind: "cpu", seconds });
     if (threads === null) return failed("Could not enable CPU profiling: cpu profiling already in use");
-    return answer(request, "profile", cpuProfile(threads, seconds));
+    return profileResponse(request, "profile", cpuProfile(threads, seconds));
   };
   const heap: (name: string) => Handler = (name) => async (request) => {
     const threads = await profiles({ kind: "heap" });
-    return threads === null ? failed("Could not read the heaps") : answer(request, name, heapProfile(threads));
+    return threads === null ? failed("Could not read the heaps") : profileResponse(request, name, heapProfile(threads));
   };
-  const threads: (name: string) => Handler = (name) => (request) => answer(request, name, threadProfile(name));
-  const nothing: (name: string) => Handler = (name) => (request) => {
+  const threads: (name: string) => Handler = (name) => (request) => profileResponse(request, name, threadProfile(name));
+  const emptyProfile: (name: string) => Handler = (name) => (request) => {
     const values = [["contentions", "count"] as const, ["delay", "nanoseconds"] as const];
-    return answer(request, name, new ProfileWriter({ values }));
+    return profileResponse(request, name, new ProfileWriter({ values }));
   };
   const named: Readonly<Record<string, Handler>> = {
     "": () => ({ status: 200, headers: [["Content-Type", "text/html; charset=utf-8"]], body: index() }),
@@ -60,8 +60,8 @@ export function pprofHandlers({ profiles, commandLine }: PprofOptions): readonly
     allocs: heap("allocs"),
     threadcreate: threads("threadcreate"),
     goroutine: threads("goroutine"),
-    block: nothing("block"),
-    mutex: nothing("mutex"),
+    block: emptyProfile("block"),
+    mutex: emptyProfile("mutex"),
     // Asked by pprof for names of addresses, of which our profiles have none.
     symbol: () => ({ status: 200, headers: [textType], body: "num_symbols: 0\n" }),
     trace: () => failed("Could not enable tracing: this is not a Go program; see /debug/pprof/profile"),
@@ -79,7 +79,7 @@ function secondsOf({ query }: HttpRequest): number {
 }
 
 /** As Go has it: protobuf in gzip, or a text for people. */
-async function answer({ query }: HttpRequest, name: string, profile: ProfileWriter): Promise<HttpResponse> {
+async function profileResponse({ query }: HttpRequest, name: string, profile: ProfileWriter): Promise<HttpResponse> {
   const debug = Number(new URLSearchParams(query).get("debug"));
   if (debug > 0) return { status: 200, headers: [textType], body: profile.text() };
   const headers = [

@@ -12,7 +12,7 @@ export interface Frame {
 /** What a value is: "cpu" in "nanoseconds". */
 type ValueType = readonly [type: string, unit: string];
 
-interface ProfileAbout {
+interface ProfileOptions {
   readonly values: readonly ValueType[];
   /** One sample stands for so much of the last value. */
   readonly period?: number;
@@ -27,11 +27,11 @@ interface Sample {
 }
 
 export class ProfileWriter {
-  readonly #about: ProfileAbout;
+  readonly #options: ProfileOptions;
   readonly #samples: Sample[] = [];
 
-  constructor(about: ProfileAbout) {
-    this.#about = about;
+  constructor(options: ProfileOptions) {
+    this.#options = options;
   }
 
   add(stack: readonly Frame[], values: readonly number[], thread: string): void {
@@ -40,23 +40,23 @@ export class ProfileWriter {
 
   /** As protobuf, not compressed. */
   encode(nowMs: number): Uint8Array {
-    const { values, period, seconds = 0 } = this.#about;
-    const strings = new Places<string>((text) => text);
-    strings.of("");
+    const { values, period, seconds = 0 } = this.#options;
+    const strings = new InternTable<string>((text) => text);
+    strings.intern("");
     const typeOf = ([type, unit]: ValueType): { type: number; unit: number } => ({
-      type: strings.of(type),
-      unit: strings.of(unit),
+      type: strings.intern(type),
+      unit: strings.intern(unit),
     });
-    const frames = new Places<Frame>(({ name, file, line }) => `${name}\n${file}\n${line}`);
+    const frames = new InternTable<Frame>(({ name, file, line }) => `${name}\n${file}\n${line}`);
     const sample = this.#samples.map((one): ProfileSample => ({
       // IDs begin with 1.
-      locationId: one.stack.map((frame) => frames.of(frame) + 1),
+      locationId: one.stack.map((frame) => frames.intern(frame) + 1),
       value: [...one.values],
-      label: [{ key: strings.of("thread"), str: strings.of(one.thread) }],
+      label: [{ key: strings.intern("thread"), str: strings.intern(one.thread) }],
     }));
     const functions = frames.all.map(({ name, file, line }, i): ProfileFunction => {
-      const place = strings.of(name);
-      return { id: i + 1, name: place, systemName: place, filename: strings.of(file), startLine: line };
+      const nameIndex = strings.intern(name);
+      return { id: i + 1, name: nameIndex, systemName: nameIndex, filename: strings.intern(file), startLine: line };
     });
     return encodeProfile({
       sampleType: values.map(typeOf),
@@ -72,7 +72,7 @@ export class ProfileWriter {
 
   /** For people: what costs most first, each with its stack. */
   text(): string {
-    const heading = this.#about.values.map((type) => type.join("/")).join(" ");
+    const heading = this.#options.values.map((type) => type.join("/")).join(" ");
     const blocks = this.#samples
       .toSorted((a, b) => b.values.at(-1)! - a.values.at(-1)!)
       .map(({ stack, values, thread }) => {
@@ -84,20 +84,20 @@ export class ProfileWriter {
 }
 
 /** Gives each different thing its place in a list. */
-class Places<T> {
+class InternTable<T> {
   readonly all: T[] = [];
-  readonly #places = new Map<string, number>();
+  readonly #indexes = new Map<string, number>();
   readonly #keyOf: (one: T) => string;
 
   constructor(keyOf: (one: T) => string) {
     this.#keyOf = keyOf;
   }
 
-  of(one: T): number {
+  intern(one: T): number {
     const key = this.#keyOf(one);
-    const known = this.#places.get(key);
+    const known = this.#indexes.get(key);
     if (known !== undefined) return known;
-    this.#places.set(key, this.all.length);
+    this.#indexes.set(key, this.all.length);
     return this.all.push(one) - 1;
   }
 }

@@ -8,13 +8,13 @@ interface Inbox {
 
 export class ReplyInbox {
   readonly #mailbox: Inbox;
-  readonly #take: (bytes: Uint8Array, start: number, end: number) => void;
+  readonly #onReplies: (bytes: Uint8Array, start: number, end: number) => void;
   readonly #inbox = new InboxBuffer();
 
   /** `take` gets each message, a run of reply records, in a buffer that is used again. */
-  constructor(mailbox: Inbox, take: (bytes: Uint8Array, start: number, end: number) => void) {
+  constructor(mailbox: Inbox, onReplies: (bytes: Uint8Array, start: number, end: number) => void) {
     this.#mailbox = mailbox;
-    this.#take = take;
+    this.#onReplies = onReplies;
   }
 
   /** Takes all that waits. */
@@ -26,7 +26,7 @@ export class ReplyInbox {
       for (let at = 0; at < length;) {
         const start = at + mailboxPrefixBytes;
         const end = start + view.getUint32(at, true);
-        this.#take(bytes, start, end);
+        this.#onReplies(bytes, start, end);
         at = (end + 7) & ~7;
       }
       inbox.done(length);

@@ -11,7 +11,7 @@ import { unknownState } from "./server-state.js";
 import { cleanPath, decodePath } from "./mux.js";
 
 const served = ["/etcdserverpb.KV/Range"];
-const answer: HttpResponse = { status: 200, headers: [], body: "" };
+const okResponse: HttpResponse = { status: 200, headers: [], body: "" };
 
 function request(
   method: string,
@@ -27,13 +27,13 @@ function request(
     body: Buffer.from(body),
     header: (name) => headers[name] ?? "",
     onBody: () => {},
-    onGone: (callback) => void gone.push(callback),
+    onDisconnect: (callback) => void gone.push(callback),
     go: () => gone.forEach((callback) => callback()),
   };
 }
 
 /** A router over a gateway whose calls are kept, to be answered or not. */
-function setUp(options: { corsOrigins?: string[]; hostWhitelist?: string[]; answers?: boolean } = {}) {
+function setUp(options: { corsOrigins?: string[]; hostWhitelist?: string[]; responds?: boolean } = {}) {
   const calls: { id: number; kind: number; flags: number; token: string | undefined }[] = [];
   const client: CallClient = new CallClient(
     (bytes, length) => {
@@ -44,7 +44,7 @@ function setUp(options: { corsOrigins?: string[]; hostWhitelist?: string[]; answ
         const token = reader.metadata(MetadataTag.Token);
         const text = token && Buffer.from(token).toString("latin1");
         calls.push({ id: reader.callId, kind: reader.kind, flags: reader.flags, token: text });
-        if (options.answers !== false && reader.kind === CallKind.Call) {
+        if (options.responds !== false && reader.kind === CallKind.Call) {
           replies.message(reader.callId, ReplyKind.MessageAndEnd, new Uint8Array(0));
         }
       }
@@ -57,15 +57,15 @@ function setUp(options: { corsOrigins?: string[]; hostWhitelist?: string[]; answ
   const router = new Router({
     gateway: new Gateway(client, { served, messageBytesMax: 100, requestLog }),
     handlers: new Map([
-      ["/health", () => answer],
-      ["/metrics", () => answer],
+      ["/health", () => okResponse],
+      ["/metrics", () => okResponse],
     ]),
     state: () => unknownState,
     logger: silentLogger,
     corsOrigins: options.corsOrigins ?? ["*"],
     hostWhitelist: options.hostWhitelist ?? ["*"],
     serverVersion: "3.7.5",
-    served: Promise.resolve(),
+    ready: Promise.resolve(),
   });
   return { router, calls };
 }
@@ -88,18 +88,19 @@ test("rejects unknown Host headers with an explanation", async () => {
   for (const host of ["localhost", "localhost:2379", "[::1]:2379"]) {
     assert.equal((await router.handle(request("GET", "/version", { host })))?.status, 200, host);
   }
-  const refused = await router.handle(request("GET", "/version", { host: "evil:80" }));
-  assert.equal(refused?.status, 421);
-  assert.match(String(refused?.body), /etcd --host-whitelist "evil"\n/);
+  const rejected = await router.handle(request("GET", "/version", { host: "evil:80" }));
+  assert.equal(rejected?.status, 421);
+  assert.match(String(rejected?.body), /etcd --host-whitelist "evil"\n/);
 });
 
 test("cancels the call and sends no response if the client disconnects", async () => {
-  const { router, calls } = setUp({ answers: false });
-  const asked = request("POST", "/v3/kv/range", {}, '{"key":"YQ=="}');
-  const reply = router.handle(asked);
-  for (let turn = 0; turn < 10 && calls.length === 0; turn++) await new Promise((resolve) => setImmediate(resolve));
+  const { router, calls } = setUp({ responds: false });
+  const rangeRequest = request("POST", "/v3/kv/range", {}, '{"key":"YQ=="}');
+  const reply = router.handle(rangeRequest);
+  for (let iteration = 0; iteration < 10 && calls.length === 0; iteration++)
+    await new Promise((resolve) => setImmediate(resolve));
   assert.equal(calls.length, 1);
-  asked.go();
+  rangeRequest.go();
   assert.equal(await reply, undefined);
   await new Promise((resolve) => setImmediate(resolve));
   assert.deepEqual(
@@ -110,7 +111,7 @@ test("cancels the call and sends no response if the client disconnects", async (
 });
 
 test("cancels the call when its deadline passes", async () => {
-  const { router, calls } = setUp({ answers: false });
+  const { router, calls } = setUp({ responds: false });
   const reply = await router.handle(request("POST", "/v3/kv/range", { "grpc-timeout": "1m" }, '{"key":"YQ=="}'));
   assert.equal(reply?.status, 504);
   assert.equal(reply?.body, '{"code":4, "message":"context deadline exceeded"}');

@@ -18,9 +18,10 @@ import { gatewayPrefix, oldGatewayPrefix } from "./gateway-routes.js";
 import type { Gateway } from "./gateway.js";
 import { cleanPath, decodePath, malformed, Mux, redirect } from "./mux.js";
 import type { ServerState } from "./server-state.js";
-import { asksForWebSocket, webSocketRefusal } from "./web-socket.js";
+import { isWebSocketUpgrade, webSocketErrorStatus } from "./web-socket.js";
 
-const unusedName = "CommonName of client sending a request against gateway will be ignored and not used as expected";
+const commonNameIgnoredText =
+  "CommonName of client sending a request against gateway will be ignored and not used as expected";
 
 interface RouterOptions {
   readonly gateway: Gateway | undefined;
@@ -34,7 +35,7 @@ interface RouterOptions {
   readonly hostWhitelist: readonly string[];
   readonly serverVersion: string;
   /** Resolves once the member serves clients: until then their requests wait, as etcd's do. */
-  readonly served: Promise<void>;
+  readonly ready: Promise<void>;
 }
 
 export class Router implements HttpHandlers {
@@ -49,17 +50,17 @@ export class Router implements HttpHandlers {
 
   /** The answer to a request; undefined when nobody waits for it any more. */
   async handle(request: HttpRequest): Promise<HttpResponse | undefined> {
-    await this.#options.served;
+    await this.#options.ready;
     const decoded = decodePath(request.path);
     if (decoded === undefined) return malformed();
     const isOld = decoded.startsWith(oldGatewayPrefix);
-    const path = isOld ? newPath(request.path) : request.path;
+    const path = isOld ? rewriteLegacyPath(request.path) : request.path;
     const host = hostName(request.header("host"));
     if (!isSecure(request) && !this.#isHostAllowed(host)) return this.#misdirected(host);
-    if (this.#isMisunderstood(request, newPath(decoded))) return plainError(400, unusedName);
+    if (this.#wouldIgnoreCommonName(request, rewriteLegacyPath(decoded))) return plainError(400, commonNameIgnoredText);
     const cors = this.#corsHeaders(request.header("origin"));
     if (request.method === "OPTIONS") return { status: 200, headers: cors, body: "" };
-    const response = await this.#route(request, path, newPath(decoded));
+    const response = await this.#route(request, path, rewriteLegacyPath(decoded));
     return response && { ...response, headers: [...cors, ...response.headers] };
   }
 
@@ -68,17 +69,17 @@ export class Router implements HttpHandlers {
     const { gateway } = this.#options;
     const decoded = decodePath(path);
     if (gateway === undefined || method !== "POST" || decoded === undefined) return "none";
-    return gateway.bodyOf(newPath(decoded));
+    return gateway.bodyOf(rewriteLegacyPath(decoded));
   }
 
   /** Whether a WebSocket may be opened with this request, which has the key of one. */
-  takesWebSocket(request: HttpRequest): boolean {
+  acceptsWebSocket(request: HttpRequest): boolean {
     const { gateway } = this.#options;
     if (gateway === undefined || decodePath(request.path) === undefined) return false;
-    const path = newPath(request.path);
+    const path = rewriteLegacyPath(request.path);
     if (!path.startsWith(gatewayPrefix) || cleanPath(path) !== path) return false;
     if (!isSecure(request) && !this.#isHostAllowed(hostName(request.header("host")))) return false;
-    return asksForWebSocket(request) && webSocketRefusal(request) === undefined;
+    return isWebSocketUpgrade(request) && webSocketErrorStatus(request) === undefined;
   }
 
   async #route(request: HttpRequest, path: string, decoded: string): Promise<HttpResponse | undefined> {
@@ -87,7 +88,7 @@ export class Router implements HttpHandlers {
     if (gateway && clean === "/v3") return redirect(request, gatewayPrefix);
     if (clean !== path) return redirect(request, clean);
     if (gateway && path.startsWith(gatewayPrefix)) {
-      if (asksForWebSocket(request)) return refusedWebSocket(request);
+      if (isWebSocketUpgrade(request)) return webSocketErrorResponse(request);
       return gateway.handle(request, decoded);
     }
     return this.#mux.serve(request, decoded);
@@ -106,7 +107,7 @@ export class Router implements HttpHandlers {
   }
 
   /** A certificate's common name is a user's over gRPC alone; the gateway would call as nobody. */
-  #isMisunderstood(request: HttpRequest, path: string): boolean {
+  #wouldIgnoreCommonName(request: HttpRequest, path: string): boolean {
     const { gateway, state } = this.#options;
     const isNamed = request.header("tls") === "named";
     return isNamed && gateway !== undefined && path.startsWith(gatewayPrefix) && state().isAuthOn;
@@ -149,12 +150,12 @@ function hostName(host: string): string {
 }
 
 /** The path by today's name of the gateway. */
-function newPath(path: string): string {
+function rewriteLegacyPath(path: string): string {
   return path.startsWith(oldGatewayPrefix) ? path.replace(oldGatewayPrefix, gatewayPrefix) : path;
 }
 
 /** As gorilla/websocket refuses a handshake. */
-function refusedWebSocket(request: HttpRequest): HttpResponse {
-  const status = webSocketRefusal(request) ?? 400;
+function webSocketErrorResponse(request: HttpRequest): HttpResponse {
+  const status = webSocketErrorStatus(request) ?? 400;
   return plainError(status, statusTexts[status]!, ["Sec-Websocket-Version", "13"]);
 }

@@ -4,11 +4,11 @@
  */
 
 /** An answer that is on its way. */
-export interface SlowAnswer {
+export interface PendingResponse {
   /** Bytes that the client has taken since it was last asked. */
-  takenBytes(): number;
+  pollSentBytes(): number;
   /** Cuts the client off. */
-  cutOff(): void;
+  disconnect(): void;
 }
 
 interface UnsentBytesOptions {
@@ -25,7 +25,7 @@ export class UnsentBytes {
   readonly #options: UnsentBytesOptions;
   #total = 0;
   /** Since when each answer has taken too little, and how much; only while much is kept. */
-  readonly #since = new Map<SlowAnswer, { ms: number; bytes: number }>();
+  readonly #stallWindows = new Map<PendingResponse, { ms: number; bytes: number }>();
 
   constructor(options: UnsentBytesOptions) {
     this.#options = options;
@@ -36,7 +36,7 @@ export class UnsentBytes {
   }
 
   /** Whether a further answer of this length may be kept. */
-  hasRoom(bytes: number): boolean {
+  hasCapacity(bytes: number): boolean {
     return this.#total === 0 || this.#total + bytes <= this.#options.bytesMax;
   }
 
@@ -46,20 +46,20 @@ export class UnsentBytes {
   }
 
   /** Looks at all answers that are on their way; to be called every few seconds. */
-  check(answers: Iterable<SlowAnswer>, nowMs: number): void {
+  check(responses: Iterable<PendingResponse>, nowMs: number): void {
     const { bytesMax, stallBytesMin, stallMs } = this.#options;
-    const isPressed = this.#total > bytesMax / 2;
-    const before = new Map(this.#since);
-    this.#since.clear();
-    for (const answer of answers) {
-      const taken = answer.takenBytes();
-      if (!isPressed) continue;
-      const { ms, bytes } = before.get(answer) ?? { ms: nowMs, bytes: 0 };
+    const isUnderPressure = this.#total > bytesMax / 2;
+    const before = new Map(this.#stallWindows);
+    this.#stallWindows.clear();
+    for (const response of responses) {
+      const sent = response.pollSentBytes();
+      if (!isUnderPressure) continue;
+      const { ms, bytes } = before.get(response) ?? { ms: nowMs, bytes: 0 };
       // What it took before it was first looked at does not count.
-      const all = before.has(answer) ? bytes + taken : 0;
-      if (all >= stallBytesMin) this.#since.set(answer, { ms: nowMs, bytes: 0 });
-      else if (nowMs - ms < stallMs) this.#since.set(answer, { ms, bytes: all });
-      else answer.cutOff();
+      const sentInWindow = before.has(response) ? bytes + sent : 0;
+      if (sentInWindow >= stallBytesMin) this.#stallWindows.set(response, { ms: nowMs, bytes: 0 });
+      else if (nowMs - ms < stallMs) this.#stallWindows.set(response, { ms, bytes: sentInWindow });
+      else response.disconnect();
     }
   }
 }

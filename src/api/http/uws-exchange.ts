@@ -4,11 +4,11 @@
  * Thread: the HTTP worker's.
  */
 import { ErrTooManyRequests } from "../../proto/errors/index.js";
-import { BodyPieces, type TakePiece } from "./body-pieces.js";
+import { BodyChunks, type ChunkHandler } from "./body-pieces.js";
 import { type HttpRequest, type HttpResponse, statusTexts, type StreamBody } from "./exchange.js";
 import { errorResponse } from "./gateway-status.js";
 import { PacedStream, sendPaced } from "./paced-body.js";
-import type { SlowAnswer, UnsentBytes } from "./unsent-bytes.js";
+import type { PendingResponse, UnsentBytes } from "./unsent-bytes.js";
 import type { UwsRequest, UwsResponse } from "./uws.js";
 
 /** Headers that handlers look at; a request's headers are gone once its callback has returned. */
@@ -34,56 +34,56 @@ const headerNames = [
 
 const noBody = new Uint8Array(0);
 /** A longer body is sent in parts as the client takes it. */
-const wholeBytesMax = 8 << 10;
+const smallBodyBytesMax = 8 << 10;
 /** What uWebSockets.js writes of a head by itself, at most. */
 const otherHeadBytes = 128;
 
 /** What exchanges share. */
 interface ExchangeShared {
   /** Those whose client still sends, or takes the answer as it likes: whether it has all of it, nobody tells. */
-  readonly slow: Set<UwsExchange>;
+  readonly pending: Set<UwsExchange>;
   readonly unsent: UnsentBytes;
   /** Of a body that comes in pieces, what waits for its handler. */
   readonly bodyBytesMax: number;
 }
 
 /** One request and the way to answer it. */
-export class UwsExchange implements HttpRequest, SlowAnswer {
+export class UwsExchange implements HttpRequest, PendingResponse {
   readonly method: string;
   readonly path: string;
   readonly query: string;
   body: Uint8Array = noBody;
   droppedBytes: number | undefined;
   /** Answered, or the client has gone. */
-  isOver = false;
+  isSettled = false;
   readonly #headers: ReadonlyMap<string, string>;
   readonly #response: UwsResponse;
-  readonly #slow: Set<UwsExchange>;
+  readonly #pending: Set<UwsExchange>;
   readonly #unsent: UnsentBytes;
   /** Of its answer, what is counted in `#unsent`. */
   #unsentBytes = 0;
-  #takenBytes = 0;
-  readonly #onGone: (() => void)[] = [];
-  #isGone = false;
+  #sentBytes = 0;
+  readonly #disconnectCallbacks: (() => void)[] = [];
+  #isDisconnected = false;
   /** Its answer is sent as the client takes it. */
   #isSending = false;
-  readonly #pieces: BodyPieces;
+  readonly #chunks: BodyChunks;
 
-  constructor(response: UwsResponse, request: UwsRequest, { slow, unsent, bodyBytesMax }: ExchangeShared) {
+  constructor(response: UwsResponse, request: UwsRequest, { pending, unsent, bodyBytesMax }: ExchangeShared) {
     this.#response = response;
-    this.#slow = slow;
+    this.#pending = pending;
     this.#unsent = unsent;
-    this.#pieces = new BodyPieces(bodyBytesMax);
+    this.#chunks = new BodyChunks(bodyBytesMax);
     this.method = request.getMethod().toUpperCase();
     this.path = request.getUrl();
     this.query = request.getQuery() ?? "";
     this.#headers = new Map(headerNames.map((name) => [name, request.getHeader(name)]));
     response.onAborted(() => {
-      this.isOver = true;
-      this.#isGone = true;
-      this.#pieces.over();
-      for (const callback of this.#onGone.splice(0)) callback();
-      this.#over();
+      this.isSettled = true;
+      this.#isDisconnected = true;
+      this.#chunks.discardIfUnread();
+      for (const callback of this.#disconnectCallbacks.splice(0)) callback();
+      this.#release();
     });
   }
 
@@ -91,56 +91,56 @@ export class UwsExchange implements HttpRequest, SlowAnswer {
     return this.#headers.get(name) ?? "";
   }
 
-  onGone(callback: () => void): void {
-    if (this.#isGone) callback();
-    else this.#onGone.push(callback);
+  onDisconnect(callback: () => void): void {
+    if (this.#isDisconnected) callback();
+    else this.#disconnectCallbacks.push(callback);
   }
 
-  onBody(take: TakePiece): void {
-    this.#pieces.onPiece(take);
+  onBody(handler: ChunkHandler): void {
+    this.#chunks.onChunk(handler);
   }
 
   /** A piece of the body has come. */
-  feed(piece: Uint8Array, isLast: boolean): void {
-    if (!this.#pieces.push(piece, isLast)) this.cutOff();
+  feed(chunk: Uint8Array, isLast: boolean): void {
+    if (!this.#chunks.push(chunk, isLast)) this.disconnect();
   }
 
   /** Its body is waited for. */
-  receives(): void {
-    this.#slow.add(this);
+  bodyStarted(): void {
+    this.#pending.add(this);
   }
 
   /** The whole body is there. */
-  received(): void {
-    if (!this.#isSending) this.#slow.delete(this);
+  bodyEnded(): void {
+    if (!this.#isSending) this.#pending.delete(this);
   }
 
   /** Grants the client more time. */
-  waitOn(): void {
+  resetIdleTimeout(): void {
     this.#response.pause();
     this.#response.resume();
   }
 
-  answer({ status, headers, body }: HttpResponse, closesConnection = false): void {
-    if (this.isOver) return;
-    this.isOver = true;
+  respond({ status, headers, body }: HttpResponse, closesConnection = false): void {
+    if (this.isSettled) return;
+    this.isSettled = true;
     if (typeof body === "function") {
       this.#stream(body, this.#writeHead(status, headers));
-      return this.#pieces.over();
+      return this.#chunks.discardIfUnread();
     }
-    this.#pieces.over();
+    this.#chunks.discardIfUnread();
     const bytes = typeof body === "string" ? Buffer.from(body) : body;
     const response = this.#response;
     const isHead = this.method === "HEAD";
-    if (!isHead && bytes.length > wholeBytesMax) {
-      if (this.#unsent.hasRoom(bytes.length)) {
+    if (!isHead && bytes.length > smallBodyBytesMax) {
+      if (this.#unsent.hasCapacity(bytes.length)) {
         this.#writeHead(status, headers);
         return this.#sendLong(bytes);
       }
-      this.isOver = false;
-      return this.answer(errorResponse(new ErrTooManyRequests()));
+      this.isSettled = false;
+      return this.respond(errorResponse(new ErrTooManyRequests()));
     }
-    this.#over();
+    this.#release();
     response.cork(() => {
       this.#writeHead(status, headers);
       if (isHead) response.endWithoutBody(bytes.length, closesConnection);
@@ -148,32 +148,32 @@ export class UwsExchange implements HttpRequest, SlowAnswer {
     });
   }
 
-  takenBytes(): number {
-    const taken = this.#takenBytes;
-    this.#takenBytes = 0;
+  pollSentBytes(): number {
+    const sent = this.#sentBytes;
+    this.#sentBytes = 0;
     // Who is owed nothing is no slow reader.
-    return this.#unsentBytes === 0 ? Number.POSITIVE_INFINITY : taken;
+    return this.#unsentBytes === 0 ? Number.POSITIVE_INFINITY : sent;
   }
 
-  cutOff(): void {
+  disconnect(): void {
     this.#response.close();
   }
 
-  #count(bytes: number): void {
+  #addUnsent(bytes: number): void {
     this.#unsentBytes += bytes;
     this.#unsent.change(bytes);
-    if (bytes < 0) this.#takenBytes -= bytes;
+    if (bytes < 0) this.#sentBytes -= bytes;
   }
 
   /** There is nothing more to do with the response. */
-  #over(): void {
-    this.#slow.delete(this);
-    this.#count(-this.#unsentBytes);
+  #release(): void {
+    this.#pending.delete(this);
+    this.#addUnsent(-this.#unsentBytes);
   }
 
-  #sends(): void {
+  #markSending(): void {
     this.#isSending = true;
-    this.#slow.add(this);
+    this.#pending.add(this);
   }
 
   /** Bytes of it, about. */
@@ -188,22 +188,22 @@ export class UwsExchange implements HttpRequest, SlowAnswer {
   }
 
   #sendLong(body: Uint8Array): void {
-    this.#sends();
-    this.#count(body.length);
+    this.#markSending();
+    this.#addUnsent(body.length);
     sendPaced(this.#response, body, (bytes) => {
-      this.#count(-bytes);
-      if (this.#unsentBytes === 0) this.#over();
+      this.#addUnsent(-bytes);
+      if (this.#unsentBytes === 0) this.#release();
     });
   }
 
   #stream(body: StreamBody, headBytes: number): void {
     const stream = new PacedStream(this.#response, {
       headBytes,
-      ended: () => this.#over(),
-      changed: (bytes) => this.#count(bytes),
+      ended: () => this.#release(),
+      changed: (bytes) => this.#addUnsent(bytes),
     });
-    this.#sends();
-    this.onGone(() => stream.abandon());
+    this.#markSending();
+    this.onDisconnect(() => stream.abandon());
     body(stream);
   }
 }

@@ -9,11 +9,11 @@ import type { Uws, UwsApp, UwsListenSocket, UwsRequest, UwsResponse } from "./uw
 import { type SocketData, webSocketBehavior } from "./web-socket.js";
 
 /** uWebSockets.js closes connections on which nothing has moved for ten seconds; Go's server waits. */
-const waitsMs = 4000;
+const idleResetIntervalMs = 4000;
 
 export class UwsListener implements HttpListener {
   /** Those whose client still sends, or takes the answer as it likes: whether it has all of it, nobody tells. */
-  readonly slow = new Set<UwsExchange>();
+  readonly pending = new Set<UwsExchange>();
   readonly #uws: Uws;
   readonly #options: ListenerOptions;
   readonly #app: UwsApp;
@@ -29,7 +29,7 @@ export class UwsListener implements HttpListener {
       ...webSocketBehavior(options),
       upgrade: (response, request, context) => {
         const exchange = this.#exchange(response, request);
-        if (!handlers.takesWebSocket(exchange)) return this.#accept(response, exchange);
+        if (!handlers.acceptsWebSocket(exchange)) return this.#accept(response, exchange);
         const protocol = exchange.header("sec-websocket-protocol").startsWith("Bearer") ? "Bearer" : "";
         const data: SocketData = { head: exchange, bodyUse: handlers.bodyOf({ method: "POST", path: exchange.path }) };
         response.upgrade(data, exchange.header("sec-websocket-key"), protocol, "", context);
@@ -43,8 +43,8 @@ export class UwsListener implements HttpListener {
     if (!socket) throw new Error(`cannot listen for HTTP on ${path}`);
     this.#sockets.push(socket);
     this.#timer ??= setInterval(() => {
-      for (const exchange of this.slow) exchange.waitOn();
-    }, waitsMs).unref();
+      for (const exchange of this.pending) exchange.resetIdleTimeout();
+    }, idleResetIntervalMs).unref();
   }
 
   close(): void {
@@ -56,14 +56,14 @@ export class UwsListener implements HttpListener {
 
   #exchange(response: UwsResponse, request: UwsRequest): UwsExchange {
     const { bodyBytesMax, unsent } = this.#options;
-    return new UwsExchange(response, request, { slow: this.slow, unsent, bodyBytesMax });
+    return new UwsExchange(response, request, { pending: this.pending, unsent, bodyBytesMax });
   }
 
   #accept(response: UwsResponse, exchange: UwsExchange): void {
-    exchange.receives();
-    response.onData((piece, isLast) => {
-      if (isLast) exchange.received();
-      exchange.feed(new Uint8Array(piece), isLast);
+    exchange.bodyStarted();
+    response.onData((chunk, isLast) => {
+      if (isLast) exchange.bodyEnded();
+      exchange.feed(new Uint8Array(chunk), isLast);
     });
     this.#options.accept(exchange);
   }

@@ -16,9 +16,9 @@ const stacksOf = ({ stringTable, function: functions, location, sample }: Profil
   });
 
 function spin(untilMs: number): number {
-  let turns = 0;
-  while (performance.now() < untilMs) turns++;
-  return turns;
+  let iterations = 0;
+  while (performance.now() < untilMs) iterations++;
+  return iterations;
 }
 
 test("a CPU profile shows the busy function under the thread's name", async () => {

@@ -1,6 +1,6 @@
 /** What V8 says of its threads, as stacks with values; places are those of the sources. */
 import type { HeapProfiler, Runtime } from "node:inspector";
-import { cpuIntervalMs, sourcePlace, type ThreadProfile } from "../../platform/base/index.js";
+import { cpuIntervalMs, sourceLocation, type ThreadProfile } from "../../platform/base/index.js";
 import { ProfileWriter, type Frame } from "./profile-writer.js";
 
 /** Where no work is done: a sleeping thread costs nothing. */
@@ -57,7 +57,7 @@ export const threadFrame = (thread: string): Frame => ({ name: `thread ${thread}
 /** Functions of different modules may have one name: pprof tells them apart by the module's, as it does Go's packages. */
 function frameOf({ functionName, url, lineNumber }: Runtime.CallFrame): Frame {
   if (url === "") return { name: functionName === "" ? "(anonymous)" : functionName, file: "", line: 0 };
-  const { file, line } = sourcePlace(url, lineNumber + 1);
+  const { file, line } = sourceLocation(url, lineNumber + 1);
   const module = /([^/:]+?)(?:\.[jt]s)?$/.exec(file)?.[1] ?? file;
   return { name: `${module}.${functionName === "" ? `func${line}` : functionName}`, file, line };
 }

@@ -24,7 +24,7 @@ test("reports a request for a writable notification once", () => {
   const inbox = new WatchInbox();
   inbox.message(Buffer.from("a"), true);
   inbox.message(Buffer.from("b"), false);
-  assert.deepEqual([inbox.takeAsked(), inbox.takeAsked()], [true, false]);
+  assert.deepEqual([inbox.consumeWritableRequest(), inbox.consumeWritableRequest()], [true, false]);
 });
 
 test("throws an error only after the responses that preceded it", async () => {

@@ -4,14 +4,14 @@ import type { StreamListener } from "./call-client.js";
 
 export class WatchInbox implements StreamListener {
   #responses: Uint8Array[] = [];
-  #asked = false;
+  #wantsWritable = false;
   /** Null: it goes on. */
   #end: { readonly error: EtcdError | undefined } | null = null;
   #wake: () => void = () => {};
 
-  message(bytes: Uint8Array, asks: boolean): void {
+  message(bytes: Uint8Array, wantsWritable: boolean): void {
     this.#responses.push(new Uint8Array(bytes));
-    this.#asked ||= asks;
+    this.#wantsWritable ||= wantsWritable;
     this.#wake();
   }
 
@@ -31,9 +31,9 @@ export class WatchInbox implements StreamListener {
   }
 
   /** Whether the sender waits to hear that all has been taken; it is to be told once. */
-  takeAsked(): boolean {
-    const asked = this.#asked;
-    this.#asked = false;
-    return asked;
+  consumeWritableRequest(): boolean {
+    const wantsWritable = this.#wantsWritable;
+    this.#wantsWritable = false;
+    return wantsWritable;
   }
 }

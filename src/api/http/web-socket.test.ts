@@ -20,7 +20,7 @@ class Socket implements UwsWebSocket<SocketData> {
       body: new Uint8Array(0),
       header: (name) => headers[name] ?? "",
       onBody: () => {},
-      onGone: () => {},
+      onDisconnect: () => {},
     };
     this.#data = { head, bodyUse };
   }
@@ -40,7 +40,7 @@ class Socket implements UwsWebSocket<SocketData> {
   }
 }
 
-const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
+const nextIteration = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 /** Opens a socket; its request, once it is asked, is answered with `answer`. */
 function open(
@@ -87,12 +87,12 @@ test("messages become body chunks, and response lines become messages without th
   let sink: BodySink | undefined;
   const response = { status: 200, headers: [], body: (given: BodySink) => void (sink = given) };
   const { socket, requests, behavior, feed } = open({}, { response });
-  const pieces: string[] = [];
-  requests[0]!.onBody((piece, isLast) => pieces.push(`${Buffer.from(piece).toString()} ${isLast}`));
+  const chunks: string[] = [];
+  requests[0]!.onBody((chunk, isLast) => chunks.push(`${Buffer.from(chunk).toString()} ${isLast}`));
   feed('{"a":');
   feed("1}");
-  assert.deepEqual(pieces, ['{"a": false', "1} false"]);
-  await turn();
+  assert.deepEqual(chunks, ['{"a": false', "1} false"]);
+  await nextIteration();
   let drains = 0;
   sink!.onDrain(() => drains++);
   assert.equal(sink!.write(Buffer.from("one\n")), true);
@@ -102,7 +102,7 @@ test("messages become body chunks, and response lines become messages without th
   behavior.drain(socket);
   assert.equal(drains, 0, "data is still buffered");
   sink!.end();
-  await turn();
+  await nextIteration();
   assert.equal(socket.isClosed, false, "closing now would lose buffered data");
   socket.buffered = 0;
   behavior.drain(socket);
@@ -113,10 +113,10 @@ test("buffers messages up to a limit until the handler reads them", () => {
   const { socket, requests, feed } = open({});
   feed('{"a":');
   feed("1}");
-  const pieces: string[] = [];
-  requests[0]!.onBody((piece) => pieces.push(Buffer.from(piece).toString()));
+  const chunks: string[] = [];
+  requests[0]!.onBody((chunk) => chunks.push(Buffer.from(chunk).toString()));
   feed("{}");
-  assert.deepEqual(pieces, ['{"a":', "1}", "{}"]);
+  assert.deepEqual(chunks, ['{"a":', "1}", "{}"]);
   assert.equal(socket.isClosed, false);
   const flooded = open({});
   flooded.feed("x".repeat(60));
@@ -127,12 +127,12 @@ test("buffers messages up to a limit until the handler reads them", () => {
 
 test("reports a closed socket to disconnect callbacks, including those registered later", async () => {
   const { socket, requests, behavior } = open({}, { response: { status: 200, headers: [], body: "late" } });
-  let gone = 0;
-  requests[0]!.onGone(() => gone++);
+  let disconnects = 0;
+  requests[0]!.onDisconnect(() => disconnects++);
   behavior.close(socket, 1000, new ArrayBuffer(0));
-  requests[0]!.onGone(() => gone++);
-  assert.equal(gone, 2);
-  await turn();
+  requests[0]!.onDisconnect(() => disconnects++);
+  assert.equal(disconnects, 2);
+  await nextIteration();
   assert.deepEqual(socket.sent, []);
 });
 
@@ -149,8 +149,8 @@ test("a single-request call receives the first object, or the invalid input", as
       requests.map((request) => Buffer.from(request.body).toString()),
       [body],
     );
-    await turn();
-    await turn();
+    await nextIteration();
+    await nextIteration();
     assert.deepEqual([socket.sent, socket.isClosed], [["line", "other"], true]);
   }
 });

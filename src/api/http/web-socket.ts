@@ -7,7 +7,7 @@
  * Nobody is pinged, and nobody is cut off for being silent.
  */
 import { copyOf } from "../../platform/base/index.js";
-import { BodyPieces, type TakePiece } from "./body-pieces.js";
+import { BodyChunks, type ChunkHandler } from "./body-pieces.js";
 import type { BodySink, BodyUse, HttpRequest, HttpResponse, StreamBody } from "./exchange.js";
 import { JsonStream } from "./json-stream.js";
 import type { UwsWebSocket, UwsWebSocketBehavior } from "./uws.js";
@@ -58,40 +58,40 @@ class SocketExchange implements HttpRequest {
   readonly #socket: UwsWebSocket<SocketData>;
   readonly #data: SocketData;
   readonly #bodyBytesMax: number;
-  readonly #pieces: BodyPieces;
-  #isGone = false;
+  readonly #chunks: BodyChunks;
+  #isDisconnected = false;
   #closesWhenDrained = false;
-  readonly #onGone: (() => void)[] = [];
+  readonly #disconnectCallbacks: (() => void)[] = [];
   #onDrain: () => void = () => {};
 
   constructor(socket: UwsWebSocket<SocketData>, data: SocketData, bodyBytesMax: number) {
     this.#socket = socket;
     this.#data = data;
     this.#bodyBytesMax = bodyBytesMax;
-    this.#pieces = new BodyPieces(bodyBytesMax);
+    this.#chunks = new BodyChunks(bodyBytesMax);
     this.path = data.head.path;
     this.query = data.head.query;
   }
 
   /** Has the request answered: at once, or when its one message is there. */
   run(handle: WebSocketOptions["handle"]): void {
-    const answer = async (): Promise<void> => {
+    const runHandler = async (): Promise<void> => {
       const response = await handle(this);
-      if (response !== undefined) this.#answer(response);
+      if (response !== undefined) this.#respond(response);
     };
-    if (this.#data.bodyUse !== "whole") return void answer();
-    let isAsked = false;
-    const ask = (body: Uint8Array): void => {
-      if (isAsked) return;
-      isAsked = true;
+    if (this.#data.bodyUse !== "whole") return void runHandler();
+    let isStarted = false;
+    const startWithBody = (body: Uint8Array): void => {
+      if (isStarted) return;
+      isStarted = true;
       this.body = body;
-      void answer();
+      void runHandler();
     };
-    const objects = new JsonStream(this.#bodyBytesMax, ask);
-    this.onBody((piece) => {
-      objects.push(piece);
+    const objects = new JsonStream(this.#bodyBytesMax, startWithBody);
+    this.onBody((chunk) => {
+      objects.push(chunk);
       // What is no object is refused by whoever decodes it.
-      if (objects.state !== "open") ask(copyOf(piece));
+      if (objects.state !== "open") startWithBody(copyOf(chunk));
     });
   }
 
@@ -101,18 +101,18 @@ class SocketExchange implements HttpRequest {
     return forwardedHeaders.has(name) ? head.header(name) : "";
   }
 
-  onBody(take: TakePiece): void {
-    this.#pieces.onPiece(take);
+  onBody(handler: ChunkHandler): void {
+    this.#chunks.onChunk(handler);
   }
 
-  onGone(callback: () => void): void {
-    if (this.#isGone) callback();
-    else this.#onGone.push(callback);
+  onDisconnect(callback: () => void): void {
+    if (this.#isDisconnected) callback();
+    else this.#disconnectCallbacks.push(callback);
   }
 
   /** A message of the client's. */
   feed(message: Uint8Array): void {
-    if (!this.#pieces.push(message, false)) this.#socket.close();
+    if (!this.#chunks.push(message, false)) this.#socket.close();
   }
 
   /** The client has taken all that was kept for it. */
@@ -123,32 +123,32 @@ class SocketExchange implements HttpRequest {
   }
 
   closed(): void {
-    this.#isGone = true;
-    this.#pieces.over();
-    for (const callback of this.#onGone.splice(0)) callback();
+    this.#isDisconnected = true;
+    this.#chunks.discardIfUnread();
+    for (const callback of this.#disconnectCallbacks.splice(0)) callback();
   }
 
-  #answer({ body }: HttpResponse): void {
-    if (this.#isGone) return;
+  #respond({ body }: HttpResponse): void {
+    if (this.#isDisconnected) return;
     const sink: BodySink = {
-      write: (piece) => this.#send(piece),
+      write: (line) => this.#send(line),
       onDrain: (callback) => (this.#onDrain = callback),
       end: () => this.#close(),
     };
     (typeof body === "function" ? body : wholeBody(body))(sink);
-    this.#pieces.over();
+    this.#chunks.discardIfUnread();
   }
 
-  #send(piece: Uint8Array): boolean {
-    if (this.#isGone) return true;
-    this.#socket.send(piece.at(-1) === lineEnd ? piece.subarray(0, -1) : piece, false);
+  #send(line: Uint8Array): boolean {
+    if (this.#isDisconnected) return true;
+    this.#socket.send(line.at(-1) === lineEnd ? line.subarray(0, -1) : line, false);
     return this.#socket.getBufferedAmount() === 0;
   }
 
   /** Not within a callback of the socket's: what was sent there is on its way only afterwards, and would be lost. */
   #close(): void {
     setImmediate(() => {
-      if (this.#isGone) return;
+      if (this.#isDisconnected) return;
       if (this.#socket.getBufferedAmount() === 0) this.#socket.close();
       else this.#closesWhenDrained = true;
     });
@@ -174,7 +174,7 @@ function tokenOf(head: HttpRequest): string {
 }
 
 /** Whether a request asks for a WebSocket, as gorilla/websocket sees it. */
-export function asksForWebSocket(request: HttpRequest): boolean {
+export function isWebSocketUpgrade(request: HttpRequest): boolean {
   return hasToken(request.header("connection"), "upgrade") && hasToken(request.header("upgrade"), "websocket");
 }
 
@@ -183,7 +183,7 @@ function hasToken(header: string, token: string): boolean {
 }
 
 /** HTTP's status for a request that asks for a WebSocket in vain; undefined: it may have one. */
-export function webSocketRefusal(request: HttpRequest): 400 | 405 | undefined {
+export function webSocketErrorStatus(request: HttpRequest): 400 | 405 | undefined {
   if (request.method !== "GET") return 405;
   if (!hasToken(request.header("sec-websocket-version"), "13")) return 400;
   return isKey(request.header("sec-websocket-key")) ? undefined : 400;

@@ -19,13 +19,13 @@ interface TracedCall {
   readonly traceId: Uint8Array;
   readonly parentId: Uint8Array;
   /** Main has it. */
-  readonly beganMs: number;
+  readonly receivedMs: number;
   /** Its entry is committed, and goes to apply. */
   committedMs: number | undefined;
 }
 
 /** What is known when it is answered. */
-interface TracedEnd {
+interface TracedCallResult {
   /** "/etcdserverpb.KV/Put" */
   readonly path: string;
   /** "ip:port" */
@@ -36,7 +36,7 @@ interface TracedEnd {
 }
 
 const callsMax = 10_000;
-const nobody = new Uint8Array(0);
+const noParent = new Uint8Array(0);
 
 /** etcd's names of what it does for a call. */
 const operations: Readonly<Record<string, string>> = {
@@ -62,7 +62,7 @@ export class CallTracer {
     const parent = record.metadata(MetadataTag.TraceParent);
     // One whose client has gone is never answered.
     if (this.#calls.size >= callsMax) this.#calls.delete(this.#calls.keys().next().value!);
-    this.#calls.set(record.callId, { ...originOf(parent), beganMs: nowMs(), committedMs: undefined });
+    this.#calls.set(record.callId, { ...originOf(parent), receivedMs: nowMs(), committedMs: undefined });
   }
 
   /** Entries go to apply; 0: nobody here waits for one. */
@@ -74,11 +74,11 @@ export class CallTracer {
     }
   }
 
-  end(callId: number, { path, remote, milliseconds, code, revision }: TracedEnd): void {
+  end(callId: number, { path, remote, milliseconds, code, revision }: TracedCallResult): void {
     const call = this.#calls.get(callId);
     if (call === undefined) return;
     this.#calls.delete(callId);
-    const { traceId, parentId, beganMs, committedMs } = call;
+    const { traceId, parentId, receivedMs, committedMs } = call;
     const endMs = nowMs();
     const add = (name: string, parent: Uint8Array, startMs: number, until = endMs): Uint8Array => {
       const id = randomBytes(8);
@@ -106,16 +106,16 @@ export class CallTracer {
     });
     const operation = operations[path];
     if (operation === undefined) return;
-    const inner = add(operation, id, beganMs);
+    const inner = add(operation, id, receivedMs);
     if (committedMs === undefined) return;
-    add("commit", inner, beganMs, committedMs);
+    add("commit", inner, receivedMs, committedMs);
     add("apply", inner, committedMs);
   }
 }
 
 /** What a `traceparent` that the edge has let pass says; else a trace begins here. */
 function originOf(parent: Uint8Array | undefined): Pick<TracedCall, "traceId" | "parentId"> {
-  const [, trace, span] = /^..-([0-9a-f]{32})-([0-9a-f]{16})-/.exec(Buffer.from(parent ?? nobody).toString()) ?? [];
-  if (trace === undefined || span === undefined) return { traceId: randomBytes(16), parentId: nobody };
+  const [, trace, span] = /^..-([0-9a-f]{32})-([0-9a-f]{16})-/.exec(Buffer.from(parent ?? noParent).toString()) ?? [];
+  if (trace === undefined || span === undefined) return { traceId: randomBytes(16), parentId: noParent };
   return { traceId: Buffer.from(trace, "hex"), parentId: Buffer.from(span, "hex") };
 }

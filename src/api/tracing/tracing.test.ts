@@ -18,13 +18,13 @@ after(() => {
 });
 
 /** A collector that takes what it is sent; resolves with its port. */
-async function collect(take: (message: Buffer, headers: IncomingHttpHeaders) => void): Promise<number> {
+async function startCollector(onRequest: (message: Buffer, headers: IncomingHttpHeaders) => void): Promise<number> {
   const server = createServer();
   server.on("stream", (stream: ServerHttp2Stream, headers) => {
-    const pieces: Buffer[] = [];
-    stream.on("data", (piece: Buffer) => pieces.push(piece));
+    const chunks: Buffer[] = [];
+    stream.on("data", (chunk: Buffer) => chunks.push(chunk));
     stream.on("end", () => {
-      take(Buffer.concat(pieces).subarray(5), headers);
+      onRequest(Buffer.concat(chunks).subarray(5), headers);
       stream.respond({ ":status": 200, "content-type": "application/grpc" }, { waitForTrailers: true });
       stream.on("wantTrailers", () => stream.sendTrailers({ "grpc-status": "0" }));
       stream.end(Buffer.alloc(5));
@@ -49,12 +49,12 @@ function settingsOf(
   return exporterSettings(config, env, logger) ?? assert.fail("tracing is disabled");
 }
 
-const plain = (attributes: readonly OtlpAttribute[]): Record<string, unknown> =>
+const attributeValues = (attributes: readonly OtlpAttribute[]): Record<string, unknown> =>
   Object.fromEntries(attributes.map(({ key, value }) => [key, value?.value?.value]));
 
 test("a batch contains the service name and spans with their timestamps", async () => {
-  const taken: Buffer[] = [];
-  const port = await collect((message) => taken.push(message));
+  const received: Buffer[] = [];
+  const port = await startCollector((message) => received.push(message));
   const settings = settingsOf({ address: `127.0.0.1:${port}`, serviceName: "shop", instanceId: "n1" });
   const exporter = new SpanExporter(settings, silentLogger);
   const [traceId, id, parentId] = [Buffer.alloc(16, 1), Buffer.alloc(8, 2), Buffer.alloc(8, 3)];
@@ -71,12 +71,15 @@ test("a batch contains the service name and spans with their timestamps", async 
   });
   await exporter.close();
   const [{ resource, scopeSpans } = assert.fail("no request was received")] = decodeOtlpTraceRequest(
-    taken[0]!,
+    received[0]!,
   ).resourceSpans;
-  assert.deepEqual(plain(resource!.attributes), { "service.name": "shop", "service.instance.id": "n1" });
+  assert.deepEqual(attributeValues(resource!.attributes), { "service.name": "shop", "service.instance.id": "n1" });
   const bytes = Buffer.from(scopeSpans[0]!.spans[0]!);
   const span = decodeOtlpSpan(bytes);
-  assert.deepEqual([span.name, span.kind, span.status?.code, plain(span.attributes)], ["put", 2, 2, { a: "b", n: 7 }]);
+  assert.deepEqual(
+    [span.name, span.kind, span.status?.code, attributeValues(span.attributes)],
+    ["put", 2, 2, { a: "b", n: 7 }],
+  );
   assert.deepEqual(
     [span.traceId, span.spanId, span.parentSpanId].map((one) => Buffer.from(one)),
     [traceId, id, parentId],
@@ -88,7 +91,7 @@ test("a batch contains the service name and spans with their timestamps", async 
 test("drops spans and logs once when the collector is unreachable", async () => {
   const lines: string[] = [];
   const logger = { ...silentLogger, warn: (message: string) => void lines.push(message) };
-  const port = await collect(() => {});
+  const port = await startCollector(() => {});
   servers.pop()!.close();
   const exporter = new SpanExporter(settingsOf({ address: `127.0.0.1:${port}` }), logger);
   const span: Span = {
@@ -154,7 +157,7 @@ test("a write has spans from request to response, under the client's parent span
 
 test("OTEL_* variables set the endpoint, headers, compression, batch size and resource", async () => {
   const requests: { message: Buffer; headers: IncomingHttpHeaders }[] = [];
-  const port = await collect((message, headers) => requests.push({ message, headers }));
+  const port = await startCollector((message, headers) => requests.push({ message, headers }));
   const env = {
     OTEL_EXPORTER_OTLP_ENDPOINT: `http://127.0.0.1:${port}`,
     OTEL_EXPORTER_OTLP_HEADERS: "overridden=yes",
@@ -173,7 +176,10 @@ test("OTEL_* variables set the endpoint, headers, compression, batch size and re
     batches.map(({ scopeSpans }) => scopeSpans[0]!.spans.length),
     [2, 2, 1],
   );
-  assert.deepEqual(plain(batches[0]!.resource!.attributes), { "k8s.cluster.name": "a,b", "service.name": "shop" });
+  assert.deepEqual(attributeValues(batches[0]!.resource!.attributes), {
+    "k8s.cluster.name": "a,b",
+    "service.name": "shop",
+  });
   const names = ["authorization", "x-tenant", "grpc-encoding", "overridden"];
   assert.deepEqual(
     names.map((name) => requests[0]!.headers[name]),

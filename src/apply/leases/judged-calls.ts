@@ -19,8 +19,8 @@
  */
 import { callHeaderBytes, CallKind } from "../../platform/native/index.js";
 
-export const judgedCallMethod = 0xffff;
-export const JudgedOp = {
+export const internalCallMethod = 0xffff;
+export const InternalOp = {
   KeepAlive: 1,
   End: 2,
   TimeToLive: 3,
@@ -30,7 +30,7 @@ export const JudgedOp = {
   Keys: 7,
   Permission: 8,
 } as const;
-export type JudgedOp = (typeof JudgedOp)[keyof typeof JudgedOp];
+export type InternalOp = (typeof InternalOp)[keyof typeof InternalOp];
 
 /** What main may ask for in a caller's name, of the lease in the record or in general. */
 export const Permission = { Administration: 1, RenewLease: 2, ReadLease: 3, ReadLeases: 4 } as const;
@@ -42,7 +42,7 @@ const bufferBytesMin = 1 << 12;
 const bufferBytesKept = 1 << 20;
 
 /** Gathers records for apply. */
-export class JudgedCallWriter {
+export class InternalCallWriter {
   bytes = new Uint8Array(bufferBytesMin);
   #view = new DataView(this.bytes.buffer);
   #length = 0;
@@ -58,7 +58,7 @@ export class JudgedCallWriter {
 
   appendCall(
     callId: number,
-    op: JudgedOp,
+    op: InternalOp,
     operand: number,
     idLow: number,
     idHigh: number,
@@ -74,7 +74,7 @@ export class JudgedCallWriter {
     this.bytes.fill(0, start, start + callHeaderBytes);
     view.setUint32(start, recordBytes, true);
     view.setUint32(start + 4, callId, true);
-    view.setUint32(start + 8, CallKind.Call | (judgedCallMethod << 16), true);
+    view.setUint32(start + 8, CallKind.Call | (internalCallMethod << 16), true);
     view.setUint32(start + 12, messageBytes, true);
     view.setUint32(start + 28, caller, true);
     const at = start + callHeaderBytes;
@@ -96,8 +96,8 @@ export class JudgedCallWriter {
 }
 
 /** Reads one record's message in place. */
-export class JudgedCallReader {
-  op: JudgedOp = JudgedOp.KeepAlive;
+export class InternalCallReader {
+  op: InternalOp = InternalOp.KeepAlive;
   operand = 0;
   idLow = 0;
   idHigh = 0;
@@ -107,7 +107,7 @@ export class JudgedCallReader {
 
   read(bytes: Uint8Array, start: number, end: number): void {
     const view = new DataView(bytes.buffer, bytes.byteOffset + start, end - start);
-    this.op = view.getUint32(0, true) as JudgedOp;
+    this.op = view.getUint32(0, true) as InternalOp;
     this.operand = view.getUint32(4, true);
     this.idLow = view.getUint32(8, true);
     this.idHigh = view.getUint32(12, true);

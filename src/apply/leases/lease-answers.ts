@@ -6,7 +6,7 @@ import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js
 import { writeVarint } from "../../proto/index.js";
 import type { MvccStore } from "../../storage/mvcc/index.js";
 import type { FromApply } from "../messages/control.js";
-import { JudgedCallReader, JudgedOp } from "./judged-calls.js";
+import { InternalCallReader, InternalOp } from "./judged-calls.js";
 import type { LeaseKeyLists } from "./lease-key-lists.js";
 import type { LeaseLists } from "./lease-lists.js";
 import { headerBytesMax, writeDelimited, type HeaderWriter } from "../requests/response.js";
@@ -14,10 +14,10 @@ import { headerBytesMax, writeDelimited, type HeaderWriter } from "../requests/r
 /** Tag and value of an int64 field. */
 const fieldBytesMax = 11;
 /** More keys than these are listed in slices. */
-const keysAtOnce = 512;
+const unslicedKeysMax = 512;
 const minusOne = { low: 0xffff_ffff, high: 0xffff_ffff } as const;
 
-interface LeaseAnswersOptions {
+interface LeaseResponderOptions {
   readonly store: MvccStore;
   readonly leases: LeaseTable;
   readonly replies: ReplyBatchWriter;
@@ -25,66 +25,66 @@ interface LeaseAnswersOptions {
   readonly post: (event: FromApply) => void;
 }
 
-export class LeaseAnswers {
-  readonly #options: LeaseAnswersOptions;
-  readonly #call = new JudgedCallReader();
+export class LeaseResponder {
+  readonly #options: LeaseResponderOptions;
+  readonly #call = new InternalCallReader();
   /** Where the response begun last begins. */
   #start = 0;
   readonly #lists: LeaseLists | undefined;
   readonly #keyLists: LeaseKeyLists | undefined;
 
   /** `lists`, `keyLists`: who answers LeaseLeases and lists very many keys; the applier has no such calls. */
-  constructor(options: LeaseAnswersOptions, lists?: LeaseLists, keyLists?: LeaseKeyLists) {
+  constructor(options: LeaseResponderOptions, lists?: LeaseLists, keyLists?: LeaseKeyLists) {
     this.#options = options;
     this.#lists = lists;
     this.#keyLists = keyLists;
   }
 
   /** Answers the call whose record's message is `bytes[start, end)`; the header's term must be set. */
-  answer(callId: number, raftTerm: number, bytes: Uint8Array, start: number, end: number): void {
+  respond(callId: number, raftTerm: number, bytes: Uint8Array, start: number, end: number): void {
     const call = this.#call;
     call.read(bytes, start, end);
     switch (call.op) {
-      case JudgedOp.KeepAlive:
+      case InternalOp.KeepAlive:
         this.#keepAlive(callId);
         break;
-      case JudgedOp.End: {
+      case InternalOp.End: {
         const text = Buffer.from(bytes.buffer, bytes.byteOffset + call.tailStart, call.tailEnd - call.tailStart);
         this.#options.replies.status(callId, call.operand, text.toString());
         break;
       }
-      case JudgedOp.TimeToLive:
+      case InternalOp.TimeToLive:
         this.#timeToLive(callId);
         break;
-      case JudgedOp.Leases:
-        this.#lists?.ask({ callId, raftTerm }, call, bytes);
+      case InternalOp.Leases:
+        this.#lists?.enqueue({ callId, raftTerm }, call, bytes);
         break;
-      case JudgedOp.Head:
+      case InternalOp.Head:
         this.#head(callId, bytes, call.tailStart, call.tailEnd);
         break;
-      case JudgedOp.Barrier:
+      case InternalOp.Barrier:
         this.#options.post({ type: "barrier", token: call.number });
         break;
-      case JudgedOp.Keys:
-        this.#keyLists?.tell(call.number, call.idLow, call.idHigh);
+      case InternalOp.Keys:
+        this.#keyLists?.enqueueForMain(call.number, call.idLow, call.idHigh);
         break;
-      case JudgedOp.Permission:
+      case InternalOp.Permission:
         // Asked by `Calls`, who knows the caller.
         break;
     }
   }
 
   /** Answers a grant: ID and TTL of a lease that exists now. */
-  granted(callId: number, low: number, high: number): void {
+  respondGranted(callId: number, low: number, high: number): void {
     const { replies, leases } = this.#options;
     let at = this.#begin(callId, ReplyKind.MessageAndEnd);
-    at = this.#id(low, high, at);
-    at = this.#seconds(0x18, leases.ttlOf(low, high), at);
+    at = this.#writeId(low, high, at);
+    at = this.#writeSeconds(0x18, leases.ttlOf(low, high), at);
     replies.finish(at);
   }
 
   /** Answers with nothing but a header. */
-  bare(callId: number): void {
+  respondHeaderOnly(callId: number): void {
     this.#options.replies.finish(this.#begin(callId, ReplyKind.MessageAndEnd));
   }
 
@@ -92,8 +92,8 @@ export class LeaseAnswers {
     const { replies, leases } = this.#options;
     const { idLow, idHigh } = this.#call;
     let at = this.#begin(callId, ReplyKind.Message);
-    at = this.#id(idLow, idHigh, at);
-    if (leases.has(idLow, idHigh)) at = this.#seconds(0x18, leases.ttlOf(idLow, idHigh), at);
+    at = this.#writeId(idLow, idHigh, at);
+    if (leases.has(idLow, idHigh)) at = this.#writeSeconds(0x18, leases.ttlOf(idLow, idHigh), at);
     replies.finish(at);
   }
 
@@ -101,7 +101,7 @@ export class LeaseAnswers {
     const { replies, leases } = this.#options;
     const { idLow, idHigh, number: milliseconds, operand } = this.#call;
     let at = this.#begin(callId, ReplyKind.MessageAndEnd);
-    at = this.#id(idLow, idHigh, at);
+    at = this.#writeId(idLow, idHigh, at);
     if (!leases.has(idLow, idHigh)) {
       replies.bytes[at++] = 0x18;
       replies.finish(writeVarintHalves(minusOne.low, minusOne.high, replies.bytes, at));
@@ -109,9 +109,9 @@ export class LeaseAnswers {
     }
     const ttl = leases.ttlOf(idLow, idHigh);
     // What main has not heard of yet was granted this very moment.
-    at = this.#seconds(0x18, Number.isNaN(milliseconds) ? ttl - 1 : Math.trunc(milliseconds / 1000), at);
-    at = this.#seconds(0x20, ttl, at);
-    if (operand === 1 && leases.keyCountOf(idLow, idHigh) > keysAtOnce && this.#keyLists !== undefined) {
+    at = this.#writeSeconds(0x18, Number.isNaN(milliseconds) ? ttl - 1 : Math.trunc(milliseconds / 1000), at);
+    at = this.#writeSeconds(0x20, ttl, at);
+    if (operand === 1 && leases.keyCountOf(idLow, idHigh) > unslicedKeysMax && this.#keyLists !== undefined) {
       return this.#listKeys(callId, at);
     }
     if (operand === 1) {
@@ -126,7 +126,7 @@ export class LeaseAnswers {
     const head = copyOf(replies.bytes, this.#start, at);
     replies.abandon();
     if (this.#keyLists!.isFull) replies.status(callId, ErrTooManyRequests.code, ErrTooManyRequests.message);
-    else this.#keyLists!.ask(callId, this.#call.idLow, this.#call.idHigh, head);
+    else this.#keyLists!.enqueue(callId, this.#call.idLow, this.#call.idHigh, head);
   }
 
   #head(callId: number, bytes: Uint8Array, start: number, end: number): void {
@@ -146,14 +146,14 @@ export class LeaseAnswers {
   }
 
   /** Field 2, the ID. */
-  #id(low: number, high: number, at: number): number {
+  #writeId(low: number, high: number, at: number): number {
     if ((low | high) === 0) return at;
     const { bytes } = this.#options.replies;
     bytes[at] = 0x10;
     return writeVarintHalves(low, high, bytes, at + 1);
   }
 
-  #seconds(tag: number, seconds: number, at: number): number {
+  #writeSeconds(tag: number, seconds: number, at: number): number {
     const { bytes } = this.#options.replies;
     if (seconds === 0) return at;
     bytes[at++] = tag;

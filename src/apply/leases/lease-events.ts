@@ -33,7 +33,7 @@ export class LeaseEvents implements LeaseObserver {
   readonly #header = new DataView(this.#message.buffer);
 
   /** What is gathered from now on comes of entries behind this index. All that was before has been sent. */
-  comeBehind(appliedIndex: number): void {
+  setAppliedBefore(appliedIndex: number): void {
     this.#header.setFloat64(8, appliedIndex, true);
   }
 
@@ -66,7 +66,7 @@ export class LeaseEvents implements LeaseObserver {
   }
 
   /** A message of all that has gathered, whatever its length, for a start. */
-  take(): Uint8Array {
+  drainAll(): Uint8Array {
     const message = new Uint8Array(headerBytes + this.#length);
     new DataView(message.buffer).setUint32(0, ApplyMessageKind.Leases, true);
     new DataView(message.buffer).setUint32(4, this.#length / eventBytes, true);

@@ -34,7 +34,7 @@ interface KeyList {
   readonly high: number;
   /** The response before its keys; a number: main asks, and knows the answer by it. */
   readonly head: Uint8Array | number;
-  isGone: boolean;
+  isCanceled: boolean;
 }
 
 export class LeaseKeyLists {
@@ -56,13 +56,13 @@ export class LeaseKeyLists {
   }
 
   /** Answers the call with `head`, which is kept, and the keys of that lease. */
-  ask(callId: number, low: number, high: number, head: Uint8Array): void {
-    this.#add({ callId, low, high, head, isGone: false });
+  enqueue(callId: number, low: number, high: number, head: Uint8Array): void {
+    this.#add({ callId, low, high, head, isCanceled: false });
   }
 
   /** Tells main the keys of that lease. */
-  tell(token: number, low: number, high: number): void {
-    this.#add({ callId: 0, low, high, head: token, isGone: false });
+  enqueueForMain(token: number, low: number, high: number): void {
+    this.#add({ callId: 0, low, high, head: token, isCanceled: false });
   }
 
   #add(list: KeyList): void {
@@ -72,15 +72,15 @@ export class LeaseKeyLists {
 
   /** The caller is gone. */
   cancel(callId: number): void {
-    for (const list of this.#lists) if (list.callId === callId) list.isGone = true;
+    for (const list of this.#lists) if (list.callId === callId) list.isCanceled = true;
   }
 
   async #run(): Promise<void> {
     await this.#options.yield();
     for (; this.#lists.length > 0; this.#lists.shift()) {
       const list = this.#lists[0]!;
-      if (typeof list.head === "number") await this.#tell(list, list.head);
-      else await this.#answer(list, list.head);
+      if (typeof list.head === "number") await this.#postKeys(list, list.head);
+      else await this.#respond(list, list.head);
     }
   }
 
@@ -90,7 +90,7 @@ export class LeaseKeyLists {
     return leases.has(low, high) ? leases.walkKeys(low, high) : null;
   }
 
-  async #tell(list: KeyList, token: number): Promise<void> {
+  async #postKeys(list: KeyList, token: number): Promise<void> {
     const { post, yield: yieldNow } = this.#options;
     const walk = this.#walk(list);
     for (let isLast = false; !isLast;) {
@@ -106,13 +106,13 @@ export class LeaseKeyLists {
     walk?.keys.endWalk(walk);
   }
 
-  async #answer(list: KeyList, head: Uint8Array): Promise<void> {
+  async #respond(list: KeyList, head: Uint8Array): Promise<void> {
     const { yield: yieldNow } = this.#options;
     const { callId } = list;
     const walk = this.#walk(list);
     let size = head.length;
     let isLast = false;
-    for (let first = true; !isLast && !list.isGone; first = false) {
+    for (let first = true; !isLast && !list.isCanceled; first = false) {
       const writer = this.#writer;
       const start = writer.begin(callId, ReplyKind.Part, head.length + sliceBytes);
       if (first) writer.bytes.set(head, start);
@@ -130,7 +130,7 @@ export class LeaseKeyLists {
       await yieldNow();
     }
     walk?.keys.endWalk(walk);
-    if (size > responseBytesMax) this.#refuse(callId, size);
+    if (size > responseBytesMax) this.#reject(callId, size);
   }
 
   #end(callId: number): void {
@@ -139,7 +139,7 @@ export class LeaseKeyLists {
     this.#writer.status(callId, 0, "");
   }
 
-  #refuse(callId: number, size: number): void {
+  #reject(callId: number, size: number): void {
     const { code, message } = tooLargeError(size);
     this.#writer.dropParts(callId);
     this.#writer.status(callId, code, message);

@@ -10,7 +10,7 @@ import { ErrTooManyRequests, GrpcCode } from "../../proto/errors/index.js";
 import { writeVarintHalves } from "../../state/lease/index.js";
 import { ReplyBatchWriter, ReplyKind } from "../../platform/native/index.js";
 import type { MvccStore } from "../../storage/mvcc/index.js";
-import type { JudgedCallReader } from "./judged-calls.js";
+import type { InternalCallReader } from "./judged-calls.js";
 import { headerBytesMax, type HeaderWriter } from "../requests/response.js";
 
 /** Moves of the sort and IDs encoded in a slice: about 1 ms. */
@@ -45,7 +45,7 @@ interface List {
   readonly sequence: number;
   /** Little-endian int64. */
   readonly ids: Uint32Array;
-  readonly ends: Float64Array;
+  readonly expiries: Float64Array;
   readonly calls: ListCall[];
 }
 
@@ -66,12 +66,12 @@ export class LeaseLists {
   }
 
   /** Takes a call, whose record is `record`, in `bytes`. */
-  ask(call: ListCall, record: JudgedCallReader, bytes: Uint8Array): void {
+  enqueue(call: ListCall, record: InternalCallReader, bytes: Uint8Array): void {
     const waiting = this.#waiting;
-    const isKnown = record.operand === 0;
-    if (this.#pending >= callsMax || (isKnown && waiting?.sequence !== record.number)) return this.#refuse(call);
+    const reusesCopy = record.operand === 0;
+    if (this.#pending >= callsMax || (reusesCopy && waiting?.sequence !== record.number)) return this.#reject(call);
     this.#pending++;
-    if (isKnown) waiting!.calls.push(call);
+    if (reusesCopy) waiting!.calls.push(call);
     else {
       const count = (record.tailEnd - record.tailStart) / 16;
       const tail = copyOf(bytes, record.tailStart, record.tailEnd).buffer;
@@ -80,14 +80,14 @@ export class LeaseLists {
       this.#waiting = {
         sequence,
         ids: new Uint32Array(tail, 0, 2 * count),
-        ends: new Float64Array(tail, 8 * count),
+        expiries: new Float64Array(tail, 8 * count),
         calls,
       };
     }
     if (!this.#running) void this.#run();
   }
 
-  #refuse({ callId }: ListCall): void {
+  #reject({ callId }: ListCall): void {
     this.#options.replies.status(callId, ErrTooManyRequests.code, ErrTooManyRequests.message);
   }
 
@@ -96,7 +96,7 @@ export class LeaseLists {
     try {
       // The other calls of the state in hand are still to come.
       await this.#options.yield();
-      for (let list = this.#take(); list !== null; list = this.#take()) await this.#answer(list);
+      for (let list = this.#takeWaiting(); list !== null; list = this.#takeWaiting()) await this.#respond(list);
     } catch (error) {
       this.#options.fatal(error);
     } finally {
@@ -104,13 +104,13 @@ export class LeaseLists {
     }
   }
 
-  #take(): List | null {
+  #takeWaiting(): List | null {
     const list = this.#waiting;
     this.#waiting = null;
     return list;
   }
 
-  async #answer(list: List): Promise<void> {
+  async #respond(list: List): Promise<void> {
     const body = await this.#encode(list);
     for (const call of list.calls) {
       await this.#send(call, body);
@@ -141,9 +141,9 @@ export class LeaseLists {
     }
   }
 
-  async #encode({ ids, ends }: List): Promise<Uint8Array> {
+  async #encode({ ids, expiries }: List): Promise<Uint8Array> {
     const yieldNow = this.#options.yield;
-    const sorting = sortInSlices(ascending(ends.length), (a, b) => ends[a]! < ends[b]!, sortSlice);
+    const sorting = sortInSlices(ascending(expiries.length), (a, b) => expiries[a]! < expiries[b]!, sortSlice);
     let step = sorting.next();
     for (; step.done !== true; step = sorting.next()) await yieldNow();
     const order = step.value;

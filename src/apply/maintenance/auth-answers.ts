@@ -24,14 +24,14 @@ import {
 } from "../../proto/index.js";
 import type { MvccStore } from "../../storage/mvcc/index.js";
 import type { FromApply } from "../messages/control.js";
-import type { Judge } from "../requests/judge.js";
+import type { Authorizer } from "../requests/judge.js";
 import { headerBytesMax, type HeaderWriter } from "../requests/response.js";
 
-export type AuthQuestion = "authenticate" | "authStatus" | "userGet" | "userList" | "roleGet" | "roleList";
+export type AuthQuery = "authenticate" | "authStatus" | "userGet" | "userList" | "roleGet" | "roleList";
 
-interface AuthAnswersOptions {
+interface AuthResponderOptions {
   readonly auth: AuthStore;
-  readonly judge: Judge;
+  readonly authorizer: Authorizer;
   readonly store: MvccStore;
   readonly header: HeaderWriter;
   readonly replies: ReplyBatchWriter;
@@ -39,46 +39,46 @@ interface AuthAnswersOptions {
 }
 
 /** A response's fields behind its header, or why there is none. */
-type Answer = Uint8Array | EtcdErrorClass;
+type QueryResult = Uint8Array | EtcdErrorClass;
 
-export class AuthAnswers {
-  readonly #options: AuthAnswersOptions;
+export class AuthResponder {
+  readonly #options: AuthResponderOptions;
 
-  constructor(options: AuthAnswersOptions) {
+  constructor(options: AuthResponderOptions) {
     this.#options = options;
   }
 
   /** Answers the call whose request is `bytes[start, end)`; the judge knows its caller, the header its term. */
-  answer(question: AuthQuestion, callId: number, bytes: Uint8Array, start: number, end: number): void {
+  respond(query: AuthQuery, callId: number, bytes: Uint8Array, start: number, end: number): void {
     const { replies } = this.#options;
-    const answer =
-      question === "authenticate"
-        ? this.#logIn(callId, bytes, start, end)
-        : this.#answerOf(question, bytes, start, end);
-    if (answer instanceof Uint8Array) this.#reply(callId, answer);
-    else if (answer !== null) replies.status(callId, answer.code, answer.message);
+    const result =
+      query === "authenticate" ? this.#logIn(callId, bytes, start, end) : this.#resultOf(query, bytes, start, end);
+    if (result instanceof Uint8Array) this.#reply(callId, result);
+    else if (result !== null) replies.status(callId, result.code, result.message);
   }
 
-  #answerOf(question: Exclude<AuthQuestion, "authenticate">, bytes: Uint8Array, start: number, end: number): Answer {
-    const { auth, judge } = this.#options;
-    switch (question) {
+  #resultOf(query: Exclude<AuthQuery, "authenticate">, bytes: Uint8Array, start: number, end: number): QueryResult {
+    const { auth, authorizer } = this.#options;
+    switch (query) {
       case "authStatus":
-        return judge.token() ?? encodeAuthStatusResponse({ enabled: auth.isEnabled, authRevision: auth.revision });
+        return (
+          authorizer.checkToken() ?? encodeAuthStatusResponse({ enabled: auth.isEnabled, authRevision: auth.revision })
+        );
       case "userList":
-        return judge.administration() ?? encodeAuthUserListResponse({ users: auth.userNames });
+        return authorizer.checkAdmin() ?? encodeAuthUserListResponse({ users: auth.userNames });
       case "roleList":
-        return judge.administration() ?? encodeAuthRoleListResponse({ roles: auth.roleNames });
+        return authorizer.checkAdmin() ?? encodeAuthRoleListResponse({ roles: auth.roleNames });
       case "userGet": {
         const { name } = decodeAuthUserGetRequest(bytes, start, end);
         const user = auth.userOf(name);
-        const refusal = judge.aboutUser(name) ?? (user === undefined ? ErrUserNotFound : null);
-        return refusal ?? encodeAuthUserGetResponse({ roles: user!.roles });
+        const rejection = authorizer.checkUserAccess(name) ?? (user === undefined ? ErrUserNotFound : null);
+        return rejection ?? encodeAuthUserGetResponse({ roles: user!.roles });
       }
       case "roleGet": {
         const { role } = decodeAuthRoleGetRequest(bytes, start, end);
         const perm = auth.permissionsOf(role);
-        const refusal = judge.aboutRole(role) ?? (perm === undefined ? ErrRoleNotFound : null);
-        return refusal ?? encodeAuthRoleGetResponse({ perm: perm! });
+        const rejection = authorizer.checkRoleAccess(role) ?? (perm === undefined ? ErrRoleNotFound : null);
+        return rejection ?? encodeAuthRoleGetResponse({ perm: perm! });
       }
     }
   }

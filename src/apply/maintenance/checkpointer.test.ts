@@ -33,9 +33,9 @@ class Member {
   readonly opened: OpenedStore;
   readonly checkpointer: Checkpointer;
   /** What happens whenever others have their turn: entries change what a checkpoint is being written of. */
-  meanwhile = (): void => this.apply(this.prng.below(4));
+  onYield = (): void => this.apply(this.prng.below(4));
   /** What is left of a revoke under way. */
-  #rest: (() => void) | null = null;
+  #finishRevoke: (() => void) | null = null;
   #index: number;
 
   static async start(dbPath: string, prng: SeededPrng): Promise<Member> {
@@ -58,8 +58,8 @@ class Member {
       recordsMin: 1,
       revisionsMin: 1,
       pauseMsMin: 0,
-      isBusy: () => this.#rest !== null,
-      yield: () => this.#goOn(),
+      isBusy: () => this.#finishRevoke !== null,
+      yield: () => this.#yield(),
       sleep: tick,
       clock: performance,
       logger: silentLogger,
@@ -67,15 +67,15 @@ class Member {
     this.checkpointer = new Checkpointer(options, opened.checkpointRevision);
   }
 
-  async #goOn(): Promise<void> {
+  async #yield(): Promise<void> {
     await tick();
-    this.meanwhile();
+    this.onYield();
   }
 
   apply(entries: number): void {
     for (let i = 0; i < entries; i++) {
-      if (this.#rest === null) this.#apply();
-      else this.#rest();
+      if (this.#finishRevoke === null) this.#apply();
+      else this.#finishRevoke();
     }
   }
 
@@ -84,13 +84,13 @@ class Member {
     const { prng } = this;
     const low = 1 + prng.below(4);
     const key = Buffer.from(`key/${prng.below(60)}`);
-    const what = prng.below(20);
-    if (what === 0 && leases.has(low, 0)) return this.revoke(low);
-    if (what < 3 && !leases.has(low, 0)) leases.grant(low, 0, 100);
+    const choice = prng.below(20);
+    if (choice === 0 && leases.has(low, 0)) return this.revoke(low);
+    if (choice < 3 && !leases.has(low, 0)) leases.grant(low, 0, 100);
     store.begin();
     for (let i = prng.below(3); i >= 0; i--) {
       const leased = leases.has(low, 0) ? low : 0;
-      if (what < 15) store.put(key, 0, key.length, key, 0, prng.below(key.length), leased, 0);
+      if (choice < 15) store.put(key, 0, key.length, key, 0, prng.below(key.length), leased, 0);
       else store.deleteKey(key, 0, key.length);
     }
     store.end();
@@ -108,8 +108,8 @@ class Member {
     const half = keys.length >> 1;
     store.begin();
     for (const key of keys.slice(0, half)) store.deleteKey(key, 0, key.length);
-    this.#rest = () => {
-      this.#rest = null;
+    this.#finishRevoke = () => {
+      this.#finishRevoke = null;
       for (const key of keys.slice(half)) store.deleteKey(key, 0, key.length);
       store.end();
       leases.remove(low, 0);
@@ -120,7 +120,7 @@ class Member {
   /** Up to a step of it, as if the member had ended there. */
   async compact(steps: number): Promise<void> {
     const { store } = this.opened;
-    if (this.#rest !== null) this.#rest();
+    if (this.#finishRevoke !== null) this.#finishRevoke();
     store.compact(store.currentRevision - this.prng.below(10));
     this.endEntry();
     const compaction = store.beginCompaction();
@@ -134,7 +134,7 @@ class Member {
   /** What a crash now would leave, at another path. */
   async copyTo(dbPath: string): Promise<void> {
     do {
-      this.#rest?.();
+      this.#finishRevoke?.();
       await this.backend.flush();
     } while (this.backend.overlayBytes > 0);
     for (const suffix of ["", ".key-index"]) {
@@ -143,23 +143,23 @@ class Member {
   }
 }
 
-function temporaryFolder(t: { after: (fn: () => void) => void }): string {
-  const folder = mkdtempSync(join(tmpdir(), "etcd-ts-checkpoint-"));
-  t.after(() => rmSync(folder, { recursive: true, force: true }));
-  return folder;
+function temporaryDir(t: { after: (fn: () => void) => void }): string {
+  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-checkpoint-"));
+  t.after(() => rmSync(dir, { recursive: true, force: true }));
+  return dir;
 }
 
 test("any checkpoint paired with a database from any other time yields the state in the records", async (t) => {
-  const folder = temporaryFolder(t);
+  const dir = temporaryDir(t);
   const prng = new SeededPrng(seed);
-  let member = await Member.start(join(folder, "member"), prng);
+  let member = await Member.start(join(dir, "member"), prng);
   const moments = 8;
   for (let moment = 0; moment < moments; moment++) {
     member.apply(prng.below(200));
     if (prng.below(3) === 0) await member.compact(prng.below(4));
     const written = prng.below(3) === 0 ? undefined : member.checkpointer.end();
     if (prng.below(2) === 0) await written;
-    await member.copyTo(join(folder, `${moment}`));
+    await member.copyTo(join(dir, `${moment}`));
     await written;
     if (prng.below(4) > 0) continue;
     await member.backend.close();
@@ -169,10 +169,10 @@ test("any checkpoint paired with a database from any other time yields the state
   let used = 0;
   for (let database = 0; database < moments; database++) {
     for (let checkpoint = 0; checkpoint < moments; checkpoint++) {
-      const file = join(folder, `${checkpoint}.key-index`);
+      const file = join(dir, `${checkpoint}.key-index`);
       if (!existsSync(file)) continue;
-      const dbPath = join(folder, `${database}-${checkpoint}`);
-      copyFileSync(join(folder, `${database}`), dbPath);
+      const dbPath = join(dir, `${database}-${checkpoint}`);
+      copyFileSync(join(dir, `${database}`), dbPath);
       copyFileSync(file, `${dbPath}.key-index`);
       const backend = openBackend(dbPath);
       const { checkpointRevision } = await open(backend, dbPath);
@@ -187,51 +187,51 @@ test("any checkpoint paired with a database from any other time yields the state
 });
 
 test("keys deleted by an in-progress revoke stay attached when the database predates the revoke", async (t) => {
-  const folder = temporaryFolder(t);
-  const member = await Member.start(join(folder, "member"), new SeededPrng(seed));
+  const dir = temporaryDir(t);
+  const member = await Member.start(join(dir, "member"), new SeededPrng(seed));
   const { store, leases } = member.opened;
   leases.grant(9, 0, 100);
   store.begin();
   for (const name of ["a", "b", "c", "d"]) store.put(Buffer.from(name), 0, 1, Buffer.from(name), 0, 1, 9, 0);
   store.end();
   member.endEntry();
-  await member.copyTo(join(folder, "before"));
+  await member.copyTo(join(dir, "before"));
   member.revoke(9);
   await member.checkpointer.end();
-  copyFileSync(`${member.dbPath}.key-index`, join(folder, "before.key-index"));
-  const backend = openBackend(join(folder, "before"));
-  const opened = await open(backend, join(folder, "before"));
+  copyFileSync(`${member.dbPath}.key-index`, join(dir, "before.key-index"));
+  const backend = openBackend(join(dir, "before"));
+  const opened = await open(backend, join(dir, "before"));
   assert.equal(opened.leases.keyCountOf(9, 0), 4);
   await Promise.all([backend.close(), member.backend.close()]);
 });
 
 test("a corrupt or truncated checkpoint is not used", async (t) => {
-  const dbPath = join(temporaryFolder(t), "db");
+  const dbPath = join(temporaryDir(t), "db");
   const prng = new SeededPrng(seed);
   const member = await Member.start(dbPath, prng);
   member.apply(300);
   await member.checkpointer.end();
   await member.backend.close();
   const path = `${dbPath}.key-index`;
-  const whole = readFileSync(path);
+  const intact = readFileSync(path);
   const backend = openBackend(dbPath);
   assert.ok((await open(backend, dbPath)).checkpointRevision > 0);
   for (let round = 0; round < 60; round++) {
-    const bytes = Uint8Array.from(whole);
+    const bytes = Uint8Array.from(intact);
     // The head is small, and more depends on it.
-    const at = prng.below(round % 2 === 0 ? 80 : whole.length);
+    const at = prng.below(round % 2 === 0 ? 80 : intact.length);
     bytes[at]! ^= 1 << prng.below(8);
-    writeFileSync(path, round % 5 === 0 ? whole.subarray(0, at) : bytes);
+    writeFileSync(path, round % 5 === 0 ? intact.subarray(0, at) : bytes);
     assert.equal((await open(backend, dbPath)).checkpointRevision, 0, `byte ${at}, round ${round}`);
   }
   await backend.close();
 });
 
 test("writes a checkpoint only after changes, and abandons it if a snapshot replaces the store", async (t) => {
-  const dbPath = join(temporaryFolder(t), "db");
+  const dbPath = join(temporaryDir(t), "db");
   const member = await Member.start(dbPath, new SeededPrng(seed));
   const path = `${dbPath}.key-index`;
-  member.meanwhile = () => {};
+  member.onYield = () => {};
   member.apply(50);
   await member.checkpointer.end();
   const { ino } = statSync(path);
@@ -239,7 +239,7 @@ test("writes a checkpoint only after changes, and abandons it if a snapshot repl
   assert.equal(statSync(path).ino, ino, "nothing has changed");
   member.apply(50);
   const other = await Member.start(`${dbPath}-other`, new SeededPrng(seed + 1));
-  member.meanwhile = () => member.opened.store.adopt(other.opened.store);
+  member.onYield = () => member.opened.store.adopt(other.opened.store);
   await member.checkpointer.end();
   assert.equal(statSync(path).ino, ino, "the store was replaced");
   assert.equal(existsSync(`${path}.new`), false);

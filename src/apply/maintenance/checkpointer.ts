@@ -4,16 +4,16 @@
  */
 import { dirname } from "node:path";
 import type { Clock, Logger } from "../../platform/base/index.js";
-import { leavingFile } from "../../platform/native/index.js";
-import { askSpaceOf, volumeShares, type Backend } from "../../storage/backend/index.js";
+import { holdForRemoval } from "../../platform/native/index.js";
+import { volumeSpaceAsync, volumeShares, type Backend } from "../../storage/backend/index.js";
 import { CheckpointWriter, type MvccStore, type MvccStoreOptions } from "../../storage/mvcc/index.js";
 import type { Compactor } from "./compactor.js";
 
 /** While the member runs so much is flushed at a time, and the disk then left alone for twice as long as that took. */
 const flushBytes = 2 << 20;
-const restShare = 2;
+const throttleFactor = 2;
 /** After a checkpoint comes none for so many times as long as it took. */
-const pauseShare = 20;
+const pauseFactor = 20;
 
 /** When a checkpoint is worth its writing. */
 interface CheckpointLimits {
@@ -84,38 +84,38 @@ export class Checkpointer {
 
   async #write(): Promise<void> {
     const { clock, compactor, logger, pauseMsMin } = this.#options;
-    const began = clock.now();
+    const startedAt = clock.now();
     try {
       await compactor.withoutCompaction(() => this.#writeFile());
     } catch (error) {
       logger.warn("failed to write a checkpoint of the key index; a start will read all records", { error });
     }
-    this.#notBefore = clock.now() + Math.max(pauseMsMin, pauseShare * (clock.now() - began));
+    this.#notBefore = clock.now() + Math.max(pauseMsMin, pauseFactor * (clock.now() - startedAt));
   }
 
   async #writeFile(): Promise<void> {
     const { store, backend, path, crc32c, logger } = this.#options;
     await this.#checkSpace();
-    await this.#entryEnded();
+    await this.#waitForEntryEnd();
     const { currentRevision: revision, compactRevision, epoch } = store;
     const records = backend.recordsDigest!();
     const writer = await CheckpointWriter.begin(path, crc32c);
-    const isForNothing = (): boolean => store.epoch !== epoch || (this.#isEnding && this.#writing !== null);
+    const isObsolete = (): boolean => store.epoch !== epoch || (this.#isEnding && this.#writing !== null);
     try {
       for (const part of store.checkpointParts(revision)) {
-        for (const piece of part) {
-          await writer.add(piece);
-          await this.#rest(writer);
-          if (isForNothing()) return await writer.abandon();
+        for (const chunk of part) {
+          await writer.add(chunk);
+          await this.#throttle(writer);
+          if (isObsolete()) return await writer.abandon();
         }
         await writer.endPart();
       }
       // Attached keys are noted as they are by now.
-      await this.#entryEnded();
+      await this.#waitForEntryEnd();
       const { consistentIndex } = backend;
       await backend.flush();
-      const former = leavingFile(path);
-      await writer.end({ revision, records }, consistentIndex).finally(() => former.free());
+      const previousFile = holdForRemoval(path);
+      await writer.end({ revision, records }, consistentIndex).finally(() => previousFile.free());
     } catch (error) {
       await writer.abandon();
       throw error;
@@ -125,24 +125,24 @@ export class Checkpointer {
     logger.debug("wrote a checkpoint of the key index", { revision, bytes: writer.bytes });
   }
 
-  async #entryEnded(): Promise<void> {
+  async #waitForEntryEnd(): Promise<void> {
     while (this.#options.isBusy()) await this.#options.yield();
   }
 
   /** What the member needs to take writes must be left. */
   async #checkSpace(): Promise<void> {
     const { path, store } = this.#options;
-    const { freeBytes, volumeBytes } = await askSpaceOf(dirname(path));
-    if (freeBytes < store.indexBytes + volumeShares(volumeBytes).returnBytes) throw new Error("not enough disk space");
+    const { freeBytes, volumeBytes } = await volumeSpaceAsync(dirname(path));
+    if (freeBytes < store.indexBytes + volumeShares(volumeBytes).resumeBytes) throw new Error("not enough disk space");
   }
 
   /** Between two pieces. At a stop nobody else needs the disk. */
-  async #rest(writer: CheckpointWriter): Promise<void> {
+  async #throttle(writer: CheckpointWriter): Promise<void> {
     const { clock, sleep, yield: yieldNow } = this.#options;
     await yieldNow();
     if (this.#isEnding || writer.unflushedBytes < flushBytes) return;
-    const began = clock.now();
+    const startedAt = clock.now();
     await writer.flush();
-    await sleep(restShare * (clock.now() - began));
+    await sleep(throttleFactor * (clock.now() - startedAt));
   }
 }

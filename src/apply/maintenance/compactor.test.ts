@@ -3,53 +3,53 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger } from "../../platform/base/index.js";
 import { encodeInternalRaftRequest } from "../../proto/index.js";
-import { Rig, type RigOptions } from "../rig.test-support.js";
+import { Harness, type HarnessOptions } from "../rig.test-support.js";
 
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 /** One key with so many revisions, from 2 on. */
-async function open(revisions: number, options: RigOptions = {}): Promise<Rig> {
-  const rig = await Rig.open(options);
-  for (let i = 0; i < revisions; i++) rig.follow({ put: { key: Buffer.from("k") } });
-  return rig;
+async function open(revisions: number, options: HarnessOptions = {}): Promise<Harness> {
+  const harness = await Harness.open(options);
+  for (let i = 0; i < revisions; i++) harness.applyAsFollower({ put: { key: Buffer.from("k") } });
+  return harness;
 }
 
-function compact(rig: Rig, revision: number): void {
+function compact(harness: Harness, revision: number): void {
   const entry = encodeInternalRaftRequest({ compaction: { revision, physical: true }, header: { ID: 5n } });
-  rig.applyEntries([entry], [1]);
+  harness.applyEntries([entry], [1]);
 }
 
-function recordsOf(rig: Rig): number {
+function recordsOf(harness: Harness): number {
   let records = 0;
-  rig.backend.scanRecords({ main: 0, sub: 0 }, { records: 10_000, bytes: 1e6 }, { visit: () => records++ });
+  harness.backend.scanRecords({ main: 0, sub: 0 }, { records: 10_000, bytes: 1e6 }, { visit: () => records++ });
   return records;
 }
 
 /** Until the compaction is done; how many were answered. */
-async function answered(rig: Rig): Promise<number> {
-  for (let turns = 0, rest = 0; rest < 10; turns++) {
+async function awaitResponseCount(harness: Harness): Promise<number> {
+  for (let turns = 0, idleTurns = 0; idleTurns < 10; turns++) {
     assert.ok(turns < 10_000, "the compaction did not finish");
     await turn();
-    rest = rig.store.pendingCompactions.length === 0 ? rest + 1 : 0;
+    idleTurns = harness.store.pendingCompactions.length === 0 ? idleTurns + 1 : 0;
   }
-  assert.deepEqual(rig.failures, []);
-  return rig.takeReplies().length;
+  assert.deepEqual(harness.failures, []);
+  return harness.takeReplies().length;
 }
 
 test("honors --compaction-batch-limit and --compaction-sleep-interval", async () => {
   const slept: number[] = [];
   const left: number[] = [];
-  const rig: Rig = await open(250, {
+  const harness: Harness = await open(250, {
     compactionBatchLimit: 100,
     compactionSleepMs: 25,
     compactionSleep: (milliseconds) => {
       slept.push(milliseconds);
-      left.push(recordsOf(rig));
+      left.push(recordsOf(harness));
       return turn();
     },
   });
-  compact(rig, 251);
-  assert.equal(await answered(rig), 1);
+  compact(harness, 251);
+  assert.equal(await awaitResponseCount(harness), 1);
   assert.deepEqual(
     [slept, left],
     [
@@ -60,37 +60,37 @@ test("honors --compaction-batch-limit and --compaction-sleep-interval", async ()
 });
 
 test("removes nothing while an entry is partly applied", async () => {
-  const rig = await open(100);
-  rig.isEntryOpen = true;
-  compact(rig, 101);
+  const harness = await open(100);
+  harness.isEntryOpen = true;
+  compact(harness, 101);
   for (let turns = 0; turns < 50; turns++) await turn();
-  assert.equal(recordsOf(rig), 100);
-  rig.isEntryOpen = false;
-  assert.equal(await answered(rig), 1);
-  assert.equal(recordsOf(rig), 1);
+  assert.equal(recordsOf(harness), 100);
+  harness.isEntryOpen = false;
+  assert.equal(await awaitResponseCount(harness), 1);
+  assert.equal(recordsOf(harness), 1);
 });
 
 test("abandons and restarts a compaction when the store is replaced", async () => {
   const lines: string[] = [];
   const logger = { ...silentLogger, info: (line: string) => void lines.push(line), named: () => logger };
-  const rig = await open(100, { compactionBatchLimit: 10, logger });
-  compact(rig, 101);
-  for (let turns = 0; recordsOf(rig) === 100; turns++) {
+  const harness = await open(100, { compactionBatchLimit: 10, logger });
+  compact(harness, 101);
+  for (let turns = 0; recordsOf(harness) === 100; turns++) {
     assert.ok(turns < 1000, "nothing was removed");
     await turn();
   }
-  rig.compactor.restored();
-  assert.equal(await answered(rig), 1);
-  assert.equal(recordsOf(rig), 1);
+  harness.compactor.restored();
+  assert.equal(await awaitResponseCount(harness), 1);
+  assert.equal(recordsOf(harness), 1);
   assert.equal(lines.filter((line) => line === "finished scheduled compaction").length, 1);
   assert.equal(lines.filter((line) => line === "compact tree index").length, 2);
 });
 
 test("reports total, pause and index durations, removed keys, and the completion time", async () => {
-  const rig = await open(100, { compactionBatchLimit: 40 });
-  compact(rig, 101);
-  await answered(rig);
-  const text = rig.registry.text();
+  const harness = await open(100, { compactionBatchLimit: 40 });
+  compact(harness, 101);
+  await awaitResponseCount(harness);
+  const text = harness.registry.text();
   const valueOf = (name: string): number => Number(new RegExp(`^${name} (.*)$`, "m").exec(text)?.[1]);
   const counted = ["db_compaction_total", "db_compaction_pause", "index_compaction_pause"].map((name) =>
     valueOf(`etcd_debugging_mvcc_${name}_duration_milliseconds_count`),
@@ -102,16 +102,16 @@ test("reports total, pause and index durations, removed keys, and the completion
 });
 
 test("a paused compaction does not busy-wait", async () => {
-  const rig = await open(10);
+  const harness = await open(10);
   let turns = 0;
-  await rig.compactor.withoutCompaction(async () => {
-    compact(rig, 11);
+  await harness.compactor.withoutCompaction(async () => {
+    compact(harness, 11);
     await turn();
-    const before = rig.compactorTurns;
+    const before = harness.compactorTurns;
     for (; turns < 50; turns++) await turn();
-    assert.ok(rig.compactorTurns - before <= 1, `${rig.compactorTurns - before} turns`);
-    assert.equal(recordsOf(rig), 10);
+    assert.ok(harness.compactorTurns - before <= 1, `${harness.compactorTurns - before} turns`);
+    assert.equal(recordsOf(harness), 10);
   });
-  assert.equal(await answered(rig), 1);
-  assert.equal(recordsOf(rig), 1);
+  assert.equal(await awaitResponseCount(harness), 1);
+  assert.equal(recordsOf(harness), 1);
 });

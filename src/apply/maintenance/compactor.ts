@@ -14,7 +14,7 @@ import { CompactionStep, type Compaction, type KeyValueHash, type MvccStore } fr
 import type { ApplyMetrics } from "../requests/metrics.js";
 import { headerBytesMax, type HeaderWriter } from "../requests/response.js";
 import { CompactionFields } from "../../proto/index.js";
-import { refusalOf } from "../requests/refusals.js";
+import { revisionError } from "../requests/refusals.js";
 
 const defaultBatchLimit = 1000;
 const defaultSleepMs = 10;
@@ -44,11 +44,11 @@ export interface CompactorOptions {
 }
 
 /** A call that waits until all compactions scheduled before it are done. */
-interface Waiting {
+interface WaitingCall {
   readonly callId: number;
   readonly raftTerm: number;
   readonly revision: number;
-  readonly refusal: EtcdErrorClass | null;
+  readonly rejection: EtcdErrorClass | null;
 }
 
 export class Compactor {
@@ -56,16 +56,16 @@ export class Compactor {
   readonly #batchLimit: number;
   readonly #sleepMs: number;
   readonly #fields = new CompactionFields();
-  #waiting: Waiting[] = [];
+  #waiting: WaitingCall[] = [];
   #running = false;
   #stopped = false;
   /** How often the store has become another: what was begun before is dropped. */
   #epoch = 0;
   #holds = 0;
   /** Who waits until nobody holds compactions back. */
-  readonly #held: (() => void)[] = [];
+  readonly #holdWaiters: (() => void)[] = [];
   /** The revision of a compaction that is done, but not on the disk yet. */
-  #unflushed = Infinity;
+  #unflushedRevision = Infinity;
 
   constructor(options: CompactorOptions) {
     this.#options = options;
@@ -83,14 +83,14 @@ export class Compactor {
     const { store, replies } = this.#options;
     const fields = this.#fields;
     fields.read(bytes, start, end);
-    const refusal = refusalOf(store.compact(fields.revision));
-    if (refusal === null) this.#start();
-    if (callId === 0) return refusal;
-    if (fields.physical && (refusal === null || refusal === ErrCompacted)) {
-      this.#answerWhenDone({ callId, raftTerm, refusal });
-    } else if (refusal !== null) replies.status(callId, refusal.code, refusal.message);
+    const rejection = revisionError(store.compact(fields.revision));
+    if (rejection === null) this.#start();
+    if (callId === 0) return rejection;
+    if (fields.physical && (rejection === null || rejection === ErrCompacted)) {
+      this.#respondWhenDone({ callId, raftTerm, rejection });
+    } else if (rejection !== null) replies.status(callId, rejection.code, rejection.message);
     else this.#reply(callId, raftTerm);
-    return refusal;
+    return rejection;
   }
 
   /** Carries out what is scheduled and not done. */
@@ -112,8 +112,8 @@ export class Compactor {
   restored(): void {
     this.#epoch++;
     this.#running = false;
-    this.#unflushed = Infinity;
-    this.#answer();
+    this.#unflushedRevision = Infinity;
+    this.#respondToWaiting();
     this.resume();
   }
 
@@ -123,10 +123,10 @@ export class Compactor {
   }
 
   /** Answers the call once every compaction scheduled so far is done and on the disk. */
-  #answerWhenDone(call: Omit<Waiting, "revision">): void {
-    const last = this.#options.store.pendingCompactions.at(-1)?.revision ?? this.#unflushed;
+  #respondWhenDone(call: Omit<WaitingCall, "revision">): void {
+    const last = this.#options.store.pendingCompactions.at(-1)?.revision ?? this.#unflushedRevision;
     this.#waiting.push({ ...call, revision: last === Infinity ? -1 : last });
-    if (last === Infinity) this.#answer();
+    if (last === Infinity) this.#respondToWaiting();
   }
 
   /** Runs `work` while no compaction changes anything; what was removed before is flushed. */
@@ -137,14 +137,14 @@ export class Compactor {
       await this.#options.backend.flush();
       return await work();
     } finally {
-      if (--this.#holds === 0) for (const goOn of this.#held.splice(0)) goOn();
+      if (--this.#holds === 0) for (const resume of this.#holdWaiters.splice(0)) resume();
     }
   }
 
   async #run(): Promise<void> {
     const { store } = this.#options;
     const epoch = this.#epoch;
-    await this.#turn(epoch);
+    await this.#waitForTurn(epoch);
     while (this.#mayRun(epoch)) {
       const compaction = store.beginCompaction();
       if (compaction === undefined) break;
@@ -158,9 +158,9 @@ export class Compactor {
   }
 
   /** Lets others run, until a slice may run; false: none may any more. */
-  async #turn(epoch: number): Promise<boolean> {
+  async #waitForTurn(epoch: number): Promise<boolean> {
     do {
-      if (this.#holds > 0) await new Promise<void>((goOn) => this.#held.push(goOn));
+      if (this.#holds > 0) await new Promise<void>((resume) => this.#holdWaiters.push(resume));
       await this.#options.yield();
     } while (this.#mayRun(epoch) && (this.#holds > 0 || this.#options.isBusy()));
     return this.#mayRun(epoch);
@@ -168,21 +168,21 @@ export class Compactor {
 
   async #compact(compaction: Compaction, epoch: number): Promise<void> {
     const { backend, clock, firstUnread, metrics, store } = this.#options;
-    while (firstUnread() <= compaction.scheduled.revision) if (!(await this.#turn(epoch))) return;
+    while (firstUnread() <= compaction.scheduled.revision) if (!(await this.#waitForTurn(epoch))) return;
     if (!(await this.#compactIndex(compaction, epoch))) return;
-    const began = clock.now();
+    const startedAt = clock.now();
     // The scheduled revision is on the disk before anything is removed, and so is all that will be.
     await backend.flush();
     if (!(await this.#removeRecords(compaction, epoch))) return;
     const hash = store.endCompaction(compaction);
-    this.#unflushed = hash.revision;
+    this.#unflushedRevision = hash.revision;
     await backend.flush();
     if (!this.#mayRun(epoch)) return;
-    this.#unflushed = Infinity;
-    const milliseconds = clock.now() - began;
+    this.#unflushedRevision = Infinity;
+    const milliseconds = clock.now() - startedAt;
     metrics.compacted(milliseconds, compaction.removed, Math.floor(((clock.timeOrigin ?? 0) + clock.now()) / 1000));
     this.#log(compaction, hash, milliseconds);
-    this.#answer();
+    this.#respondToWaiting();
   }
 
   async #compactIndex(compaction: Compaction, epoch: number): Promise<boolean> {
@@ -191,10 +191,10 @@ export class Compactor {
     let milliseconds = 0;
     let more = true;
     while (more) {
-      if (!(await this.#turn(epoch))) return false;
-      const began = clock.now();
+      if (!(await this.#waitForTurn(epoch))) return false;
+      const startedAt = clock.now();
       more = compaction.stepIndex();
-      milliseconds += clock.now() - began;
+      milliseconds += clock.now() - startedAt;
     }
     metrics.indexCompacted(milliseconds);
     return true;
@@ -204,10 +204,10 @@ export class Compactor {
     const { backend, clock, metrics, sleep } = this.#options;
     let milliseconds = 0;
     for (;;) {
-      if (!(await this.#turn(epoch))) return false;
-      const began = clock.now();
+      if (!(await this.#waitForTurn(epoch))) return false;
+      const startedAt = clock.now();
       const step = compaction.stepRecords(this.#batchLimit);
-      milliseconds += clock.now() - began;
+      milliseconds += clock.now() - startedAt;
       if (step === CompactionStep.More) continue;
       metrics.compactionPaused(milliseconds);
       milliseconds = 0;
@@ -216,13 +216,13 @@ export class Compactor {
     }
   }
 
-  #answer(): void {
+  #respondToWaiting(): void {
     const { store, replies, wake } = this.#options;
-    const first = Math.min(this.#unflushed, store.pendingCompactions[0]?.revision ?? Infinity);
+    const first = Math.min(this.#unflushedRevision, store.pendingCompactions[0]?.revision ?? Infinity);
     const due = this.#waiting.filter(({ revision }) => revision < first);
     this.#waiting = this.#waiting.filter(({ revision }) => revision >= first);
-    for (const { callId, raftTerm, refusal } of due) {
-      if (refusal !== null) replies.status(callId, refusal.code, refusal.message);
+    for (const { callId, raftTerm, rejection } of due) {
+      if (rejection !== null) replies.status(callId, rejection.code, rejection.message);
       else this.#reply(callId, raftTerm);
     }
     if (due.length > 0) wake();
@@ -248,7 +248,7 @@ export class Compactor {
       "current-db-size-in-use-bytes": inUse,
       "current-db-size-in-use": bytesText(inUse),
     });
-    if (compaction.scheduled.hashes) {
+    if (compaction.scheduled.isHashValid) {
       logger.info("storing new hash", { hash, revision, "compact-revision": compactRevision });
     } else logger.info("previous compaction was interrupted, skip storing compaction hash value");
   }

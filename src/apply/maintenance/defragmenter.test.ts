@@ -7,30 +7,30 @@ import { MemoryBackend } from "../../storage/backend/index.js";
 import type { FromApply } from "../messages/control.js";
 import { defragmentAtStart, Defragmenter, type DefragmentOptions } from "./defragmenter.js";
 import { ApplyMetrics } from "../requests/metrics.js";
-import { OneAtATime } from "./one-at-a-time.js";
+import { SerialQueue } from "./one-at-a-time.js";
 
 /** One whose defragmentations end when the test says so. */
 class SlowBackend extends MemoryBackend {
   readonly running: { end: () => void; fail: (error: Error) => void }[] = [];
-  begun = 0;
+  started = 0;
 
   override sizes(): { total: number; inUse: number } {
     return { total: 10_000, inUse: 4000 };
   }
 
   override defragment(): Promise<void> {
-    this.begun++;
+    this.started++;
     return new Promise((end, fail) => this.running.push({ end, fail }));
   }
 }
 
-class Rig {
+class Harness {
   readonly backend = new SlowBackend();
   readonly posts: string[] = [];
   readonly lines: string[] = [];
   readonly registry = new Registry();
   readonly metrics = new ApplyMetrics(this.registry);
-  readonly rebuilds = new OneAtATime();
+  readonly rebuilds = new SerialQueue();
   /** How often compaction is held at the moment. */
   holds = 0;
   readonly subject: Defragmenter;
@@ -45,7 +45,7 @@ class Rig {
         },
       },
       rebuilds: this.rebuilds,
-      tellProgress: () => this.posts.push("progress"),
+      reportProgress: () => this.posts.push("progress"),
       post: (message: FromApply) => {
         if (message.type === "defragmented") this.posts.push(`${message.callId}: ${message.failure ?? "done"}`);
         else this.posts.push(message.type);
@@ -72,53 +72,53 @@ const seconds = "etcd_disk_backend_defrag_duration_seconds";
 const inflight = "etcd_disk_defrag_inflight";
 
 test("runs one at a time with compaction paused, reports a failure, and continues with the next call", async () => {
-  const rig = new Rig();
-  for (const callId of [1, 2]) assert.ok(rig.subject.ask(callId));
+  const harness = new Harness();
+  for (const callId of [1, 2]) assert.ok(harness.subject.enqueue(callId));
   await turn();
-  assert.deepEqual([rig.backend.begun, rig.holds, rig.metric(inflight)], [1, 1, "1"]);
-  rig.backend.running[0]!.fail(new Error("no room"));
+  assert.deepEqual([harness.backend.started, harness.holds, harness.metric(inflight)], [1, 1, "1"]);
+  harness.backend.running[0]!.fail(new Error("no room"));
   await turn();
-  assert.deepEqual([rig.backend.begun, rig.holds, rig.metric(`${seconds}_count`)], [2, 1, "0"]);
-  rig.backend.running[1]!.end();
+  assert.deepEqual([harness.backend.started, harness.holds, harness.metric(`${seconds}_count`)], [2, 1, "0"]);
+  harness.backend.running[1]!.end();
   await turn();
-  assert.deepEqual(rig.posts, ["defragmenting", "progress", "1: no room", "defragmenting", "progress", "2: done"]);
-  assert.deepEqual([rig.holds, rig.metric(inflight)], [0, "0"]);
-  assert.deepEqual([rig.metric(`${seconds}_count`), rig.metric(`${seconds}_sum`)], ["1", "0.25"]);
-  assert.deepEqual(rig.lines, [
+  assert.deepEqual(harness.posts, ["defragmenting", "progress", "1: no room", "defragmenting", "progress", "2: done"]);
+  assert.deepEqual([harness.holds, harness.metric(inflight)], [0, "0"]);
+  assert.deepEqual([harness.metric(`${seconds}_count`), harness.metric(`${seconds}_sum`)], ["1", "0.25"]);
+  assert.deepEqual(harness.lines, [
     ...["starting defragment", "defragmenting", "failed to defragment"],
     ...["starting defragment", "defragmenting", "finished defragmenting directory", "finished defragment"],
   ]);
-  assert.ok(rig.subject.ask(3), "later calls are accepted too");
+  assert.ok(harness.subject.enqueue(3), "later calls are accepted too");
   await turn();
-  assert.equal(rig.backend.begun, 3);
+  assert.equal(harness.backend.started, 3);
 });
 
 test("queues 16 calls in addition to the running one, and rejects further calls", async () => {
-  const rig = new Rig();
-  const taken = Array.from({ length: 18 }, (_, i) => rig.subject.ask(i + 1));
-  assert.deepEqual(taken, [...Array<boolean>(17).fill(true), false]);
+  const harness = new Harness();
+  const accepted = Array.from({ length: 18 }, (_, i) => harness.subject.enqueue(i + 1));
+  assert.deepEqual(accepted, [...Array<boolean>(17).fill(true), false]);
 });
 
 test("does not start while a snapshot is being installed", async () => {
-  const rig = new Rig();
+  const harness = new Harness();
   let installed = (): void => {};
-  void rig.rebuilds.run(() => new Promise<void>((resolve) => (installed = resolve)));
-  rig.subject.ask(1);
+  void harness.rebuilds.run(() => new Promise<void>((resolve) => (installed = resolve)));
+  harness.subject.enqueue(1);
   await turn();
-  assert.equal(rig.backend.begun, 0);
+  assert.equal(harness.backend.started, 0);
   installed();
   await turn();
-  assert.equal(rig.backend.begun, 1);
+  assert.equal(harness.backend.started, 1);
 });
 
 test("defragments at startup only if that frees the threshold, and otherwise logs the sizes", async () => {
-  const rig = new Rig();
-  await defragmentAtStart(0, rig.options());
-  assert.deepEqual(rig.lines, []);
-  await defragmentAtStart(6001, rig.options());
-  assert.deepEqual([rig.backend.begun, rig.lines], [0, ["Skipping defragmentation"]]);
-  const done = defragmentAtStart(6000, rig.options());
-  rig.backend.running[0]!.end();
+  const harness = new Harness();
+  await defragmentAtStart(0, harness.options());
+  assert.deepEqual(harness.lines, []);
+  await defragmentAtStart(6001, harness.options());
+  assert.deepEqual([harness.backend.started, harness.lines], [0, ["Skipping defragmentation"]]);
+  const done = defragmentAtStart(6000, harness.options());
+  harness.backend.running[0]!.end();
   await done;
-  assert.deepEqual(rig.lines.slice(1), ["defragmenting", "finished defragmenting directory"]);
+  assert.deepEqual(harness.lines.slice(1), ["defragmenting", "finished defragmenting directory"]);
 });

@@ -7,7 +7,7 @@ import type { Backend, BackendSizes } from "../../storage/backend/index.js";
 import type { Compactor } from "./compactor.js";
 import type { FromApply } from "../messages/control.js";
 import type { ApplyMetrics } from "../requests/metrics.js";
-import type { OneAtATime } from "./one-at-a-time.js";
+import type { SerialQueue } from "./one-at-a-time.js";
 
 /** Calls that may wait; each rewrites the whole file. */
 const waitingMax = 16;
@@ -25,10 +25,10 @@ export interface DefragmentOptions {
 interface DefragmenterOptions extends DefragmentOptions {
   readonly compactor: Pick<Compactor, "withoutCompaction">;
   /** Of this and the installation of snapshots. */
-  readonly rebuilds: OneAtATime;
+  readonly rebuilds: SerialQueue;
   readonly post: (message: FromApply) => void;
   /** Main hears of the file's size: whoever has an answer may write up to the quota. */
-  readonly tellProgress: () => void;
+  readonly reportProgress: () => void;
 }
 
 export class Defragmenter {
@@ -41,7 +41,7 @@ export class Defragmenter {
   }
 
   /** Takes a call. False: too many wait. */
-  ask(callId: number): boolean {
+  enqueue(callId: number): boolean {
     if (this.#waiting.length >= waitingMax) return false;
     this.#waiting.push(callId);
     if (!this.#running) void this.#run();
@@ -49,7 +49,7 @@ export class Defragmenter {
   }
 
   async #run(): Promise<void> {
-    const { post, logger, compactor, rebuilds, tellProgress } = this.#options;
+    const { post, logger, compactor, rebuilds, reportProgress } = this.#options;
     this.#running = true;
     for (let callId = this.#waiting.shift(); callId !== undefined; callId = this.#waiting.shift()) {
       logger.info("starting defragment");
@@ -62,7 +62,7 @@ export class Defragmenter {
         failure = (error as Error).message;
         logger.warn("failed to defragment", { error: failure });
       }
-      tellProgress();
+      reportProgress();
       post({ type: "defragmented", callId, failure });
     }
     this.#running = false;
@@ -71,7 +71,7 @@ export class Defragmenter {
 
 /** Rewrites the file now. No record may be removed meanwhile. */
 async function defragment({ backend, metrics, clock, logger, path }: DefragmentOptions): Promise<void> {
-  const began = clock.now();
+  const startedAt = clock.now();
   const before = backend.sizes();
   logger.info("defragmenting", { path, ...sizeFields(before) });
   metrics.defragmenting(true);
@@ -80,7 +80,7 @@ async function defragment({ backend, metrics, clock, logger, path }: DefragmentO
   } finally {
     metrics.defragmenting(false);
   }
-  const took = clock.now() - began;
+  const took = clock.now() - startedAt;
   metrics.defragmented(took);
   const after = backend.sizes();
   logger.info("finished defragmenting directory", {

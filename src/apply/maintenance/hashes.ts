@@ -4,17 +4,17 @@ import { encodeHashKVResponse, encodeHashResponse, FieldCursor, writeVarint64 } 
 import type { HashResult, MvccStore } from "../../storage/mvcc/index.js";
 import type { Compactor } from "./compactor.js";
 import type { ApplyMetrics } from "../requests/metrics.js";
-import { refusalOf } from "../requests/refusals.js";
+import { revisionError } from "../requests/refusals.js";
 import type { Clock } from "../../platform/base/index.js";
 
 const revisionTag = 0x08;
 const hashRevisionTag = 0x20;
 
-interface AskedHash {
+interface HashJob {
   /** Of the whole store: Hash, not HashKV. */
   readonly whole: boolean;
   /** The member itself asks, and no call. */
-  readonly own?: (result: HashResult) => void;
+  readonly onResult?: (result: HashResult) => void;
   readonly callId: number;
   readonly raftTerm: number;
   /** Any int64: the answer repeats it. */
@@ -36,7 +36,7 @@ interface HashesOptions {
 
 export class Hashes {
   readonly #options: HashesOptions;
-  readonly #asked: AskedHash[] = [];
+  readonly #queue: HashJob[] = [];
   readonly #cursor = new FieldCursor();
   #hashing = false;
 
@@ -45,11 +45,11 @@ export class Hashes {
   }
 
   get pending(): number {
-    return this.#asked.length + (this.#hashing ? 1 : 0);
+    return this.#queue.length + (this.#hashing ? 1 : 0);
   }
 
   /** Takes a HashKVRequest. */
-  ask(callId: number, raftTerm: number, bytes: Uint8Array, start: number, end: number): void {
+  enqueueHashKv(callId: number, raftTerm: number, bytes: Uint8Array, start: number, end: number): void {
     const cursor = this.#cursor;
     let revision = 0n;
     cursor.reset(bytes, start, end);
@@ -58,17 +58,19 @@ export class Hashes {
   }
 
   /** Takes a HashRequest. */
-  askWhole(callId: number, raftTerm: number): void {
+  enqueueHash(callId: number, raftTerm: number): void {
     this.#add({ whole: true, callId, raftTerm, revision: 0n });
   }
 
   /** HashKV up to a revision (0: the present one), for the member itself or another. */
-  at(revision: number): Promise<HashResult> {
-    return new Promise((own) => this.#add({ whole: false, own, callId: 0, raftTerm: 0, revision: BigInt(revision) }));
+  hashKvAt(revision: number): Promise<HashResult> {
+    return new Promise((onResult) =>
+      this.#add({ whole: false, onResult, callId: 0, raftTerm: 0, revision: BigInt(revision) }),
+    );
   }
 
-  #add(asked: AskedHash): void {
-    this.#asked.push(asked);
+  #add(job: HashJob): void {
+    this.#queue.push(job);
     if (!this.#hashing) void this.#run();
   }
 
@@ -76,17 +78,17 @@ export class Hashes {
     const { store, clock, metrics, fatal } = this.#options;
     this.#hashing = true;
     try {
-      for (let asked = this.#asked.shift(); asked !== undefined; asked = this.#asked.shift()) {
-        const began = clock.now();
-        if (asked.whole) {
-          await this.#hashWhole(asked);
-          metrics.storeHashed(clock.now() - began);
+      for (let job = this.#queue.shift(); job !== undefined; job = this.#queue.shift()) {
+        const startedAt = clock.now();
+        if (job.whole) {
+          await this.#hashWhole(job);
+          metrics.observeHash(clock.now() - startedAt);
           continue;
         }
-        const result = await store.hashKv(saturated(asked.revision));
-        metrics.hashed(clock.now() - began);
-        if (asked.own === undefined) this.#answer(asked, result);
-        else asked.own(result);
+        const result = await store.hashKv(saturated(job.revision));
+        metrics.observeHashKv(clock.now() - startedAt);
+        if (job.onResult === undefined) this.#respond(job, result);
+        else job.onResult(result);
       }
     } catch (error) {
       fatal(error);
@@ -95,7 +97,7 @@ export class Hashes {
     }
   }
 
-  async #hashWhole({ callId, raftTerm }: AskedHash): Promise<void> {
+  async #hashWhole({ callId, raftTerm }: HashJob): Promise<void> {
     const { store, compactor, replies, clusterId, localId, wake } = this.#options;
     let revision = 0;
     const hash = await compactor.withoutCompaction(() => {
@@ -107,26 +109,26 @@ export class Hashes {
     wake();
   }
 
-  #answer({ callId, raftTerm, revision }: AskedHash, result: HashResult): void {
+  #respond({ callId, raftTerm, revision }: HashJob, result: HashResult): void {
     const { replies, clusterId, localId, wake } = this.#options;
-    const refusal = refusalOf(result.status);
-    if (refusal !== null) replies.status(callId, refusal.code, refusal.message);
+    const rejection = revisionError(result.status);
+    if (rejection !== null) replies.status(callId, rejection.code, rejection.message);
     else {
       const response = encodeHashKVResponse({
         header: { clusterId, memberId: localId, revision: result.currentRevision, raftTerm },
         hash: result.hash,
         compactRevision: result.compactRevision,
       });
-      let at = replies.begin(callId, ReplyKind.MessageAndEnd, response.length + 11);
-      replies.bytes.set(response, at);
-      at += response.length;
+      let offset = replies.begin(callId, ReplyKind.MessageAndEnd, response.length + 11);
+      replies.bytes.set(response, offset);
+      offset += response.length;
       const hashRevision = revision < 0n ? revision : BigInt(result.revision);
       // Asked for 0 after a compaction at 0, the answer is that one's.
       if (hashRevision !== 0n) {
-        replies.bytes[at++] = hashRevisionTag;
-        at = writeVarint64(hashRevision, replies.bytes, at);
+        replies.bytes[offset++] = hashRevisionTag;
+        offset = writeVarint64(hashRevision, replies.bytes, offset);
       }
-      replies.finish(at);
+      replies.finish(offset);
     }
     wake();
   }

@@ -36,19 +36,19 @@ export async function loadCheckpoint(path: string, mvcc: Mvcc, logger: Logger): 
     return checkpoint;
   } catch (error) {
     checkpoint?.close();
-    giveUp(path, error as Error, logger);
+    discardCheckpoint(path, error as Error, logger);
     return null;
   }
 }
 
 export async function openStore(options: OpenStoreOptions): Promise<OpenedStore> {
-  const loaded = options.checkpoint === null ? null : await openLoaded(options, options.checkpoint);
+  const loaded = options.checkpoint === null ? null : await openFromCheckpoint(options, options.checkpoint);
   if (loaded === null) return open(options);
   if (options.verifies) verify(loaded, await open(options));
   return loaded;
 }
 
-async function openLoaded(options: OpenStoreOptions, checkpoint: IndexCheckpoint): Promise<OpenedStore | null> {
+async function openFromCheckpoint(options: OpenStoreOptions, checkpoint: IndexCheckpoint): Promise<OpenedStore | null> {
   const { path, revision } = checkpoint;
   try {
     const opened = await open(options, checkpoint);
@@ -56,7 +56,7 @@ async function openLoaded(options: OpenStoreOptions, checkpoint: IndexCheckpoint
     options.logger.info("loaded the key index from its checkpoint", { revision, "current-revision": currentRevision });
     return opened;
   } catch (error) {
-    giveUp(path, error as Error, options.logger);
+    discardCheckpoint(path, error as Error, options.logger);
     return null;
   } finally {
     checkpoint.close();
@@ -64,7 +64,7 @@ async function openLoaded(options: OpenStoreOptions, checkpoint: IndexCheckpoint
 }
 
 /** Whatever it is: the records say the same, and if they cannot be read either, that is said next. */
-function giveUp(path: string, { message: reason }: Error, logger: Logger): void {
+function discardCheckpoint(path: string, { message: reason }: Error, logger: Logger): void {
   logger.info("key index checkpoint is unusable; reading all records", { reason });
   removeCheckpoint(path);
 }

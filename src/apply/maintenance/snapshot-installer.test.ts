@@ -7,9 +7,9 @@ import { AlarmAction, AlarmType, type InternalRaftRequestInit } from "../../prot
 import { MemoryBackend } from "../../storage/backend/index.js";
 import { MvccStore, RevisionStatus } from "../../storage/mvcc/index.js";
 import { readLeaseEvents } from "../leases/lease-events.js";
-import { memberId, raftTerm, Rig } from "../rig.test-support.js";
+import { memberId, raftTerm, Harness } from "../rig.test-support.js";
 import { installAtStart, SnapshotInstaller } from "./snapshot-installer.js";
-import { OneAtATime } from "./one-at-a-time.js";
+import { SerialQueue } from "./one-at-a-time.js";
 
 const bytes = (text: string): Uint8Array => Buffer.from(text);
 const yieldTurn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
@@ -31,18 +31,18 @@ const history: readonly InternalRaftRequestInit[] = [
 ];
 
 async function pair(followed: number) {
-  const leader = await Rig.open();
-  for (const request of history) leader.follow(request);
+  const leader = await Harness.open();
+  for (const request of history) leader.applyAsFollower(request);
   const files: string[] = [];
   const openSnapshot = (file: string): MemoryBackend => {
     files.push(file);
     return leader.backend as MemoryBackend;
   };
   const backend = new MemoryBackend({ flushAtOnce: true, openSnapshot });
-  const follower = await Rig.open({ backend });
-  for (const request of history.slice(0, followed)) follower.follow(request);
+  const follower = await Harness.open({ backend });
+  for (const request of history.slice(0, followed)) follower.applyAsFollower(request);
   let restored = 0;
-  const shown: boolean[] = [];
+  const gaugeValues: boolean[] = [];
   const installer = new SnapshotInstaller({
     backend,
     store: follower.store,
@@ -54,8 +54,8 @@ async function pair(followed: number) {
     applier: follower.applier,
     compactor: follower.compactor,
     watches: { restored: () => restored++ },
-    metrics: { installing: (isActive) => shown.push(isActive) },
-    rebuilds: new OneAtATime(),
+    metrics: { installing: (isActive) => gaugeValues.push(isActive) },
+    rebuilds: new SerialQueue(),
     mvcc: { yield: yieldTurn, crc32c },
     leaseTtlMin: 2,
     hashBasis: 1,
@@ -63,20 +63,20 @@ async function pair(followed: number) {
     post: (event) => void follower.events.push(event),
     logger: silentLogger,
   });
-  return { leader, follower, installer, files, shown, restored: () => restored };
+  return { leader, follower, installer, files, shown: gaugeValues, restored: () => restored };
 }
 
 const mark = { index: history.length, term: raftTerm };
 const range = { key: bytes("\0"), rangeEnd: bytes("\0") };
 
 test("a snapshot replaces all in-memory state, and later entries apply on top of it", async () => {
-  const { leader, follower, installer, files, shown, restored } = await pair(100);
+  const { leader, follower, installer, files, shown: gaugeValues, restored } = await pair(100);
   assert.equal(follower.leases.has(5, 0), true);
-  follower.leaseEvents.take();
+  follower.leaseEvents.drainAll();
   await installer.install(mark);
   assert.deepEqual(files, [`snap/${mark.index.toString(16).padStart(16, "0")}.snap.db`]);
   assert.equal(restored(), 1);
-  assert.deepEqual(shown, [true, false]);
+  assert.deepEqual(gaugeValues, [true, false]);
   assert.equal(follower.applier.appliedIndex, mark.index);
   assert.equal(follower.store.currentRevision, leader.store.currentRevision);
   assert.equal(follower.store.compactRevision, 200);
@@ -99,12 +99,14 @@ test("a snapshot replaces all in-memory state, and later entries apply on top of
     auth: { isEnabled: false, revision: 1 },
     tenants: { settings: [], changedIndex: 0 },
   });
-  const refused = { key: bytes("new"), value: bytes("y") };
-  assert.notEqual(follower.request({ put: refused }).code, 0, "the alarm takes effect immediately");
-  leader.follow({ put: refused });
-  for (const rig of [leader, follower]) {
-    rig.follow({ alarm: { action: AlarmAction.DEACTIVATE, memberID: memberId, alarm: AlarmType.NOSPACE } });
-    rig.follow(put("new", "z"));
+  const rejectedPut = { key: bytes("new"), value: bytes("y") };
+  assert.notEqual(follower.request({ put: rejectedPut }).code, 0, "the alarm takes effect immediately");
+  leader.applyAsFollower({ put: rejectedPut });
+  for (const harness of [leader, follower]) {
+    harness.applyAsFollower({
+      alarm: { action: AlarmAction.DEACTIVATE, memberID: memberId, alarm: AlarmType.NOSPACE },
+    });
+    harness.applyAsFollower(put("new", "z"));
   }
   assert.deepEqual(follower.range(range).message, leader.range(range).message);
 });
@@ -113,11 +115,13 @@ test("prefix quotas are restored from a snapshot and keep tracking usage", async
   const { leader, follower, installer } = await pair(3);
   assert.equal(leader.changeTenants({ setting: { quota: { prefix: bytes("k"), keys: 40 } } }), "");
   await installer.install({ ...mark, index: mark.index + 1 });
-  for (const rig of [leader, follower]) {
-    rig.follow({ alarm: { action: AlarmAction.DEACTIVATE, memberID: memberId, alarm: AlarmType.NOSPACE } });
-    for (let i = 0; i < 40; i++) rig.follow(put(`k-${i}`, "z"));
+  for (const harness of [leader, follower]) {
+    harness.applyAsFollower({
+      alarm: { action: AlarmAction.DEACTIVATE, memberID: memberId, alarm: AlarmType.NOSPACE },
+    });
+    for (let i = 0; i < 40; i++) harness.applyAsFollower(put(`k-${i}`, "z"));
   }
-  const usage = ({ tenants }: Rig): unknown => tenants.quotas.all.map(({ keys, bytes: size }) => [keys, size]);
+  const usage = ({ tenants }: Harness): unknown => tenants.quotas.all.map(({ keys, bytes: size }) => [keys, size]);
   assert.deepEqual(usage(follower), usage(leader));
   assert.equal(follower.tenants.quotas.all[0]!.keys, 40);
   assert.deepEqual(follower.range(range).message, leader.range(range).message);
@@ -125,16 +129,16 @@ test("prefix quotas are restored from a snapshot and keep tracking usage", async
 
 test("the lease clock is notified of leases that a snapshot removes or adds", async () => {
   const { follower, installer } = await pair(3);
-  follower.leaseEvents.take();
+  follower.leaseEvents.drainAll();
   await installer.install(mark);
-  const message = follower.leaseEvents.take();
-  const heard: string[] = [];
+  const message = follower.leaseEvents.drainAll();
+  const events: string[] = [];
   readLeaseEvents(new DataView(message.buffer), 0, {
-    granted: (low, _high, ttl) => heard.push(`granted ${low} ${ttl}`),
-    revoked: (low) => heard.push(`revoked ${low}`),
+    granted: (low, _high, ttl) => events.push(`granted ${low} ${ttl}`),
+    revoked: (low) => events.push(`revoked ${low}`),
     checkpointed: () => assert.fail("no checkpoint"),
   });
-  assert.deepEqual(heard, ["revoked 5", "granted 7 70"]);
+  assert.deepEqual(events, ["revoked 5", "granted 7 70"]);
 });
 
 test("runs the snapshot's pending compaction and drops the previous one", async () => {
@@ -200,12 +204,12 @@ test("ignores a snapshot that is not newer, and rejects one that does not match 
   const { follower, installer, files } = await pair(history.length);
   await installer.install(mark);
   assert.deepEqual(files, []);
-  const behind = await pair(10);
-  const revision = behind.follower.store.currentRevision;
-  await assert.rejects(behind.installer.install({ ...mark, index: mark.index + 1 }), /not at entry/);
-  await assert.rejects(behind.installer.install({ ...mark, term: 1 }), /not at entry/);
-  assert.equal(behind.follower.store.currentRevision, revision);
-  assert.equal(behind.follower.backend.consistentIndex, 10);
+  const lagging = await pair(10);
+  const revision = lagging.follower.store.currentRevision;
+  await assert.rejects(lagging.installer.install({ ...mark, index: mark.index + 1 }), /not at entry/);
+  await assert.rejects(lagging.installer.install({ ...mark, term: 1 }), /not at entry/);
+  assert.equal(lagging.follower.store.currentRevision, revision);
+  assert.equal(lagging.follower.backend.consistentIndex, 10);
   assert.equal(follower.failures.length, 0);
 });
 

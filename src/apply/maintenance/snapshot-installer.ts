@@ -20,7 +20,7 @@ import type { Compactor } from "./compactor.js";
 import type { FromApply, InstallMark } from "../messages/control.js";
 import type { ApplyMetrics } from "../requests/metrics.js";
 import type { Watches } from "../watch/index.js";
-import type { OneAtATime } from "./one-at-a-time.js";
+import type { SerialQueue } from "./one-at-a-time.js";
 
 export interface SnapshotInstallerOptions {
   readonly backend: Backend;
@@ -35,7 +35,7 @@ export interface SnapshotInstallerOptions {
   readonly watches: Pick<Watches, "restored">;
   readonly metrics: Pick<ApplyMetrics, "installing">;
   /** Of this and defragmentation. */
-  readonly rebuilds: OneAtATime;
+  readonly rebuilds: SerialQueue;
   readonly mvcc: Pick<MvccStoreOptions, "yield" | "crc32c">;
   readonly leaseTtlMin: number;
   /** Of the table of leases. */
@@ -65,13 +65,13 @@ export class SnapshotInstaller {
       "incoming-leader-snapshot-term": mark.term,
     });
     metrics.installing(true);
-    await rebuilds.run(() => compactor.withoutCompaction(() => this.#become(mark)));
+    await rebuilds.run(() => compactor.withoutCompaction(() => this.#replaceState(mark)));
     metrics.installing(false);
     compactor.restored();
     logger.info("applied snapshot", { "current-applied-index": applier.appliedIndex });
   }
 
-  async #become(mark: InstallMark): Promise<void> {
+  async #replaceState(mark: InstallMark): Promise<void> {
     const { backend, mvcc, leaseTtlMin, hashBasis, snapshotDir, membership, logger } = this.#options;
     const fresh = await openSnapshot(backend, mark, snapshotDir);
     const leases = new LeaseTable(fresh, leaseTtlMin, hashBasis);
@@ -79,7 +79,14 @@ export class SnapshotInstaller {
     // What cannot be taken in is found before anything is changed.
     const auth = new AuthStore(fresh, logger);
     const tenants = TenantStore.open({ backend: fresh, store, auth, logger });
-    const state = { leases, store, membership: membership.of(fresh), alarms: new AlarmStore(fresh), auth, tenants };
+    const state = {
+      leases,
+      store,
+      membership: membership.loadFrom(fresh),
+      alarms: new AlarmStore(fresh),
+      auth,
+      tenants,
+    };
     logger.info("restored store from snapshot", { revision: store.currentRevision, leases: leases.count });
     await backend.finishInstall(fresh, () => this.#adopt(state));
   }

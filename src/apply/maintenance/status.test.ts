@@ -6,7 +6,7 @@ import { MembershipStore } from "../../state/membership/index.js";
 import { AlarmType, decodeStatusResponse, type StatusResponse } from "../../proto/index.js";
 import { Bucket, MemoryBackend, metaKey } from "../../storage/backend/index.js";
 import { AlarmStore } from "../write/alarm-store.js";
-import { clusterId, memberId, Rig } from "../rig.test-support.js";
+import { clusterId, memberId, Harness } from "../rig.test-support.js";
 import { encodeStatus, type StatusSources } from "./status.js";
 
 class SizedBackend extends MemoryBackend {
@@ -19,7 +19,7 @@ class SizedBackend extends MemoryBackend {
 async function sourcesOf(change: (backend: MemoryBackend) => void, quotaBackendBytes = 0): Promise<StatusSources> {
   const backend = new SizedBackend();
   change(backend);
-  const { store, tenants } = await Rig.open({ backend });
+  const { store, tenants } = await Harness.open({ backend });
   const membership = new MembershipStore({
     backend,
     localId: memberId,

@@ -8,7 +8,7 @@ import type { MessagePort } from "node:worker_threads";
 import type { RebuildInit } from "../../jobs/index.js";
 import type { KeyValueHash, RevisionStatus } from "../../storage/mvcc/index.js";
 import type { ConfState, TenantSetting } from "../../proto/index.js";
-import type { ProfileQuestion } from "../../platform/base/index.js";
+import type { ProfileRequest } from "../../platform/base/index.js";
 
 /** --quota-backend-bytes=0. */
 export const defaultQuotaBytes = 2 * 1024 ** 3;
@@ -97,7 +97,7 @@ export interface Login {
 }
 
 /** Why a call or a ConfChange entry was refused: one of the errors/ classes by its text and code. */
-interface Refusal {
+interface Rejection {
   readonly code: number;
   readonly message: string;
 }
@@ -151,7 +151,7 @@ export type FromApply =
       readonly changeType: number;
       /** 0n when refused. */
       readonly nodeId: bigint;
-      readonly refusal: Refusal | null;
+      readonly rejection: Rejection | null;
       /** After the change, as stored in the backend. */
       readonly confState: ConfState;
       readonly members: readonly Member[];
@@ -205,7 +205,7 @@ export type FromApply =
       readonly response: Uint8Array;
       readonly login: Login | null;
       /** The user whose tokens are worth nothing any more. */
-      readonly forgotten: string | null;
+      readonly invalidatedUser: string | null;
     }
   /** What a login must fit, for main to check. `revision` is that of the auth store. */
   | {
@@ -217,7 +217,7 @@ export type FromApply =
       readonly revision: number;
     }
   /** Whether a caller may do what main has asked for under `token`. */
-  | { readonly type: "permission"; readonly token: number; readonly refusal: Refusal | null }
+  | { readonly type: "permission"; readonly token: number; readonly rejection: Rejection | null }
   /**
    * An applied request has found the quota exceeded: main should propose Alarm ACTIVATE NOSPACE for itself, and then
    * answer the call (0: nobody waits).
@@ -251,7 +251,7 @@ export type FromApply =
       readonly stack: string;
       readonly kill: boolean;
       /** What is stored is not what was written. */
-      readonly isDamage: boolean;
+      readonly isCorruption: boolean;
     }
   /** Everything applied is flushed and the backend is closed; the thread ends by itself. */
   | { readonly type: "stopped"; readonly flushedIndex: number };
@@ -259,12 +259,12 @@ export type FromApply =
 /** Main → worker, about the thread and not about apply. */
 export type ToApplyWorker =
   /** Ask for a profile of it; "profile" answers with the same ID. */
-  | { readonly type: "profile"; readonly id: number; readonly question: ProfileQuestion }
+  | { readonly type: "profile"; readonly id: number; readonly question: ProfileRequest }
   /** Lines of this level and graver ones are wanted from now on. */
   | { readonly type: "logLevel"; readonly level: string };
 
 /** Worker → main: a `ThreadProfile` as JSON; null: one was being made already. */
-export interface ProfileAnswer {
+export interface ProfileResponse {
   readonly type: "profile";
   readonly id: number;
   readonly profile: string | null;

@@ -25,7 +25,7 @@ export const ApplyMessageKind = { Entries: 1, Calls: 2, Progress: 3, Leases: 4, 
 export type ApplyMessageKind = (typeof ApplyMessageKind)[keyof typeof ApplyMessageKind];
 
 /** In place of a call's ID: this member has proposed the entry, and nobody waits for it. */
-export const nobodysCall = 0xffff_fffe;
+export const noWaiterCallId = 0xffff_fffe;
 
 const entriesHeaderBytes = 40;
 const callsHeaderBytes = 48;

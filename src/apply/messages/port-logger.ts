@@ -8,22 +8,22 @@ type Level = (typeof levels)[number];
 export class PortLogger implements Logger {
   readonly #post: (message: FromApply) => void;
   /** One for all that are named by each other. */
-  readonly #shown: { levelMin: number };
+  readonly #threshold: { levelMin: number };
   readonly #name: string;
 
   constructor(
     post: (message: FromApply) => void,
     level: string,
     name: string,
-    shown = { levelMin: levelMinOf(level) },
+    threshold = { levelMin: levelMinOf(level) },
   ) {
     this.#post = post;
-    this.#shown = shown;
+    this.#threshold = threshold;
     this.#name = name;
   }
 
   set level(level: string) {
-    this.#shown.levelMin = levelMinOf(level);
+    this.#threshold.levelMin = levelMinOf(level);
   }
 
   debug(message: string, fields: LogFields = {}): void {
@@ -40,11 +40,11 @@ export class PortLogger implements Logger {
   }
 
   named(name: string): Logger {
-    return new PortLogger(this.#post, "", `${this.#name}.${name}`, this.#shown);
+    return new PortLogger(this.#post, "", `${this.#name}.${name}`, this.#threshold);
   }
 
   #log(level: number, message: string, fields: LogFields): void {
-    if (level < this.#shown.levelMin) return;
+    if (level < this.#threshold.levelMin) return;
     this.#post({ type: "log", level: levels[level]!, logger: this.#name, message, fields });
   }
 }

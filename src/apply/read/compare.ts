@@ -64,7 +64,7 @@ export class CompareEvaluator implements RangeSink {
   }
 
   /** Keys that the last `step` has looked at. */
-  get worked(): number {
+  get workDone(): number {
     return this.#fields.singleKey ? 1 : this.#scan.visited;
   }
 
@@ -136,26 +136,26 @@ export class CompareEvaluator implements RangeSink {
       case CompareTarget.MOD:
         return this.#compareNumber(kv.modRevision);
       case CompareTarget.VALUE:
-        return this.#judge(compareBytes(kv.bytes, kv.valueStart, kv.valueEnd, bytes, valueStart, valueEnd));
+        return this.#satisfies(compareBytes(kv.bytes, kv.valueStart, kv.valueEnd, bytes, valueStart, valueEnd));
       case CompareTarget.LEASE:
         return this.#compareLease(kv.leaseLow, kv.leaseHigh | 0);
       default:
-        return this.#judge(0);
+        return this.#satisfies(0);
     }
   }
 
   #compareNumber(actual: number): boolean {
     // An unknown target compares nothing: equal.
-    return this.#judge(this.#indexSuffices ? actual - this.#fields.operand : 0);
+    return this.#satisfies(this.#indexSuffices ? actual - this.#fields.operand : 0);
   }
 
   /** Lease IDs use all 64 bits; `high` is signed. */
   #compareLease(low: number, high: number): boolean {
     const { operandLow, operandHigh } = this.#fields;
-    return this.#judge(high === operandHigh ? low - operandLow : high - operandHigh);
+    return this.#satisfies(high === operandHigh ? low - operandLow : high - operandHigh);
   }
 
-  #judge(order: number): boolean {
+  #satisfies(order: number): boolean {
     switch (this.#fields.result) {
       case CompareResult.EQUAL:
         return order === 0;

@@ -9,44 +9,44 @@ import type { RangeFields } from "../../proto/index.js";
 import type { Backend } from "../../storage/backend/index.js";
 import { RevisionStatus, type MvccStore } from "../../storage/mvcc/index.js";
 
-const fetchesMax = 4096;
+const prefetchesMax = 4096;
 /** A fetch costs apply about so many times less than the wait for a quick disk. */
 const hitsMax = 8;
 /** No disk answers sooner, and few reads from the cache take longer: only of those the system is asked. */
 export const diskMsMin = 0.02;
 
-export interface FetchesOptions {
+export interface PrefetcherOptions {
   readonly store: MvccStore;
   readonly backend: Backend;
   /** How often this thread has waited for a page of a mapped file; without it nothing is fetched. */
-  readonly pageWaits?: (() => number) | undefined;
+  readonly majorPageFaults?: (() => number) | undefined;
 }
 
-export class Fetches {
-  readonly #options: FetchesOptions;
-  #pageWaits: number;
+export class Prefetcher {
+  readonly #options: PrefetcherOptions;
+  #majorPageFaults: number;
   /** Fetches in a row whose records the cache has had. */
   #hits = hitsMax;
   #pending = 0;
 
-  constructor(options: FetchesOptions) {
+  constructor(options: PrefetcherOptions) {
     this.#options = options;
-    this.#pageWaits = options.pageWaits?.() ?? 0;
+    this.#majorPageFaults = options.majorPageFaults?.() ?? 0;
   }
 
   get pending(): number {
     return this.#pending;
   }
   /** Records are likely to be on the disk alone. */
-  get isWanted(): boolean {
-    return this.#hits < hitsMax && this.#pending < fetchesMax;
+  get shouldPrefetch(): boolean {
+    return this.#hits < hitsMax && this.#pending < prefetchesMax;
   }
 
   /** Whether this thread has waited for the disk since it was last asked: after a read of more than `diskMsMin`. */
-  hasWaited(): boolean {
-    const before = this.#pageWaits;
-    this.#pageWaits = this.#options.pageWaits?.() ?? 0;
-    if (this.#pageWaits === before) return false;
+  detectPageFault(): boolean {
+    const before = this.#majorPageFaults;
+    this.#majorPageFaults = this.#options.majorPageFaults?.() ?? 0;
+    if (this.#majorPageFaults === before) return false;
     this.#hits = 0;
     return true;
   }
@@ -58,12 +58,12 @@ export class Fetches {
     if (!range.singleKey || range.countOnly || range.keysOnly) return false;
     if (store.checkRevision(revision) !== RevisionStatus.Ok) return false;
     if (!store.findKey(bytes, keyStart, keyEnd, revision)) return false;
-    const isBegun = backend.fetchRecord?.(store.foundModRevision, store.foundModSub, (hasWaited) => {
+    const isStarted = backend.prefetchRecord?.(store.foundModRevision, store.foundModSub, (hasWaited) => {
       this.#pending--;
       this.#hits = hasWaited ? 0 : this.#hits + 1;
       onFetched();
     });
-    if (isBegun !== true) return false;
+    if (isStarted !== true) return false;
     this.#pending++;
     return true;
   }

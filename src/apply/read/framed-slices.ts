@@ -7,44 +7,44 @@
  */
 import { newFramedRecords, type FramedRecords, type ReplyBatchWriter } from "../../platform/native/index.js";
 import type { RangeScan } from "../../storage/mvcc/index.js";
-import { NamedSlice, type NamedSliceOptions } from "./named-slice.js";
+import { SliceRefs, type SliceRefsOptions } from "./named-slice.js";
 
 const slicesMax = 4;
 
-export interface FramedSlicesOptions extends NamedSliceOptions {
+export interface FramedSlicesOptions extends SliceRefsOptions {
   /** A turn has something to do. */
   readonly wake: () => void;
 }
 
 interface Slice {
   readonly framed: FramedRecords;
-  readonly named: number;
+  readonly requested: number;
   /** Records that were read; null: a thread is at it. */
   read: number | null;
 }
 
 /** What a slice has added to a message. */
-interface Taken {
+interface WrittenSlice {
   readonly records: number;
   /** Where its last record begins and ends. */
   readonly lastStart: number;
   readonly end: number;
   /** Records were left out: the later slices do not follow on it. */
-  readonly isCut: boolean;
+  readonly isTruncated: boolean;
 }
 
 export class FramedSlices {
   readonly #options: FramedSlicesOptions;
-  readonly #slice: NamedSlice;
+  readonly #slice: SliceRefs;
   readonly #idle = Array.from({ length: slicesMax }, newFramedRecords);
   readonly #slices: Slice[] = [];
 
   constructor(options: FramedSlicesOptions) {
     this.#options = options;
-    this.#slice = new NamedSlice(options);
+    this.#slice = new SliceRefs(options);
   }
 
-  get mayName(): boolean {
+  get canDispatch(): boolean {
     return this.#idle.length > 0;
   }
   get isEmpty(): boolean {
@@ -56,44 +56,44 @@ export class FramedSlices {
   }
 
   /** Has the scan's next records read, none begun beyond `bytesMax`; true when it is done. */
-  name(scan: RangeScan, bytesMax: number): boolean {
+  dispatch(scan: RangeScan, bytesMax: number): boolean {
     const { records } = this.#slice;
     const before = scan.returned;
     records.clear();
-    const isDone = this.#slice.name(scan);
+    const isDone = this.#slice.collect(scan);
     if (records.isEmpty) this.#slice.drop();
-    else this.#read({ framed: this.#idle.pop()!, named: scan.returned - before, read: null }, bytesMax);
+    else this.#read({ framed: this.#idle.pop()!, requested: scan.returned - before, read: null }, bytesMax);
     return isDone;
   }
 
   #read(slice: Slice, bytesMax: number): void {
     const { backend, wake } = this.#options;
     this.#slices.push(slice);
-    this.#slice.give(
+    this.#slice.dispatch(
       (state, onEnd) => backend.reads!.frame(slice.framed, state, this.#slice.records, bytesMax, onEnd),
       (records) => {
         slice.read = records;
-        if (!this.#slices.includes(slice)) this.#forget(slice);
+        if (!this.#slices.includes(slice)) this.#recycle(slice);
         wake();
       },
     );
   }
 
   /** Writes the next slice's records from `at` on. */
-  take(writer: ReplyBatchWriter, at: number): Taken {
-    const { framed, named, read } = this.#slices.shift()!;
+  writeNext(writer: ReplyBatchWriter, at: number): WrittenSlice {
+    const { framed, requested, read } = this.#slices.shift()!;
     const end = at + framed.length();
     writer.ensure(end);
     const lastStart = at + framed.take(writer.bytes.subarray(at, end));
     this.#idle.push(framed);
-    return { records: read!, lastStart, end, isCut: read! < named };
+    return { records: read!, lastStart, end, isTruncated: read! < requested };
   }
 
   clear(): void {
-    for (const slice of this.#slices.splice(0)) if (slice.read !== null) this.#forget(slice);
+    for (const slice of this.#slices.splice(0)) if (slice.read !== null) this.#recycle(slice);
   }
 
-  #forget({ framed }: Slice): void {
+  #recycle({ framed }: Slice): void {
     framed.clear();
     this.#idle.push(framed);
   }

@@ -23,9 +23,17 @@ import {
   type RangeRequestInit,
   type RequestOpInit,
 } from "../../proto/index.js";
-import { LmdbBackend, lmdbBackendDefaults, StoreDamagedError } from "../../storage/backend/index.js";
+import { LmdbBackend, lmdbBackendDefaults, StoreCorruptError } from "../../storage/backend/index.js";
 import { prepareCompressed } from "../../storage/backend/compression.test-support.js";
-import { callRecord, concat, methods, parseReplies, Rig, type Reply, type RigOptions } from "../rig.test-support.js";
+import {
+  callRecord,
+  concat,
+  methods,
+  parseReplies,
+  Harness,
+  type Reply,
+  type HarnessOptions,
+} from "../rig.test-support.js";
 
 const seed = Number(process.env["SEED"] ?? 90_210);
 const rangeMethod = methods.indexOf("/etcdserverpb.KV/Range");
@@ -35,41 +43,41 @@ const keyOf = (i: number): Buffer => Buffer.from(`k${String(i).padStart(5, "0")}
 
 /** Calls of the gateway, whose answers come here from whatever thread. */
 class Caller {
-  readonly #rig: Rig;
-  readonly #answers: Mailbox;
+  readonly #harness: Harness;
+  readonly #mailbox: Mailbox;
   readonly #inbox = new InboxBuffer();
   #nextCall = gatewayCallBit + 1;
 
-  constructor(rig: Rig, answers: Mailbox) {
-    this.#rig = rig;
-    this.#answers = answers;
+  constructor(harness: Harness, mailbox: Mailbox) {
+    this.#harness = harness;
+    this.#mailbox = mailbox;
   }
 
-  ask(request: RangeRequestInit, method = rangeMethod): number {
+  send(request: RangeRequestInit, method = rangeMethod): number {
     const callId = this.#nextCall++;
-    this.#rig.calls.beginTurn();
-    this.#rig.accept(callRecord(callId, method, encodeRangeRequest(request)));
+    this.#harness.calls.beginTurn();
+    this.#harness.accept(callRecord(callId, method, encodeRangeRequest(request)));
     return callId;
   }
 
   cancel(callId: number): void {
-    this.#rig.accept(callRecord(callId, rangeMethod, new Uint8Array(0), CallKind.Cancel));
+    this.#harness.accept(callRecord(callId, rangeMethod, new Uint8Array(0), CallKind.Cancel));
   }
 
   /** Has the rig do one turn, and takes what has been answered. */
   async turn(): Promise<Reply[]> {
-    this.#rig.calls.beginTurn();
-    this.#rig.calls.work();
+    this.#harness.calls.beginTurn();
+    this.#harness.calls.work();
     await turn();
-    assert.deepEqual(this.#rig.failures, []);
-    return [...this.#rig.takeReplies(), ...this.#received()];
+    assert.deepEqual(this.#harness.failures, []);
+    return [...this.#harness.takeReplies(), ...this.#received()];
   }
 
   #received(): Reply[] {
     const inbox = this.#inbox;
     const replies: Reply[] = [];
     for (;;) {
-      const length = inbox.receive((into) => this.#answers.receive(into));
+      const length = inbox.receive((into) => this.#mailbox.receive(into));
       if (length === 0) return replies;
       for (let at = 0; at < length;) {
         const batch = inbox.view.getUint32(at, true);
@@ -81,7 +89,7 @@ class Caller {
   }
 
   /** The message of the answer, or the error's text. */
-  async answer(callId: number, between: () => void = () => {}): Promise<Uint8Array | string> {
+  async awaitResponse(callId: number, between: () => void = () => {}): Promise<Uint8Array | string> {
     let parts: Uint8Array[] = [];
     for (;;) {
       for (const reply of await this.turn()) {
@@ -98,14 +106,14 @@ class Caller {
 
   /** The messages of a RangeStream, each taken at once, and the text that it ends with. */
   async stream(request: RangeRequestInit, between: () => void = () => {}): Promise<[Uint8Array[], string]> {
-    const callId = this.ask(request, streamMethod);
+    const callId = this.send(request, streamMethod);
     const messages: Uint8Array[] = [];
     for (;;) {
       for (const reply of await this.turn()) {
         if (reply.callId !== callId) continue;
         if (reply.kind === ReplyKind.End) return [messages, reply.text];
         messages.push(reply.message);
-        this.#rig.accept(callRecord(callId, 0, new Uint8Array(0), CallKind.Writable));
+        this.#harness.accept(callRecord(callId, 0, new Uint8Array(0), CallKind.Writable));
       }
       between();
     }
@@ -114,31 +122,31 @@ class Caller {
 
 interface Pair {
   readonly dbPath: string;
-  readonly lmdb: Rig;
-  readonly memory: Rig;
+  readonly lmdb: Harness;
+  readonly memory: Harness;
   readonly caller: Caller;
   readonly memoryCaller: Caller;
-  readonly both: readonly Rig[];
+  readonly both: readonly Harness[];
 }
 
-async function openPair(t: TestContext, compresses = false, options: RigOptions = {}): Promise<Pair> {
-  const folder = mkdtempSync(join(tmpdir(), "etcd-ts-lists-"));
-  const dbPath = join(folder, "db");
+async function openPair(t: TestContext, compresses = false, options: HarnessOptions = {}): Promise<Pair> {
+  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-lists-"));
+  const dbPath = join(dir, "db");
   if (compresses) await prepareCompressed(dbPath);
   const onFatal = (error: Error): void => assert.fail(error);
   const backend = LmdbBackend.open({ dbPath, ...lmdbBackendDefaults, batchIntervalMs: 5, compresses, onFatal });
-  const answers = new Mailbox(1 << 20);
-  setGatewayMailbox(answers.handle);
-  const lmdb = await Rig.open({ ...options, backend });
-  const memory = await Rig.open();
+  const mailbox = new Mailbox(1 << 20);
+  setGatewayMailbox(mailbox.handle);
+  const lmdb = await Harness.open({ ...options, backend });
+  const memory = await Harness.open();
   t.after(async () => {
     lmdb.compactor.stop();
     setGatewayMailbox(null);
-    answers.close();
+    mailbox.close();
     await backend.close();
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(dir, { recursive: true, force: true });
   });
-  const [caller, memoryCaller] = [new Caller(lmdb, answers), new Caller(memory, answers)];
+  const [caller, memoryCaller] = [new Caller(lmdb, mailbox), new Caller(memory, mailbox)];
   return { dbPath, lmdb, memory, caller, memoryCaller, both: [lmdb, memory] };
 }
 
@@ -151,10 +159,10 @@ function change({ both }: Pair, prng: SeededPrng, keys: number): void {
   const size = prng.below(30) === 0 ? 3_000 + prng.below(90_000) : prng.below(300);
   const put = { key, value: Buffer.alloc(size, `${size} `) };
   const kind = prng.below(20);
-  for (const rig of both) {
-    if (kind === 0) rig.follow({ deleteRange: { key } });
-    else if (kind === 1) rig.follow({ txn: { success: [putOp(put), putOp({ key: other, value: key })] } });
-    else rig.follow({ put });
+  for (const harness of both) {
+    if (kind === 0) harness.applyAsFollower({ deleteRange: { key } });
+    else if (kind === 1) harness.applyAsFollower({ txn: { success: [putOp(put), putOp({ key: other, value: key })] } });
+    else harness.applyAsFollower({ put });
   }
 }
 
@@ -182,11 +190,11 @@ for (const compresses of [false, true]) {
       if (prng.below(4) === 0) await lmdb.backend.flush();
       if (prng.below(12) === 0) {
         const revision = memory.store.currentRevision - prng.below(500);
-        for (const rig of pair.both) rig.follow({ compaction: { revision: Math.max(1, revision) } });
+        for (const harness of pair.both) harness.applyAsFollower({ compaction: { revision: Math.max(1, revision) } });
       }
       const request = randomRange(prng, keys, memory.store.currentRevision);
       const expected = memory.range(request);
-      const found = await caller.answer(caller.ask(request));
+      const found = await caller.awaitResponse(caller.send(request));
       if (typeof found === "string") assert.equal(found, expected.text);
       else assert.ok(Buffer.from(expected.message).equals(found), `round ${round}: ${JSON.stringify(request)}`);
       const streamed = { ...request, sortOrder: 0, sortTarget: 0, minModRevision: 0, maxCreateRevision: 0 };
@@ -200,34 +208,37 @@ test("a large range is isolated from concurrent puts, deletes and commits, until
   const { lmdb, memory, caller } = pair;
   const prng = new SeededPrng(seed + 1);
   const keys = 20_000;
-  for (let i = 0; i < keys; i++) for (const rig of pair.both) rig.follow({ put: { key: keyOf(i), value: keyOf(i) } });
+  for (let i = 0; i < keys; i++)
+    for (const harness of pair.both) harness.applyAsFollower({ put: { key: keyOf(i), value: keyOf(i) } });
   await lmdb.backend.flush();
   const before = memory.range(all).message;
-  const first = caller.ask(all);
+  const first = caller.send(all);
   let rounds = 0;
   const change100 = (): void => {
     rounds++;
     for (let i = 0; i < 100; i++) change(pair, prng, keys);
   };
-  const during = await caller.answer(first, change100);
+  const during = await caller.awaitResponse(first, change100);
   assert.ok(rounds > 5, `${rounds} turns`);
   assert.ok(Buffer.from(before).equals(during as Uint8Array));
 
-  const second = caller.ask(all);
+  const second = caller.send(all);
   let compacted = 0;
-  const after = await caller.answer(second, () => {
+  const after = await caller.awaitResponse(second, () => {
     change100();
     if (++compacted !== 3) return;
-    for (const rig of pair.both) rig.follow({ compaction: { revision: memory.store.currentRevision } });
+    for (const harness of pair.both)
+      harness.applyAsFollower({ compaction: { revision: memory.store.currentRevision } });
   });
   const { header, kvs, count } = decodeRangeResponse(after as Uint8Array);
   assert.ok(Number(header!.revision) >= memory.store.compactRevision, "the read has restarted");
   assert.equal(kvs.length, Number(count));
 
-  const old = caller.ask({ ...all, revision: memory.store.currentRevision });
-  const gone = await caller.answer(old, () => {
+  const old = caller.send({ ...all, revision: memory.store.currentRevision });
+  const gone = await caller.awaitResponse(old, () => {
     change100();
-    for (const rig of pair.both) rig.follow({ compaction: { revision: memory.store.currentRevision } });
+    for (const harness of pair.both)
+      harness.applyAsFollower({ compaction: { revision: memory.store.currentRevision } });
   });
   assert.equal(gone, "etcdserver: mvcc: required revision has been compacted");
 });
@@ -238,7 +249,8 @@ test("a stream splits a message where values become large, and is isolated from 
   const { lmdb, memory, both, caller } = pair;
   const keys = 3_000;
   const valueOf = (i: number): Buffer => (i < 2_000 ? keyOf(i) : Buffer.alloc(3_000, `${i} `));
-  for (let i = 0; i < keys; i++) for (const rig of both) rig.follow({ put: { key: keyOf(i), value: valueOf(i) } });
+  for (let i = 0; i < keys; i++)
+    for (const harness of both) harness.applyAsFollower({ put: { key: keyOf(i), value: valueOf(i) } });
   await lmdb.backend.flush();
   const frame = t.mock.method(lmdb.backend.reads!, "frame");
   const prng = new SeededPrng(seed + 2);
@@ -257,8 +269,9 @@ test("a stream splits a message where values become large, and is isolated from 
 
 test("a stream canceled while a thread reads for it does not affect the next stream", async (t) => {
   const { lmdb, both, caller, memoryCaller } = await openPair(t);
-  for (let i = 0; i < 3_000; i++) for (const rig of both) rig.follow({ put: { key: keyOf(i), value: keyOf(i) } });
-  const gone = caller.ask({ ...all, limit: -1 }, streamMethod);
+  for (let i = 0; i < 3_000; i++)
+    for (const harness of both) harness.applyAsFollower({ put: { key: keyOf(i), value: keyOf(i) } });
+  const gone = caller.send({ ...all, limit: -1 }, streamMethod);
   while (lmdb.calls.hasWork) lmdb.calls.work();
   assert.equal(lmdb.calls.pendingCalls, 1);
   caller.cancel(gone);
@@ -268,11 +281,12 @@ test("a stream canceled while a thread reads for it does not affect the next str
 
 test("while too many replies are unread, paginated ranges are served and unpaginated ones wait", async (t) => {
   const { lmdb, memory, both, caller } = await openPair(t, false, { pendingReplyBytes: () => 300 << 20 });
-  for (let i = 0; i < 1_000; i++) for (const rig of both) rig.follow({ put: { key: keyOf(i), value: keyOf(i) } });
-  caller.ask(all);
+  for (let i = 0; i < 1_000; i++)
+    for (const harness of both) harness.applyAsFollower({ put: { key: keyOf(i), value: keyOf(i) } });
+  caller.send(all);
   const page = { ...all, limit: 500 };
   const expected = Buffer.from(memory.range(page).message);
-  for (let i = 0; i < 2; i++) assert.ok(expected.equals((await caller.answer(caller.ask(page))) as Uint8Array));
+  for (let i = 0; i < 2; i++) assert.ok(expected.equals((await caller.awaitResponse(caller.send(page))) as Uint8Array));
   // That a thread has done with a page is heard after its answer.
   while (lmdb.calls.pendingCalls > 1) await caller.turn();
   assert.equal(lmdb.calls.pendingCalls, 1);
@@ -281,9 +295,10 @@ test("while too many replies are unread, paginated ranges are served and unpagin
 test("native threads, each hashing some of the records, compute the same hash as the apply thread", async (t) => {
   const { lmdb, memory, both } = await openPair(t);
   const keys = 12_000;
-  for (let i = 0; i < keys; i++) for (const rig of both) rig.follow({ put: { key: keyOf(i), value: keyOf(i) } });
+  for (let i = 0; i < keys; i++)
+    for (const harness of both) harness.applyAsFollower({ put: { key: keyOf(i), value: keyOf(i) } });
   for (const compacted of [false, true]) {
-    if (compacted) for (const rig of both) rig.follow({ compaction: { revision: keys / 2 } });
+    if (compacted) for (const harness of both) harness.applyAsFollower({ compaction: { revision: keys / 2 } });
     await lmdb.backend.flush();
     assert.deepEqual(await lmdb.store.hashKv(0), await memory.store.hashKv(0));
   }
@@ -291,18 +306,19 @@ test("native threads, each hashing some of the records, compute the same hash as
 
 test("stops reading a large range when the client cancels", async (t) => {
   const { lmdb, caller } = await openPair(t);
-  for (let i = 0; i < 10_000; i++) lmdb.follow({ put: { key: keyOf(i) } });
-  const gone = caller.ask(all);
+  for (let i = 0; i < 10_000; i++) lmdb.applyAsFollower({ put: { key: keyOf(i) } });
+  const gone = caller.send(all);
   await caller.turn();
   caller.cancel(gone);
   while (lmdb.calls.pendingCalls > 0) await caller.turn();
-  const next = await caller.answer(caller.ask(all));
+  const next = await caller.awaitResponse(caller.send(all));
   assert.equal(decodeRangeResponse(next as Uint8Array).kvs.length, 10_000);
 });
 
 test("a corrupt record causes the usual fatal error", async (t) => {
   const { dbPath, lmdb, caller } = await openPair(t);
-  for (let i = 0; i < 500; i++) lmdb.follow({ put: { key: keyOf(i), value: Buffer.from(`value ${i} of a record`) } });
+  for (let i = 0; i < 500; i++)
+    lmdb.applyAsFollower({ put: { key: keyOf(i), value: Buffer.from(`value ${i} of a record`) } });
   await lmdb.backend.flush();
   const bytes = readFileSync(dbPath);
   const fd = openSync(dbPath, "r+");
@@ -310,14 +326,14 @@ test("a corrupt record causes the usual fatal error", async (t) => {
     writeSync(fd, Buffer.from("value 78 "), 0, 9, at);
   }
   closeSync(fd);
-  caller.ask(all);
+  caller.send(all);
   while (lmdb.failures.length === 0) {
     lmdb.calls.beginTurn();
     lmdb.calls.work();
     await turn();
   }
   const [failure] = lmdb.failures;
-  assert.ok(failure instanceof StoreDamagedError);
+  assert.ok(failure instanceof StoreCorruptError);
   // The first key came with revision 2.
   assert.match(failure.message, /^backend: revision 79\.0 of the bucket "key" fails its checksum/);
 });

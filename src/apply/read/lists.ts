@@ -8,63 +8,68 @@
  */
 import type { AuthStore } from "../../state/auth/index.js";
 import { ErrAuthOldRevision, ErrFutureRevision, type EtcdErrorClass, type GrpcCode } from "../../proto/errors/index.js";
-import { newListAnswer, ReplyBatchWriter, type ListAnswer, type ListOrder } from "../../platform/native/index.js";
+import {
+  newListAnswer,
+  ReplyBatchWriter,
+  type LargeRangeResponse,
+  type ListOrder,
+} from "../../platform/native/index.js";
 import { RangeFields, SortOrder, SortTarget, writeVarint } from "../../proto/index.js";
 import type { RangeQuery, RangeScan } from "../../storage/mvcc/index.js";
-import { refusalOf, responseBytesMax, tooLargeError } from "../requests/refusals.js";
+import { revisionError, responseBytesMax, tooLargeError } from "../requests/refusals.js";
 import { headerBytesMax, type HeaderWriter } from "../requests/response.js";
-import { isForThreads, NamedSlice, type NamedSliceOptions } from "./named-slice.js";
+import { shouldUseReaderThreads, SliceRefs, type SliceRefsOptions } from "./named-slice.js";
 import { hasMore, readLimit, revisionBounds } from "./range-reader.js";
 import type { LongRead } from "./read-call.js";
 import type { ReplyPressure } from "./reply-pressure.js";
 
-const listsMax = 4;
+const activeRangesMax = 4;
 const slicesMax = 4;
 
-interface ListsOptions extends NamedSliceOptions {
+interface LargeRangeReaderOptions extends SliceRefsOptions {
   readonly auth: AuthStore;
   readonly header: HeaderWriter;
   readonly pressure: ReplyPressure;
   /** A turn has something to do. */
   readonly wake: () => void;
   /** The read has been answered with so many bytes, or refused. */
-  readonly onEnd: (read: LongRead, bytes: number, refused: boolean) => void;
+  readonly onEnd: (read: LongRead, bytes: number, rejected: boolean) => void;
 }
 
 /** One answer. */
-interface List {
+interface LargeRange {
   readonly read: LongRead;
   readonly scan: RangeScan;
-  answer: ListAnswer;
+  response: LargeRangeResponse;
   /** Of the request; 0: it has none. */
   readonly limit: number;
   compactRevision: number;
   /** Slices that threads have not done with. */
   slices: number;
   bytes: number;
-  isBegun: boolean;
+  isStarted: boolean;
   /** All its records have been named. */
-  isNamed: boolean;
+  isDispatched: boolean;
   /** What becomes of it once no thread reads for it any more: nobody wants it, or it is refused. */
   ending: "cancelled" | { readonly code: GrpcCode; readonly message: string } | null;
   /** It is to begin anew then. */
   isStale: boolean;
 }
 
-export class Lists {
-  readonly #options: ListsOptions;
+export class LargeRangeReader {
+  readonly #options: LargeRangeReaderOptions;
   readonly #waiting: LongRead[] = [];
   /** In turn. */
-  readonly #active: List[] = [];
+  readonly #active: LargeRange[] = [];
   readonly #idleScans: RangeScan[] = [];
-  readonly #slice: NamedSlice;
+  readonly #slice: SliceRefs;
   readonly #fields = new RangeFields();
   readonly #replies = new ReplyBatchWriter();
   readonly #scratch = new Uint8Array(headerBytesMax);
 
-  constructor(options: ListsOptions) {
+  constructor(options: LargeRangeReaderOptions) {
     this.#options = options;
-    this.#slice = new NamedSlice(options);
+    this.#slice = new SliceRefs(options);
   }
 
   get pending(): number {
@@ -72,16 +77,16 @@ export class Lists {
   }
   get hasWork(): boolean {
     const { length } = this.#active;
-    const mayBegin = length < listsMax && this.#options.pressure.mayBegin(this.#waiting, length);
-    return mayBegin || this.#active.some(mayGoOn);
+    const canStart = length < activeRangesMax && this.#options.pressure.canStart(this.#waiting, length);
+    return canStart || this.#active.some(canAdvance);
   }
 
   /** Whether a range of about so many records is better read here. */
-  wants(records: number): boolean {
-    return isForThreads(records, this.#options.backend);
+  shouldHandle(records: number): boolean {
+    return shouldUseReaderThreads(records, this.#options.backend);
   }
 
-  ask(read: LongRead): void {
+  enqueue(read: LongRead): void {
     this.#waiting.push(read);
   }
 
@@ -89,98 +94,103 @@ export class Lists {
   cancel(callId: number): void {
     const waiting = this.#waiting.findIndex((read) => read.callId === callId);
     if (waiting !== -1) this.#waiting.splice(waiting, 1);
-    const list = this.#active.find(({ read }) => read.callId === callId);
-    if (list !== undefined) this.#stop(list, "cancelled");
+    const range = this.#active.find(({ read }) => read.callId === callId);
+    if (range !== undefined) this.#stop(range, "cancelled");
   }
 
   /** Names one slice of the list whose turn it is. */
   work(): void {
     this.#activate();
-    const at = this.#active.findIndex(mayGoOn);
+    const at = this.#active.findIndex(canAdvance);
     if (at === -1) return;
-    const [list] = this.#active.splice(at, 1);
-    this.#active.push(list!);
-    this.#goOn(list!);
+    const [range] = this.#active.splice(at, 1);
+    this.#active.push(range!);
+    this.#advance(range!);
   }
 
   #activate(): void {
     const { pressure } = this.#options;
-    while (this.#active.length < listsMax) {
+    while (this.#active.length < activeRangesMax) {
       const read = pressure.takeNext(this.#waiting, this.#active.length);
       if (read === undefined) return;
-      const list: List = {
+      const range: LargeRange = {
         read,
         scan: this.#idleScans.pop() ?? this.#options.store.newRangeScan(),
-        answer: this.#newAnswer(read),
+        response: this.#newResponse(read),
         limit: Math.max(0, this.#fields.limit),
         compactRevision: 0,
         slices: 0,
         bytes: 0,
-        isBegun: false,
-        isNamed: false,
+        isStarted: false,
+        isDispatched: false,
         ending: null,
         isStale: false,
       };
-      this.#active.push(list);
+      this.#active.push(range);
     }
   }
 
   /** Leaves the request in `#fields`. */
-  #newAnswer({ callId, request }: LongRead): ListAnswer {
+  #newResponse({ callId, request }: LongRead): LargeRangeResponse {
     this.#fields.read(request, 0, request.length);
     return newListAnswer(callId, orderOf(this.#fields));
   }
 
-  #goOn(list: List): void {
+  #advance(range: LargeRange): void {
     const { auth, store } = this.#options;
-    const { authRevision } = list.read;
+    const { authRevision } = range.read;
     // As in etcd, who may read is not asked again while it reads: it is to come again.
-    if (authRevision !== 0 && authRevision !== auth.revision) return this.#stop(list, ErrAuthOldRevision);
+    if (authRevision !== 0 && authRevision !== auth.revision) return this.#stop(range, ErrAuthOldRevision);
     // A compaction was scheduled since, and what is read may be gone: the read begins anew, as if it had come after that.
-    if (list.isBegun && store.compactRevision !== list.compactRevision && list.scan.revision < store.compactRevision) {
-      list.isStale = true;
-      return this.#stop(list, null);
+    if (
+      range.isStarted &&
+      store.compactRevision !== range.compactRevision &&
+      range.scan.revision < store.compactRevision
+    ) {
+      range.isStale = true;
+      return this.#stop(range, null);
     }
     this.#slice.records.clear();
-    if (!list.isBegun) {
-      const refusal = this.#begin(list);
-      if (refusal !== null) return this.#stop(list, refusal);
+    if (!range.isStarted) {
+      const rejection = this.#begin(range);
+      if (rejection !== null) return this.#stop(range, rejection);
     }
-    this.#name(list);
+    this.#dispatchSlice(range);
   }
 
   /** Pins the revision, and begins the answer by its header. */
-  #begin(list: List): EtcdErrorClass | null {
+  #begin(range: LargeRange): EtcdErrorClass | null {
     const { store, header } = this.#options;
-    const { request, raftTerm } = list.read;
+    const { request, raftTerm } = range.read;
     const { currentRevision } = store;
     const fields = this.#fields;
     fields.read(request, 0, request.length);
     // A long delete may be under way, in a transaction that can see a revision more.
     if (fields.revision > currentRevision) return ErrFutureRevision;
-    const refusal = refusalOf(list.scan.start(queryOf(fields, currentRevision)));
-    if (refusal !== null) return refusal;
+    const rejection = revisionError(range.scan.start(queryOf(fields, currentRevision)));
+    if (rejection !== null) return rejection;
     header.raftTerm = raftTerm;
-    this.#slice.records.fields(this.#scratch, 0, header.write(currentRevision, this.#scratch, 0));
-    list.compactRevision = store.compactRevision;
-    list.isBegun = true;
+    this.#slice.records.addFields(this.#scratch, 0, header.write(currentRevision, this.#scratch, 0));
+    range.compactRevision = store.compactRevision;
+    range.isStarted = true;
     return null;
   }
 
   /** Names a slice, and has a thread read it. */
-  #name(list: List): void {
+  #dispatchSlice(range: LargeRange): void {
     const slice = this.#slice;
-    list.isNamed = slice.name(list.scan);
-    if (list.isNamed) this.#putTail(list);
-    if (slice.records.isEmpty && !list.isNamed) return slice.drop();
-    list.slices++;
-    slice.give(
-      (state, onEnd) => this.#options.backend.reads!.slice(list.answer, state, slice.records, list.isNamed, onEnd),
-      (bytes) => this.#wasRead(list, bytes),
+    range.isDispatched = slice.collect(range.scan);
+    if (range.isDispatched) this.#writeTail(range);
+    if (slice.records.isEmpty && !range.isDispatched) return slice.drop();
+    range.slices++;
+    slice.dispatch(
+      (state, onEnd) =>
+        this.#options.backend.reads!.slice(range.response, state, slice.records, range.isDispatched, onEnd),
+      (bytes) => this.#onSliceRead(range, bytes),
     );
   }
 
-  #putTail({ limit, scan }: List): void {
+  #writeTail({ limit, scan }: LargeRange): void {
     const { count } = scan;
     const bytes = this.#scratch;
     let at = 0;
@@ -192,31 +202,31 @@ export class Lists {
       bytes[at++] = 0x20;
       at = writeVarint(count, bytes, at);
     }
-    this.#slice.records.fields(bytes, 0, at);
+    this.#slice.records.addFields(bytes, 0, at);
   }
 
-  #wasRead(list: List, bytes: number): void {
-    list.slices--;
-    list.bytes += bytes;
-    if (bytes === Infinity) list.ending = tooLargeError(responseBytesMax + 1);
-    if (list.slices === 0 && (list.isNamed || list.isStale || list.ending !== null)) this.#settle(list);
+  #onSliceRead(range: LargeRange, bytes: number): void {
+    range.slices--;
+    range.bytes += bytes;
+    if (bytes === Infinity) range.ending = tooLargeError(responseBytesMax + 1);
+    if (range.slices === 0 && (range.isDispatched || range.isStale || range.ending !== null)) this.#settle(range);
     this.#options.wake();
   }
 
   /** Ends the list early, or lets it begin anew, once no thread reads for it any more. */
-  #stop(list: List, ending: List["ending"]): void {
-    list.ending = ending ?? list.ending;
-    list.answer.forsake();
-    if (list.slices === 0) this.#settle(list);
+  #stop(range: LargeRange, ending: LargeRange["ending"]): void {
+    range.ending = ending ?? range.ending;
+    range.response.cancel();
+    if (range.slices === 0) this.#settle(range);
   }
 
   /** No thread reads for the list any more. */
-  #settle(list: List): void {
-    const { ending, read } = list;
-    if (ending === null && list.isStale) {
-      this.#send(list, null);
-      Object.assign(list, {
-        answer: this.#newAnswer(read),
+  #settle(range: LargeRange): void {
+    const { ending, read } = range;
+    if (ending === null && range.isStale) {
+      this.#discardParts(range, null);
+      Object.assign(range, {
+        answer: this.#newResponse(read),
         bytes: 0,
         isBegun: false,
         isNamed: false,
@@ -224,27 +234,30 @@ export class Lists {
       });
       return;
     }
-    this.#active.splice(this.#active.indexOf(list), 1);
-    this.#idleScans.push(list.scan);
+    this.#active.splice(this.#active.indexOf(range), 1);
+    this.#idleScans.push(range.scan);
     if (ending === "cancelled") return;
-    if (ending !== null) this.#send(list, ending);
-    this.#options.onEnd(read, list.bytes, ending !== null);
+    if (ending !== null) this.#discardParts(range, ending);
+    this.#options.onEnd(read, range.bytes, ending !== null);
   }
 
   /** Takes back the parts of the answer that have left; then the call ends with the error, if there is one. */
-  #send({ answer, read }: List, error: { readonly code: GrpcCode; readonly message: string } | null): void {
+  #discardParts(
+    { response, read }: LargeRange,
+    error: { readonly code: GrpcCode; readonly message: string } | null,
+  ): void {
     const { callId } = read;
     const replies = this.#replies;
     replies.dropParts(callId);
     if (error !== null) replies.status(callId, error.code, error.message);
-    answer.reply(replies.bytes, replies.length);
+    response.reply(replies.bytes, replies.length);
     replies.clear();
   }
 }
 
 /** Whether more of it may be named now. */
-function mayGoOn(list: List): boolean {
-  return list.slices < slicesMax && !list.isNamed && !list.isStale && list.ending === null;
+function canAdvance(range: LargeRange): boolean {
+  return range.slices < slicesMax && !range.isDispatched && !range.isStale && range.ending === null;
 }
 
 /** The fields of KeyValue that ranges may be sorted by. */

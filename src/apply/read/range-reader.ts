@@ -49,7 +49,7 @@ export class RangeReader implements RangeSink {
   #at = 0;
   #endMax = 0;
   #overflowed = false;
-  #worked = 0;
+  #workDone = 0;
   // Of the request: the buffer it was read from may be gone when a later slice runs.
   #limit = 0;
   #sorts = false;
@@ -76,8 +76,8 @@ export class RangeReader implements RangeSink {
   }
 
   /** What the last `step` has cost, in records read. */
-  get worked(): number {
-    return this.#worked;
+  get workDone(): number {
+    return this.#workDone;
   }
 
   /** The revision that is read. */
@@ -125,7 +125,7 @@ export class RangeReader implements RangeSink {
   }
 
   /** About how many records are to be read, if all that are read may be in the answer, and as they are; else 0. */
-  get wholeRecords(): number {
+  get estimatedFullRecords(): number {
     const query = this.#query;
     if (this.#complete || this.#dropsValue || query.countOnly || query.keysOnly) return 0;
     return Math.min(query.limit || Infinity, this.#store.liveKeysIn(query));
@@ -150,7 +150,7 @@ export class RangeReader implements RangeSink {
 
   /** Does one slice; true when the response is complete and ends at `at`. */
   step(limits: SliceLimits): boolean {
-    this.#worked = 1;
+    this.#workDone = 1;
     if (this.#complete) return true;
     if (!this.#scanned) {
       if (!this.#stepScan(limits)) return false;
@@ -163,9 +163,9 @@ export class RangeReader implements RangeSink {
   }
 
   #stepScan(limits: SliceLimits): boolean {
-    const counts = this.#scan.isGiven;
+    const counts = this.#scan.isCounting;
     const isDone = this.#scan.next(this, counts ? countingLimits(limits) : limits);
-    this.#worked += counts ? Math.ceil(this.#scan.visited / keysCountedPerRead) : this.#scan.visited;
+    this.#workDone += counts ? Math.ceil(this.#scan.visited / keysCountedPerRead) : this.#scan.visited;
     return isDone;
   }
 
@@ -186,7 +186,7 @@ export class RangeReader implements RangeSink {
   #writeSorted(limits: SliceLimits): boolean {
     const sorter = this.#sorter;
     const bytesEnd = this.#at + limits.bytes;
-    for (let count = 0; count < limits.keys && this.#at < bytesEnd; count++, this.#worked++) {
+    for (let count = 0; count < limits.keys && this.#at < bytesEnd; count++, this.#workDone++) {
       if (this.#limit !== 0 && this.#written === this.#limit) return true;
       if (!sorter.next()) return true;
       this.#write(sorter.bytes, sorter.start, sorter.end);

@@ -24,10 +24,10 @@ import {
 } from "../../storage/mvcc/index.js";
 import type { ApplyMetrics, KvCounts } from "../requests/metrics.js";
 import { FramedSlices, type FramedSlicesOptions } from "./framed-slices.js";
-import { isForThreads } from "./named-slice.js";
+import { shouldUseReaderThreads } from "./named-slice.js";
 import { RecordSorter } from "./record-sorter.js";
 import { headerBytesMax, writeDelimited, writeWithoutValue, type HeaderWriter } from "../requests/response.js";
-import { refusalOf } from "../requests/refusals.js";
+import { revisionError } from "../requests/refusals.js";
 
 const firstKeys = 10;
 const defaultMessageBytes = 1.5 * 1024 * 1024;
@@ -83,7 +83,7 @@ interface Stream {
 }
 
 /** Where threads read the records, Naming and then Named are in the place of Keys. */
-const Phase = { Idle: 0, Keys: 1, Sorted: 2, Count: 3, Naming: 4, Named: 5 } as const;
+const Phase = { Idle: 0, Keys: 1, Sorted: 2, Count: 3, Dispatching: 4, Dispatched: 5 } as const;
 type Phase = (typeof Phase)[keyof typeof Phase];
 
 export class RangeStreams implements RangeSink {
@@ -115,7 +115,7 @@ export class RangeStreams implements RangeSink {
   #stream: Stream | null = null;
   #requestBytes = 0;
   #phase: Phase = Phase.Idle;
-  #began = 0;
+  #startedAt = 0;
   // Of the message being read: where its keys begin and end, where the last one is, how many there are, and the bytes
   // of those that are to be sorted.
   #start = 0;
@@ -142,12 +142,12 @@ export class RangeStreams implements RangeSink {
   }
   get hasWork(): boolean {
     if (this.#stream === null) return this.#ready.length > 0;
-    const { isReady, isEmpty, mayName } = this.#slices;
-    return isReady || (this.#phase === Phase.Naming ? mayName : isEmpty);
+    const { isReady, isEmpty, canDispatch } = this.#slices;
+    return isReady || (this.#phase === Phase.Dispatching ? canDispatch : isEmpty);
   }
 
   /** Takes a RangeRequest that has passed main's checks. */
-  ask(
+  enqueue(
     { callId, raftTerm, authRevision }: Pick<Stream, "callId" | "raftTerm" | "authRevision">,
     bytes: Uint8Array,
     start: number,
@@ -186,9 +186,9 @@ export class RangeStreams implements RangeSink {
 
   /** The client is gone. */
   cancel(callId: number): void {
-    const isCalls = (stream: Stream | null): boolean => stream?.callId === callId;
+    const matchesCall = (stream: Stream | null): boolean => stream?.callId === callId;
     const stream =
-      this.#waiting.get(callId) ?? this.#ready.find(isCalls) ?? (isCalls(this.#stream) ? this.#stream : null);
+      this.#waiting.get(callId) ?? this.#ready.find(matchesCall) ?? (matchesCall(this.#stream) ? this.#stream : null);
     if (stream === null) return;
     this.#requestBytes -= stream.requestBytes;
     this.#waiting.delete(callId);
@@ -208,12 +208,12 @@ export class RangeStreams implements RangeSink {
     }
     const stream = this.#stream!;
     const { auth } = this.#options;
-    if (stream.authRevision !== 0 && stream.authRevision !== auth.revision) return this.#refuse(ErrAuthOldRevision);
+    if (stream.authRevision !== 0 && stream.authRevision !== auth.revision) return this.#reject(ErrAuthOldRevision);
     // Between slices a compaction may have been scheduled.
     if (stream.revision < this.#options.store.compactRevision)
-      return this.#refuse(refusalOf(RevisionStatus.Compacted)!);
+      return this.#reject(revisionError(RevisionStatus.Compacted)!);
     if (this.#phase === Phase.Keys) this.#stepKeys(stream, limits);
-    else if (this.#phase === Phase.Naming || this.#phase === Phase.Named) this.#stepNamed(stream);
+    else if (this.#phase === Phase.Dispatching || this.#phase === Phase.Dispatched) this.#stepReaderThreads(stream);
     else if (this.#phase === Phase.Sorted) this.#stepSorted(stream, limits);
     else if (this.#scan.next(this, { keys: limits.keys * keysCountedPerRead, bytes: limits.bytes })) this.#end(stream);
     return this.#stream === null;
@@ -224,7 +224,7 @@ export class RangeStreams implements RangeSink {
     const { store, clock } = this.#options;
     const { currentRevision } = store;
     this.#stream = stream;
-    this.#began = clock.now();
+    this.#startedAt = clock.now();
     this.#start = this.#at = this.writer.begin(stream.callId, ReplyKind.Message, frontBytesMax) + frontBytesMax;
     this.#written = this.#sortedBytes = 0;
     this.#more = false;
@@ -233,9 +233,9 @@ export class RangeStreams implements RangeSink {
       if (stream.revision <= 0) stream.revision = currentRevision;
     }
     // A long delete may be under way, in a transaction that can see a revision more.
-    const refusal =
-      stream.revision > currentRevision ? ErrFutureRevision : refusalOf(this.#startScan(stream, stream.countOnly));
-    return refusal === null || !this.#refuse(refusal);
+    const rejection =
+      stream.revision > currentRevision ? ErrFutureRevision : revisionError(this.#startScan(stream, stream.countOnly));
+    return rejection === null || !this.#reject(rejection);
   }
 
   #startScan(stream: Stream, countOnly: boolean): RevisionStatus {
@@ -253,50 +253,50 @@ export class RangeStreams implements RangeSink {
     query.limit = isSorted ? keys + 1 : keys;
     query.countOnly = countOnly;
     query.keysOnly = stream.keysOnly && sortTarget !== SortTarget.VALUE;
-    const isNamed = !isSorted && !stream.keysOnly && isForThreads(keys, this.#options.backend);
-    this.#phase = countOnly ? Phase.Count : isNamed ? Phase.Naming : Phase.Keys;
+    const usesReaderThreads = !isSorted && !stream.keysOnly && shouldUseReaderThreads(keys, this.#options.backend);
+    this.#phase = countOnly ? Phase.Count : usesReaderThreads ? Phase.Dispatching : Phase.Keys;
     return this.#scan.start(query);
   }
 
   #stepKeys(stream: Stream, limits: SliceLimits): void {
     const isRead = this.#scan.next(this, limits);
-    const isCut = !isRead && this.#isOverfull(stream);
-    if (!isRead && !isCut) return;
+    const isTruncated = !isRead && this.#isOverfull(stream);
+    if (!isRead && !isTruncated) return;
     const isSorted = stream.sortTarget !== SortTarget.KEY;
-    this.#more = isCut || (isSorted ? this.#sorter.records > stream.keys : this.#scan.more);
+    this.#more = isTruncated || (isSorted ? this.#sorter.records > stream.keys : this.#scan.more);
     if (!isSorted) return this.#endKeys(stream);
     this.#sorter.seal();
     this.#phase = Phase.Sorted;
   }
 
   /** Bytes that the message may still get before it is cut. */
-  get #room(): number {
+  get #remainingBytes(): number {
     return messagesBytesFactor * this.#messageBytes - (this.#at - this.#start + this.#sortedBytes);
   }
 
   /** One that has all its keys is not cut: the scan has yet to tell whether there are more. */
   #isOverfull(stream: Stream): boolean {
-    return this.#room < 0 && this.#written < stream.keys;
+    return this.#remainingBytes < 0 && this.#written < stream.keys;
   }
 
   /** Takes the slices that threads have read, and names another. */
-  #stepNamed(stream: Stream): void {
+  #stepReaderThreads(stream: Stream): void {
     const slices = this.#slices;
     while (slices.isReady) {
-      const { records, lastStart, end, isCut } = slices.take(this.writer, this.#at);
+      const { records, lastStart, end, isTruncated } = slices.writeNext(this.writer, this.#at);
       this.#written += records;
       this.#lastStart = lastStart;
       this.#at = end;
-      const isLast = this.#phase === Phase.Named && slices.isEmpty;
-      if (isCut || (!isLast && this.#isOverfull(stream))) return this.#endNamed(stream, true);
+      const isLast = this.#phase === Phase.Dispatched && slices.isEmpty;
+      if (isTruncated || (!isLast && this.#isOverfull(stream))) return this.#endReaderThreads(stream, true);
     }
-    if (this.#phase === Phase.Naming && slices.mayName) {
-      if (slices.name(this.#scan, Math.max(0, this.#room))) this.#phase = Phase.Named;
+    if (this.#phase === Phase.Dispatching && slices.canDispatch) {
+      if (slices.dispatch(this.#scan, Math.max(0, this.#remainingBytes))) this.#phase = Phase.Dispatched;
     }
-    if (this.#phase === Phase.Named && slices.isEmpty) this.#endNamed(stream, this.#scan.more);
+    if (this.#phase === Phase.Dispatched && slices.isEmpty) this.#endReaderThreads(stream, this.#scan.more);
   }
 
-  #endNamed(stream: Stream, more: boolean): void {
+  #endReaderThreads(stream: Stream, more: boolean): void {
     this.#slices.clear();
     this.#more = more;
     this.#endKeys(stream);
@@ -321,7 +321,7 @@ export class RangeStreams implements RangeSink {
     stream.key = this.#keyAfterLast();
     if (stream.left > 0) return this.#continue(stream);
     // As many as were asked for: what lies behind them is only counted.
-    this.#began = this.#options.clock.now();
+    this.#startedAt = this.#options.clock.now();
     this.#startScan(stream, true);
   }
 
@@ -423,16 +423,16 @@ export class RangeStreams implements RangeSink {
   #observe(): void {
     const { metrics, counts, clock } = this.#options;
     counts.ranges++;
-    metrics.ranged(true, clock.now() - this.#began);
+    metrics.observeRange(true, clock.now() - this.#startedAt);
   }
 
-  #refuse(refusal: EtcdErrorClass): true {
+  #reject(rejection: EtcdErrorClass): true {
     const { metrics, counts, clock } = this.#options;
     const { callId } = this.#stream!;
     counts.ranges++;
-    metrics.ranged(false, clock.now() - this.#began);
+    metrics.observeRange(false, clock.now() - this.#startedAt);
     this.#abandon();
-    this.#close(callId, refusal.code, refusal.message);
+    this.#close(callId, rejection.code, rejection.message);
     this.#stream = null;
     return true;
   }

@@ -7,11 +7,11 @@ import { ErrFutureRevision, type EtcdErrorClass } from "../../proto/errors/index
 import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
 import type { MvccStore, SliceLimits } from "../../storage/mvcc/index.js";
 import { RangeReader } from "./range-reader.js";
-import type { Judge } from "../requests/judge.js";
+import type { Authorizer } from "../requests/judge.js";
 import { headerBytesMax, type HeaderWriter } from "../requests/response.js";
 import { TxnReader } from "./txn-reader.js";
 import { RangeFields } from "../../proto/index.js";
-import { refusalOf, refuseTooLarge, responseBytesMax } from "../requests/refusals.js";
+import { revisionError, rejectTooLarge, responseBytesMax } from "../requests/refusals.js";
 
 export const ReadMethod = { Range: 0, Txn: 1 } as const;
 export type ReadMethod = (typeof ReadMethod)[keyof typeof ReadMethod];
@@ -24,7 +24,7 @@ export interface LongRead {
   readonly request: Uint8Array;
   /** Keys that a Range asks for; 0 or less: all. */
   readonly limit: number;
-  readonly began: number;
+  readonly startedAt: number;
   /** When it came, by main's clock. */
   readonly startMs: number;
   /** By which it was judged; 0: auth was off. */
@@ -40,7 +40,7 @@ export class ReadCall {
   readonly #txn: TxnReader;
   #method: ReadMethod = ReadMethod.Range;
   #callId = 0;
-  #refused = false;
+  #rejected = false;
   #isDenied = false;
   // Of the request, and the compact revision when it was begun: it may have to begin anew.
   #bytes: Uint8Array = new Uint8Array(0);
@@ -65,8 +65,8 @@ export class ReadCall {
     return this.#method === ReadMethod.Txn ? this.#txn.ranges : 1;
   }
   /** The read has been answered with an error. */
-  get refused(): boolean {
-    return this.#refused;
+  get rejected(): boolean {
+    return this.#rejected;
   }
 
   /**
@@ -79,11 +79,11 @@ export class ReadCall {
     bytes: Uint8Array,
     start: number,
     end: number,
-    judge: Judge | null = null,
+    authorizer: Authorizer | null = null,
   ): boolean {
     this.#method = method;
     this.#callId = callId;
-    this.#refused = false;
+    this.#rejected = false;
     this.#bytes = bytes;
     this.#requestStart = start;
     this.#requestEnd = end;
@@ -91,10 +91,10 @@ export class ReadCall {
     const at = this.replies.begin(callId, ReplyKind.MessageAndEnd, headerBytesMax);
     const endMax = at + responseBytesMax;
     if (method === ReadMethod.Range) this.#fields.read(bytes, start, end);
-    const denial = judge === null ? null : this.#denialBy(judge);
+    const denial = authorizer === null ? null : this.#authorize(authorizer);
     this.#isDenied = denial !== null;
     if (denial !== null) {
-      this.refuse(denial);
+      this.reject(denial);
       return true;
     }
     if (method === ReadMethod.Txn) {
@@ -104,22 +104,22 @@ export class ReadCall {
     const { currentRevision } = this.#store;
     const bodyStart = this.#header.write(currentRevision, this.replies.bytes, at);
     // A long delete may be under way, in a transaction that can see a revision more.
-    const refusal =
+    const rejection =
       this.#fields.revision > currentRevision
         ? ErrFutureRevision
-        : refusalOf(this.#range.start(this.#fields, currentRevision, bodyStart, endMax));
-    if (refusal !== null) this.refuse(refusal);
-    return refusal !== null;
+        : revisionError(this.#range.start(this.#fields, currentRevision, bodyStart, endMax));
+    if (rejection !== null) this.reject(rejection);
+    return rejection !== null;
   }
 
-  #denialBy(judge: Judge): EtcdErrorClass | null {
-    if (this.#method === ReadMethod.Range) return judge.read(this.#fields);
-    return judge.readonlyTxn(this.#bytes, this.#requestStart, this.#requestEnd);
+  #authorize(authorizer: Authorizer): EtcdErrorClass | null {
+    if (this.#method === ReadMethod.Range) return authorizer.checkRead(this.#fields);
+    return authorizer.checkReadonlyTxn(this.#bytes, this.#requestStart, this.#requestEnd);
   }
 
   /** Of a Range that has just begun: see `RangeReader.wholeRecords`. */
-  get wholeRecords(): number {
-    return this.#method === ReadMethod.Range ? this.#range.wholeRecords : 0;
+  get estimatedFullRecords(): number {
+    return this.#method === ReadMethod.Range ? this.#range.estimatedFullRecords : 0;
   }
 
   /** Does one slice; true when the read is answered. The header's term must be set. */
@@ -130,8 +130,8 @@ export class ReadCall {
       if (this.start(this.#method, this.#callId, this.#bytes, this.#requestStart, this.#requestEnd)) return true;
     }
     if (!(isTxn ? this.#txn.step(limits) : this.#range.step(limits))) return this.#overflowed && this.#end(0);
-    if (isTxn && this.#txn.refusal !== null) {
-      this.refuse(this.#txn.refusal);
+    if (isTxn && this.#txn.rejection !== null) {
+      this.reject(this.#txn.rejection);
       return true;
     }
     return this.#end(isTxn ? this.#txn.at : this.#range.at);
@@ -157,15 +157,15 @@ export class ReadCall {
   }
 
   /** Ends a read that is under way with an error. */
-  refuse(refusal: EtcdErrorClass): void {
-    this.#refused = true;
+  reject(rejection: EtcdErrorClass): void {
+    this.#rejected = true;
     this.replies.abandon();
-    this.replies.status(this.#callId, refusal.code, refusal.message);
+    this.replies.status(this.#callId, rejection.code, rejection.message);
   }
 
   #end(responseEnd: number): true {
-    this.#refused = this.#overflowed;
-    if (this.#overflowed) refuseTooLarge(this.replies, this.#callId);
+    this.#rejected = this.#overflowed;
+    if (this.#overflowed) rejectTooLarge(this.replies, this.#callId);
     else this.replies.finish(responseEnd);
     return true;
   }

@@ -25,7 +25,7 @@ class Run {
   /** Once sorted: the records to give, in order. */
   order = new Uint32Array(0);
   /** How many of `order` are given. */
-  given = 0;
+  consumed = 0;
 
   constructor(sequence: number) {
     this.sequence = sequence;
@@ -114,22 +114,22 @@ export class RecordSorter {
   /** No record follows; `next` may be called. */
   seal(): void {
     if (this.#filling !== null) this.#sealRun(this.#filling);
-    for (let i = (this.#runs.length >>> 1) - 1; i >= 0; i--) this.#sink(i);
+    for (let i = (this.#runs.length >>> 1) - 1; i >= 0; i--) this.#siftDown(i);
   }
 
   /** Moves to the next record in order; false after the last. */
   next(): boolean {
     const run = this.#runs[0];
     if (run === undefined) return false;
-    const i = run.order[run.given++]!;
+    const i = run.order[run.consumed++]!;
     this.bytes = run.bytes;
     this.start = run.starts[i]!;
     this.end = run.ends[i]!;
-    if (run.given === run.order.length) {
+    if (run.consumed === run.order.length) {
       const last = this.#runs.pop()!;
       if (this.#runs.length > 0) this.#runs[0] = last;
     }
-    this.#sink(0);
+    this.#siftDown(0);
     return true;
   }
 
@@ -177,7 +177,7 @@ export class RecordSorter {
   }
 
   /** Restores the heap below slot `at`. */
-  #sink(at: number): void {
+  #siftDown(at: number): void {
     const runs = this.#runs;
     for (;;) {
       let first = at;
@@ -193,7 +193,7 @@ export class RecordSorter {
   }
 
   #before(a: Run, b: Run): boolean {
-    const order = this.#compare(a, a.order[a.given]!, b, b.order[b.given]!);
+    const order = this.#compare(a, a.order[a.consumed]!, b, b.order[b.consumed]!);
     return order < 0 || (order === 0 && a.sequence < b.sequence);
   }
 }

@@ -12,7 +12,7 @@ const pagesBytesMax = 2 * pendingBytesMax;
 /** The limit of a read that is a page. */
 const pageKeysMax = 10_000;
 /** Whether there is room again is asked so often. */
-const againMs = 20;
+const recheckMs = 20;
 
 export interface ReplyPressureOptions {
   /** Bytes of replies that clients have not taken yet; without it there is no bound. */
@@ -25,44 +25,44 @@ export interface ReplyPressureOptions {
 
 export class ReplyPressure {
   readonly #options: ReplyPressureOptions;
-  #isOn = false;
+  #isActive = false;
 
   constructor(options: ReplyPressureOptions) {
     this.#options = options;
   }
 
   /** As of the last `feel`. */
-  get isOn(): boolean {
-    return this.#isOn;
+  get isActive(): boolean {
+    return this.#isActive;
   }
 
   /** Whether one of the reads that wait may begin, as of the last `feel`, while `active` others are under way. */
-  mayBegin(waiting: readonly LongRead[], active: number): boolean {
+  canStart(waiting: readonly LongRead[], active: number): boolean {
     return this.#nextOf(waiting, active) !== -1;
   }
 
   /** Takes the read that is to begin now. */
   takeNext(waiting: LongRead[], active: number): LongRead | undefined {
     if (waiting.length === 0) return undefined;
-    this.feel();
+    this.poll();
     const at = this.#nextOf(waiting, active);
     return at === -1 ? undefined : waiting.splice(at, 1)[0];
   }
 
   #nextOf(waiting: readonly LongRead[], active: number): number {
-    if (!this.#isOn) return waiting.length > 0 ? 0 : -1;
+    if (!this.#isActive) return waiting.length > 0 ? 0 : -1;
     if (active > 0 || this.#options.pendingReplyBytes!() >= pagesBytesMax) return -1;
     return waiting.findIndex(({ limit }) => limit > 0 && limit <= pageKeysMax);
   }
 
   /** Looks whether too much waits; if so, looks again a little later, and wakes the thread. */
-  feel(): boolean {
+  poll(): boolean {
     const { pendingReplyBytes, after, wake } = this.#options;
-    if (this.#isOn || pendingReplyBytes === undefined || after === undefined) return this.#isOn;
+    if (this.#isActive || pendingReplyBytes === undefined || after === undefined) return this.#isActive;
     if (pendingReplyBytes() < pendingBytesMax) return false;
-    this.#isOn = true;
-    after(againMs, () => {
-      this.#isOn = false;
+    this.#isActive = true;
+    after(recheckMs, () => {
+      this.#isActive = false;
       wake();
     });
     return true;

@@ -94,7 +94,7 @@ export class TxnPath {
       this.compares++;
     }
     const isKnown = this.#compare.step(slice);
-    slice.keys -= this.#compare.worked;
+    slice.keys -= this.#compare.workDone;
     if (!isKnown) return false;
     this.#comparing = false;
     this.#succeeded = this.#compare.result;

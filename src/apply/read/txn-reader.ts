@@ -18,7 +18,7 @@ import {
   type HeaderWriter,
 } from "../requests/response.js";
 import { FieldCursor, mergeVariants, OpKind, OpReader, RangeFields, TxnTag } from "../../proto/index.js";
-import { refusalOf, refuseTxnRange } from "../requests/refusals.js";
+import { revisionError, checkTxnRangeRevision } from "../requests/refusals.js";
 
 const Phase = { Compares: 0, Ops: 1, Done: 2 } as const;
 type Phase = (typeof Phase)[keyof typeof Phase];
@@ -46,7 +46,7 @@ export class TxnReader {
   #variantStart = 0;
   #at = 0;
   #endMax = 0;
-  #refusal: EtcdErrorClass | null = null;
+  #rejection: EtcdErrorClass | null = null;
   #overflowed = false;
   /** Ranges read, compares among them. */
   ranges = 0;
@@ -62,8 +62,8 @@ export class TxnReader {
   get at(): number {
     return this.#at;
   }
-  get refusal(): EtcdErrorClass | null {
-    return this.#refusal;
+  get rejection(): EtcdErrorClass | null {
+    return this.#rejection;
   }
   /** The response was longer than may be sent. */
   get overflowed(): boolean {
@@ -86,7 +86,7 @@ export class TxnReader {
     this.#phase = Phase.Compares;
     this.#succeeded = true;
     this.#busy = false;
-    this.#refusal = null;
+    this.#rejection = null;
     this.#overflowed = false;
     this.ranges = 0;
     this.#cursor.reset(bytes, start, end);
@@ -127,7 +127,7 @@ export class TxnReader {
       this.#busy = true;
     }
     const isKnown = this.#compare.step(slice);
-    slice.keys -= this.#compare.worked;
+    slice.keys -= this.#compare.workDone;
     if (!isKnown) return false;
     this.#busy = false;
     this.#succeeded = this.#compare.result;
@@ -150,8 +150,8 @@ export class TxnReader {
     while (this.#nextField(this.#branch)) {
       this.#readOp();
       if (this.#op.kind !== OpKind.Range) continue;
-      const refusal = refuseTxnRange(this.#fields.revision, this.#store);
-      if (refusal !== null) return this.#refuse(refusal);
+      const rejection = checkTxnRangeRevision(this.#fields.revision, this.#store);
+      if (rejection !== null) return this.#reject(rejection);
     }
     this.#cursor.reset(this.#bytes, this.#start, this.#end);
     this.#writer.ensure(this.#at + this.#header.size(this.#revision) + 2);
@@ -167,8 +167,8 @@ export class TxnReader {
     if (this.#op.kind === OpKind.Range) this.#fields.read(this.#bytes, this.#op.start, this.#op.end);
   }
 
-  #refuse(refusal: EtcdErrorClass): void {
-    this.#refusal = refusal;
+  #reject(rejection: EtcdErrorClass): void {
+    this.#rejection = rejection;
     this.#phase = Phase.Done;
   }
 
@@ -183,7 +183,7 @@ export class TxnReader {
       if (!this.#busy) return true;
     }
     const done = this.#range.step(slice);
-    slice.keys -= this.#range.worked;
+    slice.keys -= this.#range.workDone;
     slice.bytes -= this.#range.at - this.#at;
     this.#at = this.#range.at;
     this.#overflowed = this.#range.overflowed;
@@ -206,8 +206,8 @@ export class TxnReader {
     this.ranges++;
     this.#writer.ensure(this.#variantStart + nestedHeaderBytesMax);
     const at = writeNestedHeader(this.#revision, this.#writer.bytes, this.#variantStart);
-    const refusal = refusalOf(this.#range.start(this.#fields, this.#revision, at, this.#endMax));
-    if (refusal !== null) return this.#refuse(refusal);
+    const rejection = revisionError(this.#range.start(this.#fields, this.#revision, at, this.#endMax));
+    if (rejection !== null) return this.#reject(rejection);
     this.#busy = true;
   }
 }

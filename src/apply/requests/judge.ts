@@ -31,8 +31,8 @@ import {
 } from "../../proto/index.js";
 
 /** In place of a caller's number: nobody in particular, or one whose token is good for nothing. */
-export const anonymous = 0;
-export const impostor = 1;
+export const anonymousCaller = 0;
+export const invalidTokenCaller = 1;
 /** Callers that are remembered; main gives one that is older a new number before it is used again. */
 export const callersMax = 1 << 16;
 
@@ -46,30 +46,30 @@ interface KeySpan {
 }
 
 /** Users whose entries' headers need not be read again; a power of two. */
-const headersKept = 1024;
+const headerCacheSize = 1024;
 
-interface Asker {
+interface Identity {
   readonly user: string;
   /** Of the permissions by which it is known; Infinity: those of now; 0: it has not said who it is. */
   readonly revision: number;
 }
 
-const anonymousAsker: Asker = { user: "", revision: 0 };
+const anonymousIdentity: Identity = { user: "", revision: 0 };
 /** Whoever shows a token that is good for nothing. */
-const impostorAsker: Asker = { user: "", revision: 0 };
+const invalidTokenIdentity: Identity = { user: "", revision: 0 };
 
 /** Of entries: their headers without the ID. */
-interface KnownHeader {
+interface CachedHeader {
   readonly bytes: Uint8Array;
-  readonly asker: Asker;
+  readonly identity: Identity;
 }
 
-export class Judge {
+export class Authorizer {
   readonly #auth: AuthStore;
   readonly #leases: Pick<LeaseTable, "has" | "keyCountOf" | "everyKey">;
-  readonly #callers = new Map<number, Asker>();
+  readonly #callers = new Map<number, Identity>();
   /** By their hash. */
-  readonly #headers: (KnownHeader | undefined)[] = Array.from({ length: headersKept }, () => undefined);
+  readonly #headers: (CachedHeader | undefined)[] = Array.from({ length: headerCacheSize }, () => undefined);
   readonly #header = new FieldCursor();
   readonly #cursors = new CursorStack();
   readonly #op = new OpReader();
@@ -78,12 +78,12 @@ export class Judge {
   readonly #range = new RangeFields();
   readonly #compare = new CompareFields();
   /** An op has given its variant more than once. */
-  #merges = false;
+  #needsMerge = false;
   // Who asks, and what follows from that now.
-  #asker = anonymousAsker;
+  #identity = anonymousIdentity;
   #rights: Rights | undefined;
   /** Why no key may be touched; null: the rights decide. */
-  #refusal: EtcdErrorClass | null = null;
+  #rejection: EtcdErrorClass | null = null;
 
   constructor(auth: AuthStore, leases: Pick<LeaseTable, "has" | "keyCountOf" | "everyKey">) {
     this.#auth = auth;
@@ -91,7 +91,7 @@ export class Judge {
   }
 
   /** False: auth is off, and nothing need be asked. */
-  get isOn(): boolean {
+  get isEnabled(): boolean {
     return this.#auth.isEnabled;
   }
 
@@ -102,21 +102,21 @@ export class Judge {
   }
 
   /** The entry asks whose RequestHeader is `bytes[start, end)`. */
-  entry(bytes: Uint8Array, start: number, end: number): void {
+  setCallerFromEntry(bytes: Uint8Array, start: number, end: number): void {
     const cursor = this.#header;
     cursor.reset(bytes, start, end);
     // Behind the ID, which comes first, the headers of one user's entries are alike.
     const from = cursor.next() && cursor.tag === RequestHeaderTag.Id ? cursor.position : start;
-    const slot = hashOfBytes(bytes, from, end) & (headersKept - 1);
+    const slot = hashOfBytes(bytes, from, end) & (headerCacheSize - 1);
     let known = this.#headers[slot];
     if (known === undefined || compareBytes(known.bytes, bytes, from, end) !== 0) {
-      known = { bytes: copyOf(bytes, from, end), asker: this.#askerNamedIn(bytes, from, end) };
+      known = { bytes: copyOf(bytes, from, end), identity: this.#identityFromHeader(bytes, from, end) };
       this.#headers[slot] = known;
     }
-    this.#ask(known.asker);
+    this.#setIdentity(known.identity);
   }
 
-  #askerNamedIn(bytes: Uint8Array, start: number, end: number): Asker {
+  #identityFromHeader(bytes: Uint8Array, start: number, end: number): Identity {
     const cursor = this.#header;
     let [userStart, userEnd, revision] = [start, start, 0];
     cursor.reset(bytes, start, end);
@@ -128,155 +128,157 @@ export class Judge {
   }
 
   /** The caller of that number asks. */
-  caller(number: number): void {
-    this.#ask(this.#callers.get(number) ?? (number === anonymous ? anonymousAsker : impostorAsker));
+  setCaller(number: number): void {
+    this.#setIdentity(
+      this.#callers.get(number) ?? (number === anonymousCaller ? anonymousIdentity : invalidTokenIdentity),
+    );
   }
 
-  #ask(asker: Asker): void {
-    this.#asker = asker;
-    this.#rights = this.#auth.rightsOf(asker.user);
-    this.#refusal = this.#refusalOf(asker, this.#rights);
+  #setIdentity(identity: Identity): void {
+    this.#identity = identity;
+    this.#rights = this.#auth.rightsOf(identity.user);
+    this.#rejection = this.#checkIdentity(identity, this.#rights);
   }
 
-  #refusalOf(asker: Asker, rights: Rights | undefined): EtcdErrorClass | null {
-    const { user, revision } = asker;
-    if (asker === impostorAsker) return ErrInvalidAuthToken;
+  #checkIdentity(identity: Identity, rights: Rights | undefined): EtcdErrorClass | null {
+    const { user, revision } = identity;
+    if (identity === invalidTokenIdentity) return ErrInvalidAuthToken;
     if (revision === 0) return user === "" && rights !== undefined ? null : ErrUserEmpty;
     if (revision < this.#auth.revision) return ErrAuthOldRevision;
     return rights === undefined ? ErrPermissionDenied : null;
   }
 
-  get #isImpostor(): boolean {
-    return this.#asker === impostorAsker;
+  get #hasInvalidToken(): boolean {
+    return this.#identity === invalidTokenIdentity;
   }
 
   /** What administrators alone may do; an old token will do. */
-  administration(): EtcdErrorClass | null {
-    if (!this.isOn) return null;
-    if (this.#isImpostor) return ErrInvalidAuthToken;
-    if (this.#asker.user === "") return ErrUserEmpty;
+  checkAdmin(): EtcdErrorClass | null {
+    if (!this.isEnabled) return null;
+    if (this.#hasInvalidToken) return ErrInvalidAuthToken;
+    if (this.#identity.user === "") return ErrUserEmpty;
     if (this.#rights === undefined) return ErrUserNotFound;
     return this.#rights.isRoot ? null : ErrPermissionDenied;
   }
 
   /** What everybody may do who shows a good token, be it old or its user gone. `number` is the caller's. */
-  anything(number: number): EtcdErrorClass | null {
-    const isNobody = number === anonymous && this.#rights === undefined;
-    return this.isOn && isNobody ? ErrUserEmpty : this.token();
+  checkAuthenticated(number: number): EtcdErrorClass | null {
+    const isAnonymous = number === anonymousCaller && this.#rights === undefined;
+    return this.isEnabled && isAnonymous ? ErrUserEmpty : this.checkToken();
   }
 
   /** What needs no token, but no bad one either. */
-  token(): EtcdErrorClass | null {
-    return this.isOn && this.#isImpostor ? ErrInvalidAuthToken : null;
+  checkToken(): EtcdErrorClass | null {
+    return this.isEnabled && this.#hasInvalidToken ? ErrInvalidAuthToken : null;
   }
 
   /** What is about one user: its own business, and administrators'. */
-  aboutUser(name: string): EtcdErrorClass | null {
-    const refusal = this.administration();
-    return refusal !== null && !this.#isImpostor && name === this.#asker.user ? null : refusal;
+  checkUserAccess(name: string): EtcdErrorClass | null {
+    const rejection = this.checkAdmin();
+    return rejection !== null && !this.#hasInvalidToken && name === this.#identity.user ? null : rejection;
   }
 
   /** What is about one role: that of its users, and administrators'. */
-  aboutRole(name: string): EtcdErrorClass | null {
-    const refusal = this.administration();
-    const isOwn = !this.#isImpostor && this.#auth.userOf(this.#asker.user)?.roles.includes(name) === true;
-    return isOwn ? null : refusal;
+  checkRoleAccess(name: string): EtcdErrorClass | null {
+    const rejection = this.checkAdmin();
+    const isOwn = !this.#hasInvalidToken && this.#auth.userOf(this.#identity.user)?.roles.includes(name) === true;
+    return isOwn ? null : rejection;
   }
 
   /** Of a Range, a watch or a Compare. */
-  read(span: KeySpan): EtcdErrorClass | null {
-    return this.#access(Access.Read, span);
+  checkRead(span: KeySpan): EtcdErrorClass | null {
+    return this.#checkSpan(Access.Read, span);
   }
 
-  put(put: PutFields): EtcdErrorClass | null {
-    if (!this.isOn) return null;
-    const { bytes, keyStart, keyEnd, leaseLow, leaseHigh } = put;
-    const isRefused = this.#refusal ?? this.#key(Access.Write, bytes, keyStart, keyEnd);
-    if (isRefused !== null) return isRefused;
+  checkPut(checkPut: PutFields): EtcdErrorClass | null {
+    if (!this.isEnabled) return null;
+    const { bytes, keyStart, keyEnd, leaseLow, leaseHigh } = checkPut;
+    const keyError = this.#rejection ?? this.#checkKey(Access.Write, bytes, keyStart, keyEnd);
+    if (keyError !== null) return keyError;
     // Whose lease holds keys that this user may not write could not be revoked by it.
-    const refusal = put.hasLease ? this.lease(leaseLow, leaseHigh) : null;
-    return refusal ?? (put.prevKv ? this.#key(Access.Read, bytes, keyStart, keyEnd) : null);
+    const rejection = checkPut.hasLease ? this.checkLease(leaseLow, leaseHigh) : null;
+    return rejection ?? (checkPut.prevKv ? this.#checkKey(Access.Read, bytes, keyStart, keyEnd) : null);
   }
 
-  deleteRange(request: DeleteRangeFields): EtcdErrorClass | null {
-    return this.#access(Access.Write, request) ?? (request.prevKv ? this.#access(Access.Read, request) : null);
+  checkDeleteRange(request: DeleteRangeFields): EtcdErrorClass | null {
+    return this.#checkSpan(Access.Write, request) ?? (request.prevKv ? this.#checkSpan(Access.Read, request) : null);
   }
 
   /** Of the TxnRequest `bytes[start, end)`. */
-  txn(bytes: Uint8Array, start: number, end: number): EtcdErrorClass | null {
-    if (!this.isOn) return null;
-    this.#merges = false;
-    const refusal = this.#txn(bytes, start, end, 0);
-    if (!this.#merges) return refusal;
+  checkTxn(bytes: Uint8Array, start: number, end: number): EtcdErrorClass | null {
+    if (!this.isEnabled) return null;
+    this.#needsMerge = false;
+    const rejection = this.#checkTxn(bytes, start, end, 0);
+    if (!this.#needsMerge) return rejection;
     const merged = mergeVariants(bytes, start, end);
-    return this.#txn(merged, 0, merged.length, 0);
+    return this.#checkTxn(merged, 0, merged.length, 0);
   }
 
   /** Whether all keys of a lease may be written; administrators need not ask. One that is not there has none. */
-  lease(low: number, high: number): EtcdErrorClass | null {
+  checkLease(low: number, high: number): EtcdErrorClass | null {
     const leases = this.#leases;
-    if (this.administration() === null || !leases.has(low, high) || leases.keyCountOf(low, high) === 0) return null;
-    if (this.#refusal !== null) return this.#refusal;
+    if (this.checkAdmin() === null || !leases.has(low, high) || leases.keyCountOf(low, high) === 0) return null;
+    if (this.#rejection !== null) return this.#rejection;
     // Rights are made anew when a user or role changes.
     const rights = this.#rights!;
-    const mayWrite = (key: Uint8Array): boolean => this.#key(Access.Write, key, 0, key.length) === null;
+    const mayWrite = (key: Uint8Array): boolean => this.#checkKey(Access.Write, key, 0, key.length) === null;
     return leases.everyKey(low, high, rights, mayWrite) ? null : ErrPermissionDenied;
   }
 
   /** Of a transaction that only reads: as in etcd it needs a good token, even when it names nothing. */
-  readonlyTxn(bytes: Uint8Array, start: number, end: number): EtcdErrorClass | null {
-    const isOld = this.isOn && this.#refusal === ErrAuthOldRevision;
-    return this.token() ?? this.txn(bytes, start, end) ?? (isOld ? ErrAuthOldRevision : null);
+  checkReadonlyTxn(bytes: Uint8Array, start: number, end: number): EtcdErrorClass | null {
+    const isOld = this.isEnabled && this.#rejection === ErrAuthOldRevision;
+    return this.checkToken() ?? this.checkTxn(bytes, start, end) ?? (isOld ? ErrAuthOldRevision : null);
   }
 
   /** Of one key, whatever is asked of it. */
-  key(access: Access, key: Uint8Array): EtcdErrorClass | null {
-    if (!this.isOn) return null;
-    return this.#refusal ?? this.#key(access, key, 0, key.length);
+  checkKey(access: Access, checkKey: Uint8Array): EtcdErrorClass | null {
+    if (!this.isEnabled) return null;
+    return this.#rejection ?? this.#checkKey(access, checkKey, 0, checkKey.length);
   }
 
-  #txn(bytes: Uint8Array, start: number, end: number, depth: number): EtcdErrorClass | null {
+  #checkTxn(bytes: Uint8Array, start: number, end: number, depth: number): EtcdErrorClass | null {
     const cursor = this.#cursors.at(depth);
     cursor.reset(bytes, start, end);
     while (cursor.next()) {
-      let refusal: EtcdErrorClass | null = null;
+      let rejection: EtcdErrorClass | null = null;
       if (cursor.tag === TxnTag.Compare) {
         this.#compare.read(bytes, cursor.start, cursor.end);
-        refusal = this.read(this.#compare);
+        rejection = this.checkRead(this.#compare);
       } else if (cursor.tag === TxnTag.Success || cursor.tag === TxnTag.Failure) {
-        refusal = this.#branchOp(bytes, cursor.start, cursor.end, depth);
+        rejection = this.#checkOp(bytes, cursor.start, cursor.end, depth);
       }
-      if (refusal !== null && !this.#merges) return refusal;
+      if (rejection !== null && !this.#needsMerge) return rejection;
     }
     return null;
   }
 
-  #branchOp(bytes: Uint8Array, opStart: number, opEnd: number, depth: number): EtcdErrorClass | null {
-    if (!this.#op.read(bytes, opStart, opEnd)) this.#merges = true;
+  #checkOp(bytes: Uint8Array, opStart: number, opEnd: number, depth: number): EtcdErrorClass | null {
+    if (!this.#op.read(bytes, opStart, opEnd)) this.#needsMerge = true;
     const { kind, start, end } = this.#op;
     switch (kind) {
       case OpKind.Range:
         this.#range.read(bytes, start, end);
-        return this.read(this.#range);
+        return this.checkRead(this.#range);
       case OpKind.Put:
         this.#put.read(bytes, start, end);
-        return this.put(this.#put);
+        return this.checkPut(this.#put);
       case OpKind.DeleteRange:
         this.#delete.read(bytes, start, end);
-        return this.deleteRange(this.#delete);
+        return this.checkDeleteRange(this.#delete);
       case OpKind.Txn:
-        return this.#txn(bytes, start, end, depth + 1);
+        return this.#checkTxn(bytes, start, end, depth + 1);
       default:
         return null;
     }
   }
 
-  #access(access: Access, { bytes, keyStart, keyEnd, endStart, endEnd }: KeySpan): EtcdErrorClass | null {
-    if (!this.isOn || this.#refusal !== null) return this.isOn ? this.#refusal : null;
+  #checkSpan(access: Access, { bytes, keyStart, keyEnd, endStart, endEnd }: KeySpan): EtcdErrorClass | null {
+    if (!this.isEnabled || this.#rejection !== null) return this.isEnabled ? this.#rejection : null;
     return this.#rights!.allows(access, bytes, keyStart, keyEnd, endStart, endEnd) ? null : ErrPermissionDenied;
   }
 
-  #key(access: Access, bytes: Uint8Array, start: number, end: number): EtcdErrorClass | null {
+  #checkKey(access: Access, bytes: Uint8Array, start: number, end: number): EtcdErrorClass | null {
     return this.#rights!.allows(access, bytes, start, end, end, end) ? null : ErrPermissionDenied;
   }
 }

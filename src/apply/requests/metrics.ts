@@ -100,7 +100,7 @@ interface TenantUsage {
       readonly quota: PrefixQuota;
       readonly keys: number;
       readonly bytes: number;
-      readonly refused: number;
+      readonly rejected: number;
     }[];
   };
 }
@@ -175,7 +175,7 @@ export class ApplyMetrics {
     this.#defragmentations = registry.histogram("etcd_disk_backend_defrag_duration_seconds");
   }
 
-  applied(op: ApplyOp, success: boolean, milliseconds: number): void {
+  observeApply(op: ApplyOp, success: boolean, milliseconds: number): void {
     const known = success ? this.#succeeded : this.#failed;
     let series = known.get(op);
     if (series === undefined) {
@@ -185,7 +185,7 @@ export class ApplyMetrics {
     series.observe(milliseconds / 1000);
   }
 
-  ranged(success: boolean, milliseconds: number): void {
+  observeRange(success: boolean, milliseconds: number): void {
     if (success) (this.#rangeSucceeded ??= this.#range.with({ success: "true" })).observe(milliseconds / 1000);
     else (this.#rangeFailed ??= this.#range.with({ success: "false" })).observe(milliseconds / 1000);
   }
@@ -194,7 +194,7 @@ export class ApplyMetrics {
    * A request is answered that came at `startMs`, by main's clock; it is now `nowMs`, by this one's. As in etcd an entry
    * has succeeded once it is applied, whatever its outcome.
    */
-  requested(type: RequestType, success: boolean, startMs: number, nowMs: number): void {
+  observeRequest(type: RequestType, success: boolean, startMs: number, nowMs: number): void {
     const known = success ? this.#requestsSucceeded : this.#requestsFailed;
     let series = known.get(type);
     if (series === undefined) {
@@ -208,11 +208,11 @@ export class ApplyMetrics {
     this.#slowApplies.inc();
   }
 
-  hashed(milliseconds: number): void {
+  observeHashKv(milliseconds: number): void {
     this.#hashes.observe(milliseconds / 1000);
   }
 
-  storeHashed(milliseconds: number): void {
+  observeHash(milliseconds: number): void {
     this.#storeHashes.observe(milliseconds / 1000);
   }
 
@@ -316,16 +316,16 @@ export class ApplyMetrics {
     const registry = this.#registry;
     const used = registry.gaugeVector("etcd_prefix_usage");
     const quotas = registry.gaugeVector("etcd_prefix_quota");
-    const refused = registry.counterVector("etcd_prefix_quota_refused_requests_total");
+    const rejected = registry.counterVector("etcd_prefix_quota_refused_requests_total");
     registry.onCollect(() => {
-      for (const metric of [used, quotas, refused]) metric.clear();
+      for (const metric of [used, quotas, rejected]) metric.clear();
       for (const each of tenants.quotas.all) {
         const prefix = Buffer.from(each.quota.prefix).toString();
         for (const of of ["keys", "bytes"] as const) {
           used.with({ prefix, of }).set(each[of]);
           if (each.quota[of] > 0) quotas.with({ prefix, of }).set(each.quota[of]);
         }
-        refused.with({ prefix }).set(each.refused);
+        rejected.with({ prefix }).set(each.rejected);
       }
     });
   }

@@ -4,13 +4,13 @@ import type { ReplyBatchWriter } from "../../platform/native/index.js";
 import { RevisionStatus, type MvccStore } from "../../storage/mvcc/index.js";
 
 /** Of a Range; null: the revision can be read. */
-export function refusalOf(status: RevisionStatus): EtcdErrorClass | null {
+export function revisionError(status: RevisionStatus): EtcdErrorClass | null {
   if (status === RevisionStatus.Ok) return null;
   return status === RevisionStatus.Future ? ErrFutureRevision : ErrCompacted;
 }
 
 /** The bound check of a Range within a transaction: unlike a Range of its own, a negative revision is below all. */
-export function refuseTxnRange(revision: number, store: MvccStore): EtcdErrorClass | null {
+export function checkTxnRangeRevision(revision: number, store: MvccStore): EtcdErrorClass | null {
   if (revision === 0) return null;
   if (revision > store.currentRevision) return ErrFutureRevision;
   return revision < store.compactRevision ? ErrCompacted : null;
@@ -26,7 +26,7 @@ export function tooLargeError(size: number): { readonly code: GrpcCode; readonly
 }
 
 /** Takes back the response begun last, which has become too long, and answers with gRPC's error. */
-export function refuseTooLarge(replies: ReplyBatchWriter, callId: number): void {
+export function rejectTooLarge(replies: ReplyBatchWriter, callId: number): void {
   replies.abandon();
   const { code, message } = tooLargeError(responseBytesMax + 1);
   replies.status(callId, code, message);

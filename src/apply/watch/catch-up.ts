@@ -18,7 +18,7 @@ import type { EventBatch } from "./event-batch.js";
 import type { LongResponse } from "./long-response.js";
 import type { SendTimes } from "./metrics.js";
 import type { MatchVisitor, RangeIndex, RangeIndices } from "./range-index.js";
-import type { SpareBatches } from "./spare-batches.js";
+import type { BatchPool } from "./spare-batches.js";
 import type { WatchResponses } from "./watch-responses.js";
 import type { WatcherTable } from "./watcher-table.js";
 import { none, type Watcher } from "./watcher.js";
@@ -33,21 +33,21 @@ const responseBytesMax = 256 << 10;
 /** Fewer events than these, which are large ones, may have more, as etcd sends them: but not while slow readers owe much. */
 const fewEvents = 8;
 const fewEventsBytesMax = 4 << 20;
-const owedBytesMax = 32 << 20;
+const unreadBytesMax = 32 << 20;
 /** Bytes and deliveries gathered before they are sent. */
-const gatheredBytesMax = 4 << 20;
+const batchBytesMax = 4 << 20;
 const deliveriesMax = 100_000;
 /** More touches than this are sent in any order: a number of 32 bits times this is a safe integer yet. */
 const sortedMax = 2 ** 21;
 
-export interface CatchUpSurroundings {
+export interface CatchUpDependencies {
   readonly watchers: WatcherTable;
   readonly indices: RangeIndices;
   readonly store: MvccStore;
   readonly backend: Backend;
   readonly responses: WatchResponses;
   readonly times: SendTimes;
-  readonly batches: SpareBatches;
+  readonly batches: BatchPool;
   /** All passes'. */
   readonly long: LongResponse;
   /** These watchers have all there is up to the current revision. */
@@ -57,7 +57,7 @@ export interface CatchUpSurroundings {
   /** The watcher had its turn: others go before it now. */
   readonly sent: (watcher: Watcher) => void;
   /** Of 32 bits; the smaller, the longer it had no turn. */
-  readonly turnOf: (watcher: Watcher) => number;
+  readonly waitOrderOf: (watcher: Watcher) => number;
   /** The watcher has left the pass: what it wants is compacted. */
   readonly compacted: (watcher: Watcher) => void;
 }
@@ -65,15 +65,15 @@ export interface CatchUpSurroundings {
 export class CatchUp implements RecordVisitor, MatchVisitor {
   /** Who is being read up. */
   index: RangeIndex;
-  readonly #surroundings: CatchUpSurroundings;
+  readonly #dependencies: CatchUpDependencies;
   readonly #watchers: WatcherTable;
   readonly #batch: EventBatch;
   readonly #position: ScanPosition;
   #keepsRecords: boolean;
   /** Touches with enough for a response. */
-  readonly #full: number[] = [];
+  readonly #fullSlots: number[] = [];
   /** The watcher whose long response is in the making. */
-  #longOf: Watcher = none;
+  #longResponseWatcher: Watcher = none;
   /** The touches that are being sent, in order, and where that goes on; null: nothing is being sent. */
   #sending: Float64Array | null = null;
   #sendingAt = 0;
@@ -90,12 +90,12 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
    * `index` holds the group, which must not be changed but by `delete`; `from`: the first revision that one wants.
    * `keepsRecords`: compactions wait for this pass; see `CatchUps.firstUnread`.
    */
-  constructor(surroundings: CatchUpSurroundings, index: RangeIndex, from: number, keepsRecords = false) {
-    this.#surroundings = surroundings;
+  constructor(dependencies: CatchUpDependencies, index: RangeIndex, from: number, keepsRecords = false) {
+    this.#dependencies = dependencies;
     this.#keepsRecords = keepsRecords;
     this.index = index;
-    this.#watchers = surroundings.watchers;
-    this.#batch = surroundings.batches.take();
+    this.#watchers = dependencies.watchers;
+    this.#batch = dependencies.batches.acquire();
     this.#position = { main: from, sub: 0 };
   }
 
@@ -116,22 +116,22 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
 
   /** `step` has returned true, and is not called again. */
   end(): void {
-    this.#surroundings.batches.give(this.#batch);
+    this.#dependencies.batches.release(this.#batch);
   }
 
   /** Sends at most about `bytesMax`, or reads a slice; true when the group has all there is. */
   step(bytesMax: number): boolean {
-    if (this.#longOf !== none && !this.#stepLong(this.#longOf)) return false;
+    if (this.#longResponseWatcher !== none && !this.#stepLong(this.#longResponseWatcher)) return false;
     if (this.index.size === 0) return true;
     if (this.#sending !== null) return this.#send(bytesMax) && this.#isDone;
-    this.#refuseCompacted();
+    this.#cancelCompacted();
     const atEnd = this.#read();
     // Without a cut the slice may have ended within a revision.
     if (!atEnd && this.#cutMain === 0) return false;
-    if (atEnd || this.#batchIsFull || this.#full.some((touch) => this.#needsLong(touch))) {
-      this.#sending = this.#inOrder();
+    if (atEnd || this.#batchIsFull || this.#fullSlots.some((slot) => this.#needsLong(slot))) {
+      this.#sending = this.#sendOrder();
       this.#sendingAt = 0;
-      if (atEnd) this.#releaseOthers();
+      if (atEnd) this.#releaseIdleWatchers();
       return this.#send(bytesMax) && this.#isDone;
     }
     this.#sendFull();
@@ -139,12 +139,12 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
   }
 
   /** The touches, first of those who had no turn for longest: as doubles that hold both, for those sort fast. */
-  #inOrder(): Float64Array {
-    const { touches } = this.#batch;
-    const order = new Float64Array(touches.count);
+  #sendOrder(): Float64Array {
+    const { pending } = this.#batch;
+    const order = new Float64Array(pending.count);
     const isSorted = order.length <= sortedMax;
-    for (let touch = 0; touch < order.length; touch++) {
-      order[touch] = (isSorted ? this.#turnOf(touch) * sortedMax : 0) + touch;
+    for (let slot = 0; slot < order.length; slot++) {
+      order[slot] = (isSorted ? this.#waitOrderOf(slot) * sortedMax : 0) + slot;
     }
     if (!isSorted) return order;
     order.sort();
@@ -152,20 +152,20 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     return order;
   }
 
-  #turnOf(touch: number): number {
-    return this.#surroundings.turnOf(this.#batch.touches.watcher(touch));
+  #waitOrderOf(slot: number): number {
+    return this.#dependencies.waitOrderOf(this.#batch.pending.watcher(slot));
   }
 
   /** Who gets nothing need not wait until a long response is made. */
-  #releaseOthers(): void {
-    const { indices, joined } = this.#surroundings;
+  #releaseIdleWatchers(): void {
+    const { indices, joined } = this.#dependencies;
     const order = this.#sending!;
-    if (order.length === this.index.size || !order.some((touch) => this.#needsLong(touch))) return;
+    if (order.length === this.index.size || !order.some((slot) => this.#needsLong(slot))) return;
     const others = this.index;
     const group = indices.open();
-    for (const touch of order) {
-      if (!this.#isOwn(touch)) continue;
-      const watcher = this.#batch.touches.watcher(touch);
+    for (const slot of order) {
+      if (!this.#belongsToPass(slot)) continue;
+      const watcher = this.#batch.pending.watcher(slot);
       others.delete(watcher);
       group.add(watcher);
     }
@@ -174,40 +174,40 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
   }
 
   /** The touch is still one of a watcher of this pass. */
-  #isOwn(touch: number): boolean {
-    const watcher = this.#batch.touches.watcher(touch);
-    return this.#watchers.touch(watcher) === touch && this.#watchers.group(watcher) === this.index.number;
+  #belongsToPass(slot: number): boolean {
+    const watcher = this.#batch.pending.watcher(slot);
+    return this.#watchers.deliverySlot(watcher) === slot && this.#watchers.group(watcher) === this.index.number;
   }
 
   /** Sends to those with enough for a response. */
   #sendFull(): void {
-    if (this.#full.length === 0) return;
-    const { times } = this.#surroundings;
+    if (this.#fullSlots.length === 0) return;
+    const { times } = this.#dependencies;
     times.begin();
-    this.#full.sort((a, b) => this.#turnOf(a) - this.#turnOf(b));
-    for (const touch of this.#full) this.#sendTo(touch);
+    this.#fullSlots.sort((a, b) => this.#waitOrderOf(a) - this.#waitOrderOf(b));
+    for (const slot of this.#fullSlots) this.#sendTo(slot);
     times.eventsSent();
-    this.#full.length = 0;
+    this.#fullSlots.length = 0;
   }
 
   /** The group's batch is empty and it stands beyond the current revision. */
   get #isDone(): boolean {
-    return this.#position.main > this.#surroundings.store.currentRevision;
+    return this.#position.main > this.#dependencies.store.currentRevision;
   }
 
   /** Here a slice ends, if a revision does. */
   get #isSliceDone(): boolean {
     const gathered = this.#batch.deliveries - this.#sliceStart;
-    return this.#full.length > 0 || gathered >= sliceDeliveriesMax || this.#batchIsFull;
+    return this.#fullSlots.length > 0 || gathered >= sliceDeliveriesMax || this.#batchIsFull;
   }
 
   get #batchIsFull(): boolean {
-    return this.#batch.length >= gatheredBytesMax || this.#batch.deliveries >= deliveriesMax;
+    return this.#batch.length >= batchBytesMax || this.#batch.deliveries >= deliveriesMax;
   }
 
   /** Gathers a slice; true when nothing is left to read. */
   #read(): boolean {
-    const { backend, store } = this.#surroundings;
+    const { backend, store } = this.#dependencies;
     const position = this.#position;
     this.#cutMain = 0;
     this.#sliceStart = this.#batch.deliveries;
@@ -229,7 +229,7 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
 
   visit(main: number, sub: number, tombstone: boolean, bytes: Uint8Array, start: number, end: number): void {
     const isNew = main !== this.#lastMain;
-    const isAbove = main > this.#surroundings.store.currentRevision;
+    const isAbove = main > this.#dependencies.store.currentRevision;
     if (isAbove || (isNew && this.#isSliceDone)) {
       this.#cutMain = main;
       this.#cutSub = sub;
@@ -245,67 +245,67 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     const watchers = this.#watchers;
     if (main < watchers.minRevision(watcher)) return;
     const batch = this.#batch;
-    const { touches } = batch;
-    const touch = touches.of(watcher);
-    if (touches.touchedAt(touch, main) >= revisionsMax) this.#fill(touch);
+    const { pending } = batch;
+    const slot = pending.slotOf(watcher);
+    if (pending.countRevision(slot, main) >= revisionsMax) this.#markFull(slot);
     if (!watchers.wants(watcher, this.#isDelete)) return;
     batch.deliver(watcher);
-    if (touches.bytes(touch) >= this.#bytesMax(touches.events(touch))) this.#fill(touch);
+    if (pending.bytes(slot) >= this.#bytesMax(pending.events(slot))) this.#markFull(slot);
   }
 
   /** Of a response with so many events. */
   #bytesMax(events: number): number {
-    return events < fewEvents && this.#surroundings.responses.owed < owedBytesMax
+    return events < fewEvents && this.#dependencies.responses.unreadBytes < unreadBytesMax
       ? fewEventsBytesMax
       : responseBytesMax;
   }
 
-  #fill(touch: number): void {
-    const { touches } = this.#batch;
-    if (touches.isFull(touch)) return;
-    touches.setFull(touch);
-    this.#full.push(touch);
+  #markFull(slot: number): void {
+    const { pending } = this.#batch;
+    if (pending.isFull(slot)) return;
+    pending.setFull(slot);
+    this.#fullSlots.push(slot);
   }
 
   /** Goes on sending the batch; true when all of it is sent. */
   #send(bytesMax: number): boolean {
-    const { times } = this.#surroundings;
+    const { times } = this.#dependencies;
     const order = this.#sending!;
     times.begin();
     for (let written = 0; this.#sendingAt < order.length && written < bytesMax; this.#sendingAt++) {
-      const touch = order[this.#sendingAt]!;
-      if (this.#needsLong(touch) && this.#maySend(touch)) {
-        if (this.#beginLong(touch)) this.#sendingAt++;
+      const slot = order[this.#sendingAt]!;
+      if (this.#needsLong(slot) && this.#maySend(slot)) {
+        if (this.#beginLong(slot)) this.#sendingAt++;
         break;
       }
-      written += this.#sendTo(touch);
+      written += this.#sendTo(slot);
     }
     times.eventsSent();
-    if (this.#longOf !== none || this.#sendingAt < order.length) return false;
+    if (this.#longResponseWatcher !== none || this.#sendingAt < order.length) return false;
     this.#sending = null;
-    this.#full.length = 0;
+    this.#fullSlots.length = 0;
     this.#batch.clear();
     return true;
   }
 
   /** Sends what was gathered for a watcher, unless it is gone or takes nothing; returns the bytes written. */
-  #sendTo(touch: number): number {
-    const { responses, store } = this.#surroundings;
-    const { touches } = this.#batch;
-    if (!this.#isOwn(touch)) return 0;
-    if (touches.firstDelivery(touch) === none) touches.end(touch);
-    else if (!this.#maySend(touch)) this.#giveUp(touch);
+  #sendTo(slot: number): number {
+    const { responses, store } = this.#dependencies;
+    const { pending } = this.#batch;
+    if (!this.#belongsToPass(slot)) return 0;
+    if (pending.firstDelivery(slot) === none) pending.release(slot);
+    else if (!this.#maySend(slot)) this.#holdWatcher(slot);
     else {
-      const written = responses.events(touch, this.#batch, store.currentRevision);
-      this.#hadTurn(touches.watcher(touch));
+      const written = responses.sendEvents(slot, this.#batch, store.currentRevision);
+      this.#afterSend(pending.watcher(slot));
       return written;
     }
     return 0;
   }
 
   /** The watcher was sent all that was gathered for it, unless it is gone. */
-  #hadTurn(watcher: Watcher): void {
-    const { responses, sent, held } = this.#surroundings;
+  #afterSend(watcher: Watcher): void {
+    const { responses, sent, held } = this.#dependencies;
     const watchers = this.#watchers;
     if (watchers.group(watcher) !== this.index.number) return;
     sent(watcher);
@@ -315,60 +315,60 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     held(watcher);
   }
 
-  #maySend(touch: number): boolean {
-    return this.#surroundings.responses.maySend(this.#watchers.stream(this.#batch.touches.watcher(touch)));
+  #maySend(slot: number): boolean {
+    return this.#dependencies.responses.maySend(this.#watchers.stream(this.#batch.pending.watcher(slot)));
   }
 
-  #needsLong(touch: number): boolean {
-    return this.#surroundings.long.isFor(touch, this.#batch) && this.#isOwn(touch);
+  #needsLong(slot: number): boolean {
+    return this.#dependencies.long.isNeededFor(slot, this.#batch) && this.#belongsToPass(slot);
   }
 
   /** False: another pass is making one. */
-  #beginLong(touch: number): boolean {
-    const { long, store } = this.#surroundings;
-    if (!long.isFree) return false;
-    long.begin(touch, this.#batch, store.currentRevision);
-    this.#longOf = this.#batch.touches.watcher(touch);
+  #beginLong(slot: number): boolean {
+    const { long, store } = this.#dependencies;
+    if (!long.isIdle) return false;
+    long.begin(slot, this.#batch, store.currentRevision);
+    this.#longResponseWatcher = this.#batch.pending.watcher(slot);
     return true;
   }
 
   /** One slice of it; true when it is made, or nobody wants it any more. */
   #stepLong(watcher: Watcher): boolean {
-    const { long, times } = this.#surroundings;
+    const { long, times } = this.#dependencies;
     times.begin();
     const isOver = long.step();
     times.eventsSent();
     if (!isOver) return false;
-    this.#longOf = none;
-    this.#hadTurn(watcher);
+    this.#longResponseWatcher = none;
+    this.#afterSend(watcher);
     return true;
   }
 
-  #giveUp(touch: number): void {
-    const watcher = this.#batch.touches.watcher(touch);
-    this.#forget(watcher);
-    this.#surroundings.held(watcher);
+  #holdWatcher(slot: number): void {
+    const watcher = this.#batch.pending.watcher(slot);
+    this.#leavePass(watcher);
+    this.#dependencies.held(watcher);
   }
 
   /** The watcher leaves the pass, and wants again what was gathered for it. */
-  #forget(watcher: Watcher): void {
-    const { touches } = this.#batch;
-    const touch = this.#watchers.touch(watcher);
-    if (touch !== none) {
-      if (touches.firstDelivery(touch) !== none) this.#watchers.setMinRevision(watcher, touches.firstRevision(touch));
-      touches.end(touch);
+  #leavePass(watcher: Watcher): void {
+    const { pending } = this.#batch;
+    const slot = this.#watchers.deliverySlot(watcher);
+    if (slot !== none) {
+      if (pending.firstDelivery(slot) !== none) this.#watchers.setMinRevision(watcher, pending.firstRevision(slot));
+      pending.release(slot);
     }
     this.index.delete(watcher);
   }
 
   /** Records below a compaction may be gone: whoever wants some has to be told, after what was gathered for it. */
-  #refuseCompacted(): void {
-    const { store, compacted } = this.#surroundings;
+  #cancelCompacted(): void {
+    const { store, compacted } = this.#dependencies;
     const { compactRevision } = store;
     if (this.#keepsRecords || this.#position.main >= compactRevision) return;
     for (const watcher of this.index.all()) {
       if (this.#watchers.minRevision(watcher) >= compactRevision) continue;
-      this.#forget(watcher);
+      this.#leavePass(watcher);
       compacted(watcher);
     }
     this.#position.main = compactRevision;

@@ -3,7 +3,7 @@
  * read up by one of the passes under way. Those who wait are grouped by how far they are behind, so that a few
  * revisions need not wait for a million.
  */
-import { CatchUp, type CatchUpSurroundings } from "./catch-up.js";
+import { CatchUp, type CatchUpDependencies } from "./catch-up.js";
 import type { RangeIndex } from "./range-index.js";
 import type { WatchStream } from "./watch-stream.js";
 import { WatcherState, type WatcherTable } from "./watcher-table.js";
@@ -22,7 +22,7 @@ interface Pass {
 }
 
 export class CatchUps {
-  readonly #surroundings: CatchUpSurroundings;
+  readonly #dependencies: CatchUpDependencies;
   readonly #watchers: WatcherTable;
   /** Who waits to be read up, near or far. */
   readonly #pending = emptyList();
@@ -30,11 +30,11 @@ export class CatchUps {
   /** Of turns, modulo 2^32; it starts shortly before it begins anew, so that this is nothing rare. */
   #sequence = 2 ** 32 - 13;
 
-  constructor(behind: Omit<CatchUpSurroundings, "held" | "sent" | "waitOrderOf">) {
-    this.#watchers = behind.watchers;
-    const held = (watcher: Watcher): void => this.#keep(watcher);
-    const sent = (watcher: Watcher): void => this.#goesLast(watcher);
-    this.#surroundings = { ...behind, held, sent, turnOf: (watcher) => this.#turnOf(watcher) };
+  constructor(dependencies: Omit<CatchUpDependencies, "held" | "sent" | "waitOrderOf">) {
+    this.#watchers = dependencies.watchers;
+    const held = (watcher: Watcher): void => this.#holdKeepingOrder(watcher);
+    const sent = (watcher: Watcher): void => this.#moveToBack(watcher);
+    this.#dependencies = { ...dependencies, held, sent, waitOrderOf: (watcher) => this.#waitOrderOf(watcher) };
   }
 
   get hasWork(): boolean {
@@ -46,15 +46,15 @@ export class CatchUps {
   }
 
   /** The watcher is to be read up from its `minRevision` on. It may go meanwhile. */
-  wait(watcher: Watcher): void {
-    this.#goesLast(watcher);
+  enqueue(watcher: Watcher): void {
+    this.#moveToBack(watcher);
     this.#queue(watcher);
   }
 
   /** The watcher waits from now on until its stream takes what it was sent, and is read up then. */
   hold(watcher: Watcher): void {
-    this.#goesLast(watcher);
-    this.#keep(watcher);
+    this.#moveToBack(watcher);
+    this.#holdKeepingOrder(watcher);
   }
 
   /** The stream has taken what it was sent. */
@@ -66,7 +66,7 @@ export class CatchUps {
   }
 
   /** A watcher that waits, or is held, waits no longer. */
-  forget(watcher: Watcher): void {
+  remove(watcher: Watcher): void {
     const watchers = this.#watchers;
     const isHeld = watchers.state(watcher) === WatcherState.Held;
     watchers.unlink(isHeld ? watchers.stream(watcher).held : this.#pending, watcher);
@@ -76,8 +76,8 @@ export class CatchUps {
    * A whole group is to be read up from `revision` on; costs nothing for each of its watchers. `hadAll`: up to there they
    * had all there is, and a compaction since then is no reason to end any of them.
    */
-  readUp(group: RangeIndex, revision: number, hadAll: boolean): void {
-    this.#passes.push({ catchUp: new CatchUp(this.#surroundings, group, revision, hadAll), near: false });
+  startGroup(group: RangeIndex, revision: number, wasSynced: boolean): void {
+    this.#passes.push({ catchUp: new CatchUp(this.#dependencies, group, revision, wasSynced), near: false });
   }
 
   /** The first revision whose records a compaction must leave for now; Infinity: none. */
@@ -101,17 +101,17 @@ export class CatchUps {
     if (at !== -1) this.#passes.push(...this.#passes.splice(at, 1));
   }
 
-  #goesLast(watcher: Watcher): void {
+  #moveToBack(watcher: Watcher): void {
     this.#watchers.setWaitsSince(watcher, ++this.#sequence);
   }
 
   /** Of two, the one with the smaller number had no turn for longer; also where the sequence has begun anew. */
-  #turnOf(watcher: Watcher): number {
+  #waitOrderOf(watcher: Watcher): number {
     return (this.#watchers.waitsSince(watcher) - this.#sequence - 1) >>> 0;
   }
 
   /** Likewise, and it does not lose its turn to those who have waited less. */
-  #keep(watcher: Watcher): void {
+  #holdKeepingOrder(watcher: Watcher): void {
     const watchers = this.#watchers;
     watchers.setState(watcher, WatcherState.Held);
     watchers.append(watchers.stream(watcher).held, watcher);
@@ -132,8 +132,8 @@ export class CatchUps {
   /** Reads up those who wait and are near, or far. */
   #startPass(near: boolean): void {
     const watchers = this.#watchers;
-    const { currentRevision } = this.#surroundings.store;
-    const group = this.#surroundings.indices.open();
+    const { currentRevision } = this.#dependencies.store;
+    const group = this.#dependencies.indices.open();
     let from = Infinity;
     for (let watcher = this.#pending.first, next: Watcher = none; watcher !== none; watcher = next) {
       next = watchers.next(watcher);
@@ -144,14 +144,14 @@ export class CatchUps {
       group.add(watcher);
       from = Math.min(from, minRevision);
     }
-    if (group.size === 0) return this.#surroundings.indices.close(group);
-    this.#passes.push({ catchUp: new CatchUp(this.#surroundings, group, from), near });
+    if (group.size === 0) return this.#dependencies.indices.close(group);
+    this.#passes.push({ catchUp: new CatchUp(this.#dependencies, group, from), near });
   }
 
   #step(pass: Pass): void {
     if (!pass.catchUp.step(sendBytesMax)) return;
     this.#passes.splice(this.#passes.indexOf(pass), 1);
     pass.catchUp.end();
-    this.#surroundings.joined(pass.catchUp.index);
+    this.#dependencies.joined(pass.catchUp.index);
   }
 }

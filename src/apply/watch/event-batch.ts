@@ -12,7 +12,7 @@ import { KeyValueReader, RevisionStatus, type MvccStore } from "../../storage/mv
 import { copyBytes } from "../requests/response.js";
 import { Column } from "./column.js";
 import type { MatchVisitor, RangeIndex } from "./range-index.js";
-import { Touches } from "./touches.js";
+import { PendingDeliveries } from "./touches.js";
 import type { WatcherTable } from "./watcher-table.js";
 import { none, type Watcher } from "./watcher.js";
 
@@ -31,7 +31,7 @@ const usualBlocksKept = 4;
 /** Tags and lengths around an event's parts. */
 const overheadMax = 64;
 /** Deliveries of one watcher without a look at its events' bytes. */
-const notAsked = -1;
+const notEncoded = -1;
 
 /** etcd reads an event's previous value for each watcher that wants it, and counts a range each time. */
 export interface PreviousReads {
@@ -83,11 +83,11 @@ export class EventBatch {
     this.#deliveryEvents,
     this.#deliveryNext,
   ];
-  readonly touches: Touches;
+  readonly pending: PendingDeliveries;
 
   constructor(store: MvccStore, watchers: WatcherTable, reads: PreviousReads) {
     this.#store = store;
-    this.touches = new Touches(watchers);
+    this.pending = new PendingDeliveries(watchers);
     this.#reads = reads;
   }
 
@@ -107,7 +107,7 @@ export class EventBatch {
       this.#blocks.splice(0, blocksKept, newBlock(blockBytesMin));
     this.#block = this.#blocks[0]!;
     for (const column of this.#columns) column.clear();
-    this.touches.clear();
+    this.pending.clear();
   }
 
   /**
@@ -162,8 +162,8 @@ export class EventBatch {
     }
     this.#ends.push(at);
     this.#prevInBlock.push(this.#blockAt);
-    this.#prevStarts.push(notAsked);
-    this.#prevEnds.push(notAsked);
+    this.#prevStarts.push(notEncoded);
+    this.#prevEnds.push(notEncoded);
     this.#revisions.push(revision);
     this.#kinds.push(isDelete ? Kind.delete : Kind.put);
     this.#lastBytes = at - this.#filled;
@@ -174,14 +174,14 @@ export class EventBatch {
   /** The watcher gets the event of the record in hand, after those that it has. */
   deliver(watcher: Watcher): void {
     if (!this.#isAdded) this.#appendEvent();
-    const { touches } = this;
-    const touch = touches.of(watcher);
+    const { pending } = this;
+    const slot = pending.slotOf(watcher);
     const delivery = this.#deliveryEvents.length;
     this.#deliveryEvents.push(this.#starts.length - 1);
     this.#deliveryNext.push(none);
-    const last = touches.lastDelivery(touch);
+    const last = pending.lastDelivery(slot);
     if (last !== none) this.#deliveryNext.set(last, delivery);
-    touches.delivered(touch, delivery, this.#revision, this.#lastBytes);
+    pending.addDelivery(slot, delivery, this.#revision, this.#lastBytes);
   }
 
   /** The delivery after `delivery`; −1: none. */
@@ -193,7 +193,7 @@ export class EventBatch {
   sizeOf(delivery: number, prevKv: boolean): number {
     const event = this.#deliveryEvents.get(delivery);
     if (!prevKv) return this.#ends.get(event) - this.#starts.get(event);
-    if (this.#prevStarts.get(event) === notAsked) this.#addPrevious(event);
+    if (this.#prevStarts.get(event) === notEncoded) this.#addPrevious(event);
     return this.#prevEnds.get(event) - this.#prevStarts.get(event);
   }
 

@@ -12,7 +12,7 @@ import { WatcherState, type WatcherTable } from "./watcher-table.js";
 import type { Watcher } from "./watcher.js";
 
 /** So many a part are taken out one by one, in 2 or 3 ms; when there are more, all synced ones wait. */
-const takenMax = 4_096;
+const movedMax = 4_096;
 
 export class LongChanges implements MatchVisitor {
   readonly #watchers: WatcherTable;
@@ -21,7 +21,7 @@ export class LongChanges implements MatchVisitor {
   readonly #kv = new KeyValueReader();
   /** Those found, and groups that wait as a whole; none: no long transaction is open. */
   readonly #groups: RangeIndex[] = [];
-  #looked = 0;
+  #matchedChanges = 0;
   /** Of the change in hand. */
   #revision = 0;
   #isDelete = false;
@@ -38,17 +38,17 @@ export class LongChanges implements MatchVisitor {
   }
 
   /** Takes those out of `synced` whom the changes made since the last call concern; false: there are too many. */
-  look(changes: TxnChanges, synced: RangeIndex): boolean {
+  matchNewChanges(changes: TxnChanges, synced: RangeIndex): boolean {
     if (!this.isOpen) this.#groups.push(this.#indices.open());
-    const first = this.#looked;
-    this.#looked = changes.count;
-    let taken = 0;
+    const first = this.#matchedChanges;
+    this.#matchedChanges = changes.count;
+    let moved = 0;
     for (let change = first; change < changes.count && synced.size > 0; change++) {
       this.#found.length = 0;
       this.#match(changes, change, synced);
-      taken += this.#found.length;
-      if (taken > takenMax) return false;
-      this.#take(synced);
+      moved += this.#found.length;
+      if (moved > movedMax) return false;
+      this.#moveFound(synced);
     }
     return true;
   }
@@ -66,7 +66,7 @@ export class LongChanges implements MatchVisitor {
 
   /** The transaction has ended: who waits. */
   end(): RangeIndex[] {
-    this.#looked = 0;
+    this.#matchedChanges = 0;
     return this.#groups.splice(0);
   }
 
@@ -85,7 +85,7 @@ export class LongChanges implements MatchVisitor {
     synced.match(view.bytes, this.#kv.keyStart, this.#kv.keyEnd, this);
   }
 
-  #take(synced: RangeIndex): void {
+  #moveFound(synced: RangeIndex): void {
     for (const watcher of this.#found) {
       synced.delete(watcher);
       this.add(watcher);

@@ -30,7 +30,7 @@ export interface LongLimits {
 }
 
 /** A slice takes about 1 ms. */
-export const usualLongLimits: LongLimits = {
+export const defaultLongLimits: LongLimits = {
   shortEvents: 8192,
   shortBytes: 1 << 20,
   shortPrevious: 256,
@@ -51,7 +51,7 @@ export class LongResponse {
   #revision = 0;
   #events = 0;
   /** It is cut into fragments. */
-  #isCut = false;
+  #isFragmented = false;
   // The response, or the fragment in hand: deliveries from `#from` up to `#to`, not included, are counted.
   #from = -1;
   #to = -1;
@@ -77,36 +77,36 @@ export class LongResponse {
   }
 
   /** Whether the touch has so many deliveries. */
-  isFor(touch: number, { touches }: EventBatch): boolean {
+  isNeededFor(slot: number, { pending }: EventBatch): boolean {
     const { shortEvents, shortBytes, shortPrevious } = this.#limits;
-    if (touches.bytes(touch) > shortBytes) return true;
-    const events = touches.events(touch);
-    return events > shortEvents || (events > shortPrevious && this.#watchers.prevKv(touches.watcher(touch)));
+    if (pending.bytes(slot) > shortBytes) return true;
+    const events = pending.events(slot);
+    return events > shortEvents || (events > shortPrevious && this.#watchers.prevKv(pending.watcher(slot)));
   }
 
   /** Nothing is in the making. */
-  get isFree(): boolean {
+  get isIdle(): boolean {
     return this.#batch === null;
   }
 
   /** Begins on what the touch has gathered, and ends it. */
-  begin(touch: number, batch: EventBatch, revision: number): void {
+  begin(slot: number, batch: EventBatch, revision: number): void {
     if (this.#batch !== null)
       fail("watch: started a long response while another is in progress", { revision, underWay: this.#revision });
-    const { touches } = batch;
-    this.#watcher = touches.watcher(touch);
+    const { pending } = batch;
+    this.#watcher = pending.watcher(slot);
     this.#prevKv = this.#watchers.prevKv(this.#watcher);
     this.#batch = batch;
     this.#revision = revision;
-    this.#events = touches.events(touch);
-    this.#isCut = this.#isDropped = false;
-    this.#open(touches.firstDelivery(touch));
-    touches.end(touch);
+    this.#events = pending.events(slot);
+    this.#isFragmented = this.#isDropped = false;
+    this.#open(pending.firstDelivery(slot));
+    pending.release(slot);
   }
 
   /** Does one slice; true when all of it is handed over, or nobody wants it any more. */
   step(): boolean {
-    if (!this.#isDropped && !this.#isDone()) return false;
+    if (!this.#isDropped && !this.#advance()) return false;
     this.#batch = null;
     this.#watcher = none;
     return true;
@@ -120,7 +120,7 @@ export class LongResponse {
     if (this.#next !== this.#from) this.#responses.dropParts(this.#watchers.stream(watcher));
   }
 
-  #isDone(): boolean {
+  #advance(): boolean {
     if (!this.#isCounted) {
       this.#countSlice();
       return false;
@@ -142,7 +142,7 @@ export class LongResponse {
   #open(first: number): void {
     this.#from = this.#to = this.#next = first;
     this.#count = 0;
-    this.#size = this.#responses.headBytes(this.#watcher, this.#revision, this.#isCut);
+    this.#size = this.#responses.headBytes(this.#watcher, this.#revision, this.#isFragmented);
     this.#isCounted = false;
   }
 
@@ -150,10 +150,10 @@ export class LongResponse {
     const batch = this.#batch!;
     const prevKv = this.#prevKv;
     const { fragmentBytesMax } = this.#responses;
-    for (let left = prevKv && !this.#isCut ? this.#limits.previous : this.#limits.counted; left > 0; left--) {
+    for (let left = prevKv && !this.#isFragmented ? this.#limits.previous : this.#limits.counted; left > 0; left--) {
       if (this.#to === -1) return this.#counted();
       const length = batch.sizeOf(this.#to, prevKv);
-      if (this.#isCut && this.#count > 0 && this.#size + length >= fragmentBytesMax) return this.#counted();
+      if (this.#isFragmented && this.#count > 0 && this.#size + length >= fragmentBytesMax) return this.#counted();
       this.#size += length;
       this.#count++;
       this.#to = batch.nextDelivery(this.#to);
@@ -164,9 +164,9 @@ export class LongResponse {
   #counted(): void {
     const { fragmentBytesMax } = this.#responses;
     const isTooLong = this.#watchers.fragment(this.#watcher) && this.#count > 1 && this.#size >= fragmentBytesMax;
-    this.#isCounted = this.#isCut || !isTooLong;
+    this.#isCounted = this.#isFragmented || !isTooLong;
     if (this.#isCounted) return;
-    this.#isCut = true;
+    this.#isFragmented = true;
     this.#open(this.#from);
   }
 
@@ -183,7 +183,7 @@ export class LongResponse {
     const part = {
       watcher: this.#watcher,
       revision: this.#revision,
-      fragment: this.#isCut && this.#to !== -1,
+      fragment: this.#isFragmented && this.#to !== -1,
       isFirst: first === this.#from,
       isLast: end === this.#to,
     };

@@ -43,7 +43,7 @@ export class SendTimes {
   readonly #events;
   readonly #control;
   readonly #progress;
-  #began = 0;
+  #startedAt = 0;
   #responsesBefore = 0;
   #eventsBefore = 0;
 
@@ -59,7 +59,7 @@ export class SendTimes {
 
   /** Something is about to be sent; `eventsSent`, `answered` or `ticked` ends that. */
   begin(): void {
-    this.#began = this.#clock.now();
+    this.#startedAt = this.#clock.now();
     this.#responsesBefore = this.#counts.responsesSent;
     this.#eventsBefore = this.#counts.eventsSent;
   }
@@ -74,16 +74,16 @@ export class SendTimes {
   }
 
   /** A watcher is created, or refused. */
-  answered(): void {
+  controlSent(): void {
     this.#control.observe(this.#seconds);
   }
 
   /** A stream's progress timer has rung. */
-  ticked(): void {
+  progressSent(): void {
     this.#progress.observe(this.#seconds);
   }
 
   get #seconds(): number {
-    return (this.#clock.now() - this.#began) / 1000;
+    return (this.#clock.now() - this.#startedAt) / 1000;
   }
 }

@@ -19,7 +19,7 @@ function holds({ start, end }: Item, key: string): boolean {
 
 const latin1 = (text: string): Uint8Array => Buffer.from(text, "latin1");
 
-class Rig {
+class Harness {
   readonly table = new WatcherTable(0x1234_5678);
   readonly indices: RangeIndices;
   readonly #stream = new WatchStream(1, this.table);
@@ -49,37 +49,37 @@ const seed = Number(process.env["SEED"] ?? 7_311);
 test(`matches like a linear scan under random adds and deletes (SEED=${seed})`, () => {
   const prng = new SeededPrng(seed);
   const key = (): string => String.fromCharCode(...Array.from({ length: 1 + prng.below(3) }, () => prng.below(4) * 85));
-  const rig = new Rig(prng);
-  const index = rig.indices.open();
+  const harness = new Harness(prng);
+  const index = harness.indices.open();
   const list = new Map<Watcher, Item>();
   for (let step = 0; step < 20_000; step++) {
     const drain = Math.floor(step / 2000) % 2 === 1;
     if (prng.below(10) < (drain ? 3 : 6)) {
       const item = { start: key(), end: prng.below(3) === 0 ? undefined : prng.below(8) === 0 ? null : key() };
-      const watcher = rig.watcher(item);
+      const watcher = harness.watcher(item);
       index.add(watcher);
-      assert.equal(rig.indices.of(watcher), index);
+      assert.equal(harness.indices.of(watcher), index);
       list.set(watcher, item);
     } else if (list.size > 0) {
       const watcher = [...list.keys()][prng.below(Math.min(list.size, 50))]!;
       index.delete(watcher);
-      rig.table.remove(watcher);
+      harness.table.remove(watcher);
       list.delete(watcher);
     }
     assert.equal(index.size, list.size);
     if (step % 8 !== 0) continue;
     const probe = key();
     const expected = [...list].filter(([, item]) => holds(item, probe)).map(([watcher]) => watcher);
-    assert.deepEqual(rig.found(index, probe), new Set(expected), `at ${step}`);
+    assert.deepEqual(harness.found(index, probe), new Set(expected), `at ${step}`);
   }
   assert.deepEqual(new Set(index.all()), new Set(list.keys()));
 });
 
 test("finds each of many keys after the table has grown and half of the keys were deleted", () => {
-  const rig = new Rig(new SeededPrng(1));
-  const index = rig.indices.open();
+  const harness = new Harness(new SeededPrng(1));
+  const index = harness.indices.open();
   const watchers = Array.from({ length: 20_000 }, (_, i) => {
-    const watcher = rig.watcher({ start: `key-${i % 15_000}`, end: undefined });
+    const watcher = harness.watcher({ start: `key-${i % 15_000}`, end: undefined });
     index.add(watcher);
     return watcher;
   });
@@ -87,27 +87,27 @@ test("finds each of many keys after the table has grown and half of the keys wer
   for (let i = 0; i < 15_000; i++) {
     const expected = i % 2 === 0 ? [] : [watchers[i]!];
     if (i < 5000) expected.push(watchers[15_000 + i]!);
-    assert.deepEqual(rig.found(index, `key-${i}`), new Set(expected), `key-${i}`);
+    assert.deepEqual(harness.found(index, `key-${i}`), new Set(expected), `key-${i}`);
   }
-  assert.equal(rig.found(index, "key").size, 0);
+  assert.equal(harness.found(index, "key").size, 0);
 });
 
 test("compares keys as unsigned bytes over their full length", () => {
-  const rig = new Rig(new SeededPrng(1));
-  const index = rig.indices.open();
-  index.add(rig.watcher({ start: "\x7f", end: "\xff\xff" }));
-  assert.equal(rig.found(index, "\x80").size, 1);
-  assert.equal(rig.found(index, "\xff\xfe\xff").size, 1);
-  assert.equal(rig.found(index, "\xff\xff").size, 0);
-  assert.equal(rig.found(index, "\x7e\xff").size, 0);
+  const harness = new Harness(new SeededPrng(1));
+  const index = harness.indices.open();
+  index.add(harness.watcher({ start: "\x7f", end: "\xff\xff" }));
+  assert.equal(harness.found(index, "\x80").size, 1);
+  assert.equal(harness.found(index, "\xff\xfe\xff").size, 1);
+  assert.equal(harness.found(index, "\xff\xff").size, 0);
+  assert.equal(harness.found(index, "\x7e\xff").size, 0);
 });
 
 test("the watcher table reuses handles, supports int64 IDs, and keeps each watcher's fields separate", () => {
-  const { table } = new Rig(new SeededPrng(1));
+  const { table } = new Harness(new SeededPrng(1));
   const stream = new WatchStream(2, table);
   table.addStream(stream);
   const options = { start: latin1("a"), end: latin1("b"), noPut: false, noDelete: true, prevKv: false };
-  const more = { fragment: true, progressNotify: false, minRevision: 2 ** 50, isLater: true };
+  const more = { fragment: true, progressNotify: false, minRevision: 2 ** 50, startsInFuture: true };
   const ids = [0, 1, -1, 2 ** 40, -(2 ** 53) + 1, -(2n ** 63n), 2n ** 63n - 1n];
   const watchers = ids.map((id) => table.add(stream, { id, ...options, ...more }));
   assert.deepEqual(
@@ -115,7 +115,9 @@ test("the watcher table reuses handles, supports int64 IDs, and keeps each watch
     ids,
   );
   const [first, second] = [watchers[0]!, watchers[1]!];
-  assert.ok(!table.wants(first, true) && table.fragment(first) && table.isLater(first) && table.progressDue(first));
+  assert.ok(
+    !table.wants(first, true) && table.fragment(first) && table.startsInFuture(first) && table.progressDue(first),
+  );
   assert.ok(table.wants(first, false) && !table.prevKv(first) && !table.progressNotify(first));
   assert.equal(table.minRevision(first), 2 ** 50);
   assert.equal(table.stream(first), stream);

@@ -35,7 +35,7 @@ class Node {
   }
 }
 
-function later(a: string | null, b: string | null): string | null {
+function maxEndOf(a: string | null, b: string | null): string | null {
   return a === null || b === null ? null : a > b ? a : b;
 }
 
@@ -48,8 +48,8 @@ function compare(start: string, end: string | null, node: { start: string; end: 
 
 function update(node: Node): Node {
   let { end } = node;
-  if (node.left !== null) end = later(end, node.left.maxEnd);
-  if (node.right !== null) end = later(end, node.right.maxEnd);
+  if (node.left !== null) end = maxEndOf(end, node.left.maxEnd);
+  if (node.right !== null) end = maxEndOf(end, node.right.maxEnd);
   node.maxEnd = end;
   return node;
 }
@@ -211,7 +211,7 @@ export class RangeIndex {
   #addSingle(watcher: Watcher): void {
     const table = this.#table;
     let first = this.#singles.first(table.byKey.hash(watcher));
-    while (first !== none && !table.haveOneStart(first, watcher)) first = table.byKey.next(first);
+    while (first !== none && !table.haveSameStart(first, watcher)) first = table.byKey.next(first);
     this.#putFirst(watcher, first);
     if (first === none) this.#singles.add(watcher);
     else this.#singles.replace(first, watcher);

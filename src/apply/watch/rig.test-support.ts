@@ -17,7 +17,7 @@ import {
 } from "../../proto/index.js";
 import { MemoryBackend, type Backend } from "../../storage/backend/index.js";
 import { CompactionStep, MvccStore, RevisionStatus, type Compaction } from "../../storage/mvcc/index.js";
-import { Judge } from "../requests/judge.js";
+import { Authorizer } from "../requests/judge.js";
 import { HeaderWriter } from "../requests/response.js";
 import type { LongLimits } from "./long-response.js";
 import { Watches } from "./watches.js";
@@ -39,16 +39,16 @@ export class Client {
   readonly sizes: number[] = [];
   /** It takes nothing until `WatchRig.read`. */
   slow = false;
-  asked = false;
+  writableRequested = false;
   /** Bytes that it has not taken. */
-  owed = 0;
+  unreadBytes = 0;
   /** Of all messages. */
   readonly digest = createHash("sha256");
   /** Of a response that is not whole. */
   parts: Uint8Array[] = [];
   end: { code: number; text: string } | null = null;
 
-  take(): WatchResponse[] {
+  drainResponses(): WatchResponse[] {
     return this.responses.splice(0);
   }
   /** The next response; there must be one. */
@@ -59,7 +59,7 @@ export class Client {
   }
 }
 
-interface WatchRigOptions {
+interface WatchHarnessOptions {
   readonly fragmentBytesMax?: number;
   readonly progressIntervalMs?: number;
   readonly longLimits?: LongLimits;
@@ -67,7 +67,7 @@ interface WatchRigOptions {
   readonly backend?: Backend;
 }
 
-export class WatchRig {
+export class WatchHarness {
   readonly store: MvccStore;
   readonly backend: Backend;
   readonly watches: Watches;
@@ -83,20 +83,20 @@ export class WatchRig {
   #isEntryOpen = false;
   readonly #records = new CallBatchReader();
 
-  static async open(options: WatchRigOptions = {}): Promise<WatchRig> {
+  static async open(options: WatchHarnessOptions = {}): Promise<WatchHarness> {
     const backend = options.backend ?? new MemoryBackend();
     const store = await MvccStore.open({ backend, yield: () => Promise.resolve(), crc32c: () => 0 });
-    return new WatchRig(store, backend, options);
+    return new WatchHarness(store, backend, options);
   }
 
-  private constructor(store: MvccStore, backend: Backend, options: WatchRigOptions) {
+  private constructor(store: MvccStore, backend: Backend, options: WatchHarnessOptions) {
     this.store = store;
     this.backend = backend;
     this.#entry = backend.consistentIndex;
     this.watches = new Watches({
       store,
       backend,
-      judge: new Judge(new AuthStore(backend, silentLogger), new LeaseTable(backend, 1, 1)),
+      authorizer: new Authorizer(new AuthStore(backend, silentLogger), new LeaseTable(backend, 1, 1)),
       header: new HeaderWriter(1n, 2n),
       send: (bytes, length) => this.#receive(bytes, length),
       wake: () => {},
@@ -141,13 +141,13 @@ export class WatchRig {
   /** Compacts, also physically: at once, or as soon as watches have read what they must. */
   compact(revision: number): void {
     this.#schedule(revision);
-    this.#compactWhatIsRead();
+    this.#runAllowedCompactions();
   }
   #schedule(revision: number): void {
     if (this.store.compact(revision) !== RevisionStatus.Ok) throw new Error(`cannot compact at ${revision}`);
     this.backend.endEntry(++this.#entry, 1);
   }
-  #compactWhatIsRead(): void {
+  #runAllowedCompactions(): void {
     if (this.#isEntryOpen) return;
     for (const { revision } of [...this.store.pendingCompactions])
       if (this.watches.firstUnread > revision) this.store.endCompaction(this.#compactPhysically());
@@ -200,9 +200,9 @@ export class WatchRig {
   /** The client takes what it was sent. */
   read(callId: number): void {
     const client = this.clients.get(callId)!;
-    client.owed = 0;
-    if (!client.asked) return;
-    client.asked = false;
+    client.unreadBytes = 0;
+    if (!client.writableRequested) return;
+    client.writableRequested = false;
     this.#record(callId, CallKind.Writable);
   }
   /** The client goes. */
@@ -218,18 +218,18 @@ export class WatchRig {
     this.watches.work();
     this.watches.flush();
     for (const [callId, client] of this.clients) if (!client.slow) this.read(callId);
-    this.#compactWhatIsRead();
+    this.#runAllowedCompactions();
   }
   /** Turns until nothing is left to do. */
   settle(): void {
     this.turn();
-    for (let turns = 0; this.watches.hasWork || this.#isAsked; turns++) {
+    for (let turns = 0; this.watches.hasWork || this.#awaitsWritable; turns++) {
       if (turns > 100_000) throw new Error("watches did not become idle");
       this.turn();
     }
   }
   /** Time passes, and timers ring. */
-  pass(ms: number): void {
+  advanceTime(ms: number): void {
     const until = this.now + ms;
     for (;;) {
       const next = this.timers.filter(({ at }) => at <= until).toSorted((a, b) => a.at - b.at)[0];
@@ -242,8 +242,8 @@ export class WatchRig {
     this.settle();
   }
 
-  get #isAsked(): boolean {
-    for (const client of this.clients.values()) if (client.asked && !client.slow) return true;
+  get #awaitsWritable(): boolean {
+    for (const client of this.clients.values()) if (client.writableRequested && !client.slow) return true;
     return false;
   }
 
@@ -257,7 +257,7 @@ export class WatchRig {
     record.set(message, callHeaderBytes);
     this.#records.reset(record, record.length);
     this.#records.next();
-    this.watches.take(this.#records);
+    this.watches.handleRecord(this.#records);
   }
 
   #receive(bytes: Uint8Array, length: number): void {
@@ -278,11 +278,11 @@ export class WatchRig {
         client.end = { code, text: textOf(bytes.subarray(end, end + view.getUint16(at + 10, true))) };
         continue;
       }
-      if (client.asked && code === 1) throw new Error("a Writable record was requested twice");
-      client.asked ||= code === 1;
+      if (client.writableRequested && code === 1) throw new Error("a Writable record was requested twice");
+      client.writableRequested ||= code === 1;
       let message: Uint8Array = copyOf(bytes, at + 16, end);
       if (kind === ReplyKind.LastPart) message = Buffer.concat([...client.parts.splice(0), message]);
-      client.owed += message.length;
+      client.unreadBytes += message.length;
       client.digest.update(message);
       client.sizes.push(message.length);
       client.responses.push(decodeWatchResponse(message));

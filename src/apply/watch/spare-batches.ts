@@ -9,7 +9,7 @@ import type { EventBatch } from "./event-batch.js";
 /** As many passes as mostly run at a time. Each keeps one block: 1 MiB at most. */
 const sparesMax = 4;
 
-export class SpareBatches {
+export class BatchPool {
   readonly #make: () => EventBatch;
   readonly #spares: EventBatch[] = [];
 
@@ -18,12 +18,12 @@ export class SpareBatches {
   }
 
   /** An empty one. */
-  take(): EventBatch {
+  acquire(): EventBatch {
     return this.#spares.pop() ?? this.#make();
   }
 
   /** No watcher is touched in it any more. */
-  give(batch: EventBatch): void {
+  release(batch: EventBatch): void {
     if (this.#spares.length === sparesMax) return;
     batch.clear(1);
     this.#spares.push(batch);

@@ -19,7 +19,7 @@ const turnMax = { deliveries: 1_000, bytes: 512 << 10 };
 /** Likewise within one change, whose watchers then go one by one, which costs more. */
 const changeMax = { deliveries: 20_000, bytes: 16 << 20 };
 
-interface SyncedSurroundings {
+interface SyncedDependencies {
   readonly store: MvccStore;
   readonly watchers: WatcherTable;
   readonly indices: RangeIndices;
@@ -29,13 +29,13 @@ interface SyncedSurroundings {
   /** For those who fall behind. */
   readonly catchUps: CatchUps;
   /** Hands over what is written when that has become much. */
-  readonly flushMuch: () => void;
+  readonly flushIfLarge: () => void;
   /** A turn is wanted. */
   readonly wake: () => void;
 }
 
 export class SyncedWatchers implements ChangeListener, MatchVisitor {
-  readonly #surroundings: SyncedSurroundings;
+  readonly #dependencies: SyncedDependencies;
   readonly #watchers: WatcherTable;
   #index: RangeIndex;
   readonly #longChanges: LongChanges;
@@ -45,14 +45,14 @@ export class SyncedWatchers implements ChangeListener, MatchVisitor {
   #revision = 0;
   #isDelete = false;
   /** The revision up to which they have been told. */
-  #toldRevision: number;
+  #notifiedRevision: number;
   #turn = { deliveries: 0, bytes: 0 };
 
-  constructor(surroundings: SyncedSurroundings) {
-    const { store, watchers, indices, counts } = surroundings;
-    this.#surroundings = surroundings;
+  constructor(dependencies: SyncedDependencies) {
+    const { store, watchers, indices, counts } = dependencies;
+    this.#dependencies = dependencies;
     this.#watchers = watchers;
-    this.#toldRevision = store.currentRevision;
+    this.#notifiedRevision = store.currentRevision;
     this.#index = indices.open();
     this.#batch = new EventBatch(store, watchers, counts);
     this.#longChanges = new LongChanges(watchers, indices);
@@ -67,7 +67,9 @@ export class SyncedWatchers implements ChangeListener, MatchVisitor {
   has(watcher: Watcher): boolean {
     const watchers = this.#watchers;
     if (watchers.group(watcher) !== this.#index.number) return false;
-    return !watchers.isLater(watcher) || watchers.minRevision(watcher) <= this.#surroundings.store.currentRevision;
+    return (
+      !watchers.startsInFuture(watcher) || watchers.minRevision(watcher) <= this.#dependencies.store.currentRevision
+    );
   }
 
   beginTurn(): void {
@@ -86,23 +88,23 @@ export class SyncedWatchers implements ChangeListener, MatchVisitor {
     let [large, small] = [this.#index, group];
     if (large.size < small.size) [large, small] = [small, large];
     for (const watcher of small.all()) large.add(watcher);
-    this.#surroundings.indices.close(small);
+    this.#dependencies.indices.close(small);
     this.#index = large;
   }
 
   /** The store holds another, later state than they were told of: see `Watches.restored`. */
   restored(): void {
     // The store may have been compacted since.
-    this.#fallBehind(this.#toldRevision + 1, false);
-    this.#toldRevision = this.#surroundings.store.currentRevision;
+    this.#fallBehind(this.#notifiedRevision + 1, false);
+    this.#notifiedRevision = this.#dependencies.store.currentRevision;
   }
 
   /** Tells the watchers of a transaction that has just ended. */
   keysChanged(changes: TxnChanges): void {
-    this.#toldRevision = changes.revision;
+    this.#notifiedRevision = changes.revision;
     if (this.#longChanges.isOpen) return this.#endLongChanges(changes);
     if (this.#index.size === 0) return;
-    if (this.#isBeyond(turnMax)) return this.#fallBehind(changes.revision, true);
+    if (this.#exceeds(turnMax)) return this.#fallBehind(changes.revision, true);
     const batch = this.#batch;
     const view = this.#view;
     this.#revision = changes.revision;
@@ -111,21 +113,21 @@ export class SyncedWatchers implements ChangeListener, MatchVisitor {
       this.#isDelete = changes.isDelete(i);
       batch.offer(this.#index, this, view.bytes, view.start, view.end, this.#isDelete, this.#revision);
     }
-    if (batch.touches.count > 0) this.#tell(changes.revision);
+    if (batch.pending.count > 0) this.#notify(changes.revision);
     batch.clear();
   }
 
   /** The open transaction has made more changes than can be told at once: whom they concern is read up from it. */
   keysChanging(changes: TxnChanges): void {
-    if (this.#longChanges.look(changes, this.#index)) return;
+    if (this.#longChanges.matchNewChanges(changes, this.#index)) return;
     this.#longChanges.addGroup(this.#index);
-    this.#index = this.#surroundings.indices.open();
+    this.#index = this.#dependencies.indices.open();
   }
 
   #endLongChanges(changes: TxnChanges): void {
     this.keysChanging(changes);
-    for (const group of this.#longChanges.end()) this.#surroundings.catchUps.readUp(group, changes.revision, true);
-    this.#surroundings.wake();
+    for (const group of this.#longChanges.end()) this.#dependencies.catchUps.startGroup(group, changes.revision, true);
+    this.#dependencies.wake();
   }
 
   /** A synced watcher's range holds the changed key. */
@@ -136,41 +138,41 @@ export class SyncedWatchers implements ChangeListener, MatchVisitor {
     this.#batch.deliver(watcher);
   }
 
-  #isBeyond(most: typeof turnMax): boolean {
-    return this.#turn.deliveries >= most.deliveries || this.#turn.bytes >= most.bytes;
+  #exceeds(limits: typeof turnMax): boolean {
+    return this.#turn.deliveries >= limits.deliveries || this.#turn.bytes >= limits.bytes;
   }
 
-  #tell(revision: number): void {
-    const { responses, times, catchUps, flushMuch, wake } = this.#surroundings;
+  #notify(revision: number): void {
+    const { responses, times, catchUps, flushIfLarge, wake } = this.#dependencies;
     const watchers = this.#watchers;
     times.begin();
-    const { touches } = this.#batch;
+    const { pending } = this.#batch;
     let late: RangeIndex | null = null;
-    for (let touch = 0; touch < touches.count; touch++) {
-      const watcher = touches.watcher(touch);
+    for (let slot = 0; slot < pending.count; slot++) {
+      const watcher = pending.watcher(slot);
       const maySend = responses.maySend(watchers.stream(watcher));
-      if (!maySend || this.#isBeyond(changeMax)) {
-        touches.end(touch);
+      if (!maySend || this.#exceeds(changeMax)) {
+        pending.release(slot);
         watchers.setMinRevision(watcher, revision);
         this.#index.delete(watcher);
-        if (maySend) (late ??= this.#surroundings.indices.open()).add(watcher);
+        if (maySend) (late ??= this.#dependencies.indices.open()).add(watcher);
         else catchUps.hold(watcher);
         continue;
       }
       this.#turn.deliveries++;
-      this.#turn.bytes += responses.events(touch, this.#batch, revision);
-      flushMuch();
+      this.#turn.bytes += responses.sendEvents(slot, this.#batch, revision);
+      flushIfLarge();
     }
-    if (late !== null) catchUps.readUp(late, revision, true);
+    if (late !== null) catchUps.startGroup(late, revision, true);
     times.eventsSent();
     wake();
   }
 
   /** All synced watchers are to be read up from `revision` on; costs nothing for each. */
-  #fallBehind(revision: number, hadAll: boolean): void {
+  #fallBehind(revision: number, wasSynced: boolean): void {
     if (this.#index.size === 0) return;
-    this.#surroundings.catchUps.readUp(this.#index, revision, hadAll);
-    this.#index = this.#surroundings.indices.open();
-    this.#surroundings.wake();
+    this.#dependencies.catchUps.startGroup(this.#index, revision, wasSynced);
+    this.#index = this.#dependencies.indices.open();
+    this.#dependencies.wake();
   }
 }

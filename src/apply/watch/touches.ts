@@ -7,10 +7,10 @@ import type { WatcherTable } from "./watcher-table.js";
 import { none, type Watcher } from "./watcher.js";
 
 /** Memory for so many is kept when all are forgotten; a change may have a million. */
-const touchesKept = 1 << 14;
+const slotsKept = 1 << 14;
 
 // Fields of a record: int32 each, but for the doubles `bytes`, `lastRevision` and `firstRevision`.
-const watcherOf = 0;
+const watcherField = 0;
 const firstDelivery = 1;
 const lastDelivery = 2;
 const events = 3;
@@ -20,7 +20,7 @@ const bytes = 3;
 const lastRevision = 4;
 const firstRevision = 5;
 
-export class Touches {
+export class PendingDeliveries {
   readonly #table: WatcherTable;
   readonly #slab = new Slab();
   #count = 0;
@@ -34,86 +34,86 @@ export class Touches {
   }
 
   /** The watcher's touch, which is begun now if there is none. */
-  of(watcher: Watcher): number {
-    const begun = this.#table.touch(watcher);
-    return begun === none ? this.#begin(watcher) : begun;
+  slotOf(watcher: Watcher): number {
+    const existing = this.#table.deliverySlot(watcher);
+    return existing === none ? this.#allocate(watcher) : existing;
   }
 
   /** The watcher has no touch any more; what is known of it stays until all are forgotten. */
-  end(touch: number): void {
-    this.#table.setTouch(this.watcher(touch), none);
+  release(slot: number): void {
+    this.#table.setDeliverySlot(this.watcher(slot), none);
   }
 
   /** Forgets all; none of a watcher may be left. */
   clear(): void {
     this.#count = 0;
-    this.#slab.trim(touchesKept);
+    this.#slab.trim(slotsKept);
   }
 
-  watcher(touch: number): Watcher {
-    return this.#slab.int(touch, watcherOf);
+  watcher(slot: number): Watcher {
+    return this.#slab.int(slot, watcherField);
   }
   /** −1: nothing is to be sent to it. */
-  firstDelivery(touch: number): number {
-    return this.#slab.int(touch, firstDelivery);
+  firstDelivery(slot: number): number {
+    return this.#slab.int(slot, firstDelivery);
   }
-  lastDelivery(touch: number): number {
-    return this.#slab.int(touch, lastDelivery);
+  lastDelivery(slot: number): number {
+    return this.#slab.int(slot, lastDelivery);
   }
   /** Of the first delivery. */
-  firstRevision(touch: number): number {
-    return this.#slab.double(touch, firstRevision);
+  firstRevision(slot: number): number {
+    return this.#slab.double(slot, firstRevision);
   }
-  events(touch: number): number {
-    return this.#slab.int(touch, events);
+  events(slot: number): number {
+    return this.#slab.int(slot, events);
   }
-  bytes(touch: number): number {
-    return this.#slab.double(touch, bytes);
+  bytes(slot: number): number {
+    return this.#slab.double(slot, bytes);
   }
 
   /** A further delivery of `size` bytes. */
-  delivered(touch: number, delivery: number, revision: number, size: number): void {
+  addDelivery(slot: number, delivery: number, revision: number, size: number): void {
     const slab = this.#slab;
-    if (slab.int(touch, firstDelivery) === none) {
-      slab.setInt(touch, firstDelivery, delivery);
-      slab.setDouble(touch, firstRevision, revision);
+    if (slab.int(slot, firstDelivery) === none) {
+      slab.setInt(slot, firstDelivery, delivery);
+      slab.setDouble(slot, firstRevision, revision);
     }
-    slab.setInt(touch, lastDelivery, delivery);
-    slab.setInt(touch, events, slab.int(touch, events) + 1);
-    slab.setDouble(touch, bytes, slab.double(touch, bytes) + size);
+    slab.setInt(slot, lastDelivery, delivery);
+    slab.setInt(slot, events, slab.int(slot, events) + 1);
+    slab.setDouble(slot, bytes, slab.double(slot, bytes) + size);
   }
 
   /** The watcher's range was touched at this revision, whether or not it wants the event; how many revisions that makes. */
-  touchedAt(touch: number, revision: number): number {
+  countRevision(slot: number, revision: number): number {
     const slab = this.#slab;
-    if (slab.double(touch, lastRevision) !== revision) {
-      slab.setDouble(touch, lastRevision, revision);
-      slab.setInt(touch, revisions, slab.int(touch, revisions) + 1);
+    if (slab.double(slot, lastRevision) !== revision) {
+      slab.setDouble(slot, lastRevision, revision);
+      slab.setInt(slot, revisions, slab.int(slot, revisions) + 1);
     }
-    return slab.int(touch, revisions);
+    return slab.int(slot, revisions);
   }
 
   /** It has enough for a response. */
-  isFull(touch: number): boolean {
-    return this.#slab.int(touch, isFull) === 1;
+  isFull(slot: number): boolean {
+    return this.#slab.int(slot, isFull) === 1;
   }
-  setFull(touch: number): void {
-    this.#slab.setInt(touch, isFull, 1);
+  setFull(slot: number): void {
+    this.#slab.setInt(slot, isFull, 1);
   }
 
-  #begin(watcher: Watcher): number {
-    const touch = this.#count++;
+  #allocate(watcher: Watcher): number {
+    const slot = this.#count++;
     const slab = this.#slab;
     slab.reserve(this.#count);
-    slab.setInt(touch, watcherOf, watcher);
-    slab.setInt(touch, firstDelivery, none);
-    slab.setInt(touch, lastDelivery, none);
-    slab.setInt(touch, events, 0);
-    slab.setInt(touch, revisions, 0);
-    slab.setInt(touch, isFull, 0);
-    slab.setDouble(touch, bytes, 0);
-    slab.setDouble(touch, lastRevision, 0);
-    this.#table.setTouch(watcher, touch);
-    return touch;
+    slab.setInt(slot, watcherField, watcher);
+    slab.setInt(slot, firstDelivery, none);
+    slab.setInt(slot, lastDelivery, none);
+    slab.setInt(slot, events, 0);
+    slab.setInt(slot, revisions, 0);
+    slab.setInt(slot, isFull, 0);
+    slab.setDouble(slot, bytes, 0);
+    slab.setDouble(slot, lastRevision, 0);
+    this.#table.setDeliverySlot(watcher, slot);
+    return slot;
   }
 }

@@ -6,7 +6,7 @@
 import type { Clock, Prng } from "../../platform/base/index.js";
 import type { WatchStream } from "./watch-stream.js";
 
-const coarseMs = 20;
+const timerResolutionMs = 20;
 
 interface WatchProgressOptions {
   /** --watch-progress-notify-interval. */
@@ -50,10 +50,10 @@ export class WatchProgress {
   #arm(at: number): void {
     if (at >= this.#armedFor) return;
     this.#armedFor = at;
-    this.#options.after(Math.max(coarseMs, at - this.#options.clock.now()), () => this.#ring(at));
+    this.#options.after(Math.max(timerResolutionMs, at - this.#options.clock.now()), () => this.#onTimer(at));
   }
 
-  #ring(armedFor: number): void {
+  #onTimer(armedFor: number): void {
     // An earlier timer was set after this one.
     if (armedFor !== this.#armedFor) return;
     this.#armedFor = Infinity;

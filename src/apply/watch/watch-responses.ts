@@ -14,10 +14,10 @@ import type { WatchStream } from "./watch-stream.js";
 import type { WatcherTable } from "./watcher-table.js";
 import type { WatchId, Watcher } from "./watcher.js";
 
-const askBytesMax = 64 << 10;
-const askBytesMin = 4 << 10;
+const writableThresholdMax = 64 << 10;
+const writableThresholdMin = 4 << 10;
 /** What streams that have not asked may owe, all together. */
-const unaskedBytesMax = 256 << 20;
+const untrackedBytesMax = 256 << 20;
 const streamBytesMax = 128 << 10;
 const totalBytesMax = 128 << 20;
 /** Fields of a response beside its header, reason and events. */
@@ -58,9 +58,9 @@ export class WatchResponses {
   readonly #header: HeaderWriter;
   /** A response that long is cut for watchers that take fragments. */
   readonly fragmentBytesMax: number;
-  #askBytes = askBytesMax;
+  #writableThreshold = writableThresholdMax;
   /** Bytes that streams which have asked have not taken. */
-  #owed = 0;
+  #unreadBytes = 0;
   /** Events sent since the start, and the responses that had them; what is cut into fragments counts as one. */
   eventsSent = 0;
   responsesSent = 0;
@@ -74,28 +74,31 @@ export class WatchResponses {
 
   /** So many streams are open: the more, the sooner each must ask. */
   set streams(count: number) {
-    this.#askBytes = Math.max(askBytesMin, Math.min(askBytesMax, Math.floor(unaskedBytesMax / Math.max(1, count))));
+    this.#writableThreshold = Math.max(
+      writableThresholdMin,
+      Math.min(writableThresholdMax, Math.floor(untrackedBytesMax / Math.max(1, count))),
+    );
   }
 
   /** Bytes outstanding at streams that have asked. */
-  get owed(): number {
-    return this.#owed;
+  get unreadBytes(): number {
+    return this.#unreadBytes;
   }
 
   /** Whether events may be sent to the stream now. */
   maySend(stream: WatchStream): boolean {
-    return !stream.asked || (stream.owed < streamBytesMax && this.#owed < totalBytesMax);
+    return !stream.writableRequested || (stream.unreadBytes < streamBytesMax && this.#unreadBytes < totalBytesMax);
   }
 
   /** The stream's client has taken what was sent, or the stream is gone. */
-  taken(stream: WatchStream): void {
-    if (stream.asked) this.#owed -= stream.owed;
-    stream.asked = false;
-    stream.owed = 0;
-    stream.owedControl = 0;
+  markRead(stream: WatchStream): void {
+    if (stream.writableRequested) this.#unreadBytes -= stream.unreadBytes;
+    stream.writableRequested = false;
+    stream.unreadBytes = 0;
+    stream.unreadControlBytes = 0;
   }
 
-  control(stream: WatchStream, response: ControlResponse): void {
+  sendControl(stream: WatchStream, response: ControlResponse): void {
     const { revision, watchId, created, canceled, compactRevision = 0, cancelReason = "" } = response;
     const writer = this.#writer;
     const sizeMax = headBytesMax + 11 + cancelReason.length * 3;
@@ -114,16 +117,16 @@ export class WatchResponses {
       for (let i = 0; i < cancelReason.length; i++) bytes[at++] = cancelReason.charCodeAt(i);
     }
     this.#finish(stream, at - start, at);
-    stream.owedControl += at - start;
+    stream.unreadControlBytes += at - start;
   }
 
   /** Sends what a touch has gathered, and ends it; returns the bytes written. */
-  events(touch: number, batch: EventBatch, revision: number): number {
-    const { touches } = batch;
-    const watcher = touches.watcher(touch);
-    const first = touches.firstDelivery(touch);
-    const count = touches.events(touch);
-    touches.end(touch);
+  sendEvents(slot: number, batch: EventBatch, revision: number): number {
+    const { pending } = batch;
+    const watcher = pending.watcher(slot);
+    const first = pending.firstDelivery(slot);
+    const count = pending.events(slot);
+    pending.release(slot);
     this.countSent(watcher, count);
     const prevKv = this.#watchers.prevKv(watcher);
     let size = 0;
@@ -132,13 +135,13 @@ export class WatchResponses {
     }
     if (count > 1 && size + headBytesMax >= this.fragmentBytesMax && this.#watchers.fragment(watcher)) {
       const head = this.headBytes(watcher, revision, false);
-      if (head + size >= this.fragmentBytesMax) return this.#fragments(watcher, batch, revision, head, first);
+      if (head + size >= this.fragmentBytesMax) return this.#writeFragments(watcher, batch, revision, head, first);
     }
     return this.#write(watcher, batch, revision, size + headBytesMax, first, -1, false);
   }
 
   /** Cuts between events as etcd does: each part but one of a single event stays below the bound. */
-  #fragments(watcher: Watcher, batch: EventBatch, revision: number, head: number, first: number): number {
+  #writeFragments(watcher: Watcher, batch: EventBatch, revision: number, head: number, first: number): number {
     const prevKv = this.#watchers.prevKv(watcher);
     let written = 0;
     for (let from = first; from !== -1;) {
@@ -226,13 +229,13 @@ export class WatchResponses {
   }
 
   #finish(stream: WatchStream, size: number, end: number): void {
-    stream.owed += size;
-    const ask = !stream.asked && stream.owed >= this.#askBytes;
-    if (ask) {
-      stream.asked = true;
-      this.#owed += stream.owed;
-    } else if (stream.asked) this.#owed += size;
-    this.#writer.finish(end, ask);
+    stream.unreadBytes += size;
+    const requestsWritable = !stream.writableRequested && stream.unreadBytes >= this.#writableThreshold;
+    if (requestsWritable) {
+      stream.writableRequested = true;
+      this.#unreadBytes += stream.unreadBytes;
+    } else if (stream.writableRequested) this.#unreadBytes += size;
+    this.#writer.finish(end, requestsWritable);
   }
 }
 

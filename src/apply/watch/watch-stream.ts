@@ -20,11 +20,11 @@ export class WatchStream {
   readonly held = emptyList();
   #nextId = 0n;
   /** A Writable record has been asked for; `owed` counts from there. */
-  asked = false;
+  writableRequested = false;
   /** Bytes sent since the last Writable record, or since the stream began. */
-  owed = 0;
+  unreadBytes = 0;
   /** Of these, bytes of answers to requests. */
-  owedControl = 0;
+  unreadControlBytes = 0;
   /** Watchers with progress_notify. */
   progressWatchers = 0;
   /** When its progress timer ticks next, and how far apart ticks are. */
@@ -46,7 +46,7 @@ export class WatchStream {
   }
 
   /** The next automatic ID. */
-  takeId(): bigint {
+  allocateId(): bigint {
     while (this.find(watchIdOf(this.#nextId)) !== none) this.#nextId++;
     return this.#nextId++;
   }

@@ -33,7 +33,7 @@ interface WatcherOptions {
   readonly progressNotify: boolean;
   /** Nothing below this revision is to be sent to it; `isLater`: the store has not come to it yet. */
   readonly minRevision: number;
-  readonly isLater: boolean;
+  readonly startsInFuture: boolean;
 }
 
 // Fields of a record: int32 each, but for `minRevision`, the double at 2 and 3. The ID is an int64 in two halves.
@@ -51,7 +51,7 @@ const next = 10;
 const previous = 11;
 const nextKey = 12;
 const group = 13;
-const touch = 14;
+const slotField = 14;
 const flags = 15;
 
 const Flag = {
@@ -61,12 +61,12 @@ const Flag = {
   fragment: 8,
   progressNotify: 16,
   progressDue: 32,
-  isLater: 64,
+  startsInFuture: 64,
 } as const;
 const stateShift = 8;
 const flagMask = (1 << stateShift) - 1;
 
-const two32 = 0x1_0000_0000;
+const twoPow32 = 0x1_0000_0000;
 
 export class WatcherTable {
   readonly #slab = new Slab();
@@ -114,7 +114,7 @@ export class WatcherTable {
 
   /** It is in no list and no index. */
   add(stream: WatchStream, options: WatcherOptions): Watcher {
-    const watcher = this.#take();
+    const watcher = this.#allocate();
     const slab = this.#slab;
     slab.setInt(watcher, idLow, lowOf(options.id));
     slab.setInt(watcher, idHigh, highOf(options.id));
@@ -122,7 +122,7 @@ export class WatcherTable {
     slab.setInt(watcher, waitsSince, 0);
     slab.setInt(watcher, streamNumber, stream.number);
     this.#setKeys(watcher, options);
-    for (const field of [next, previous, nextKey, nextId, group, touch]) slab.setInt(watcher, field, none);
+    for (const field of [next, previous, nextKey, nextId, group, slotField]) slab.setInt(watcher, field, none);
     slab.setInt(watcher, flags, flagsOf(options));
     return watcher;
   }
@@ -132,7 +132,7 @@ export class WatcherTable {
     const length = slab.int(watcher, startLength) + Math.max(0, slab.int(watcher, endLength));
     this.#keys.remove(this.#address(watcher), length);
     slab.setInt(watcher, group, none);
-    slab.setInt(watcher, touch, none);
+    slab.setInt(watcher, slotField, none);
     slab.setInt(watcher, next, this.#firstFree);
     this.#firstFree = watcher;
     this.#count--;
@@ -144,7 +144,7 @@ export class WatcherTable {
   id(watcher: Watcher): WatchId {
     const low = this.#slab.int(watcher, idLow) >>> 0;
     const high = this.#slab.int(watcher, idHigh);
-    const number = high * two32 + low;
+    const number = high * twoPow32 + low;
     return Number.isSafeInteger(number) ? number : (BigInt(high) << 32n) | BigInt(low);
   }
 
@@ -170,8 +170,8 @@ export class WatcherTable {
     return this.#has(watcher, Flag.progressNotify);
   }
   /** When it was made, its start revision was still to come. */
-  isLater(watcher: Watcher): boolean {
-    return this.#has(watcher, Flag.isLater);
+  startsInFuture(watcher: Watcher): boolean {
+    return this.#has(watcher, Flag.startsInFuture);
   }
   /** It had no event since the last tick of its stream's progress timer. */
   progressDue(watcher: Watcher): boolean {
@@ -212,11 +212,11 @@ export class WatcherTable {
     this.#slab.setInt(watcher, group, index);
   }
   /** What a batch has gathered for it: see `Touches`. */
-  touch(watcher: Watcher): number {
-    return this.#slab.int(watcher, touch);
+  deliverySlot(watcher: Watcher): number {
+    return this.#slab.int(watcher, slotField);
   }
-  setTouch(watcher: Watcher, number: number): void {
-    this.#slab.setInt(watcher, touch, number);
+  setDeliverySlot(watcher: Watcher, number: number): void {
+    this.#slab.setInt(watcher, slotField, number);
   }
 
   // Its keys.
@@ -242,7 +242,7 @@ export class WatcherTable {
     const length = this.#slab.int(watcher, startLength);
     return length === end - start && this.#keys.equals(this.#address(watcher), length, bytes, start);
   }
-  haveOneStart(a: Watcher, b: Watcher): boolean {
+  haveSameStart(a: Watcher, b: Watcher): boolean {
     const length = this.#slab.int(a, startLength);
     if (length !== this.#slab.int(b, startLength)) return false;
     return this.#keys.areEqual(this.#address(a), this.#address(b), length);
@@ -287,7 +287,7 @@ export class WatcherTable {
     return (this.#slab.int(watcher, flags) & flag) !== 0;
   }
 
-  #take(): Watcher {
+  #allocate(): Watcher {
     this.#count++;
     const watcher = this.#firstFree;
     if (watcher === none) {
@@ -312,7 +312,7 @@ function lowOf(id: WatchId): number {
 }
 
 function highOf(id: WatchId): number {
-  return typeof id === "number" ? Math.floor(id / two32) : Number(BigInt.asIntN(32, id >> 32n));
+  return typeof id === "number" ? Math.floor(id / twoPow32) : Number(BigInt.asIntN(32, id >> 32n));
 }
 
 function flagsOf(options: WatcherOptions): number {

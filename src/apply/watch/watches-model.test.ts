@@ -6,8 +6,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SeededPrng } from "../../platform/base/index.js";
 import type { Event, WatchResponse } from "../../proto/index.js";
-import { usualLongLimits, type LongLimits } from "./long-response.js";
-import { textOf, WatchRig } from "./rig.test-support.js";
+import { defaultLongLimits, type LongLimits } from "./long-response.js";
+import { textOf, WatchHarness } from "./rig.test-support.js";
 
 const seedGiven = process.env["SEED"];
 const seeds = seedGiven === undefined ? [1, 2, 3, 4, 5, 6] : [Number(seedGiven)];
@@ -45,7 +45,7 @@ interface Watch {
   state: "open" | "compacted" | "canceled";
   /** What it is to get, of so many changes of the history. */
   readonly expected: Change[];
-  looked: number;
+  scanned: number;
 }
 
 interface Kv {
@@ -68,21 +68,21 @@ function holds({ key: start, end }: Watch, key: string): boolean {
 }
 
 class Run {
-  readonly rig: WatchRig;
+  readonly harness: WatchHarness;
   readonly prng: SeededPrng;
   /** Events with what was there before, by revision. */
   readonly history: Change[] = [];
   readonly live = new Map<string, Kv>();
   readonly watches: Watch[] = [];
   /** Of each stream: requests whose answers have not come, in order. */
-  readonly asked = new Map<number, ((response: WatchResponse) => void)[]>();
+  readonly pendingRequests = new Map<number, ((response: WatchResponse) => void)[]>();
   compactRevision = 0;
   progressSeen = 0;
   compactedSeen = 0;
   #nextCall = 1;
 
-  constructor(rig: WatchRig, seed: number) {
-    this.rig = rig;
+  constructor(harness: WatchHarness, seed: number) {
+    this.harness = harness;
     this.prng = new SeededPrng(seed);
   }
 
@@ -91,14 +91,14 @@ class Run {
   }
 
   change(): void {
-    const { rig, prng } = this;
-    const revision = rig.store.currentRevision + 1;
+    const { harness, prng } = this;
+    const revision = harness.store.currentRevision + 1;
     const many = prng.below(40) === 0 ? 1500 : 1 + prng.below(3);
     const used = new Set<string>();
-    rig.txn(() => {
+    harness.txn(() => {
       for (let i = 0; i < many; i++) {
         const key = many > 3 ? `z${i}` : this.key();
-        if (i > 900 && prng.below(100) === 0) this.#meanwhile();
+        if (i > 900 && prng.below(100) === 0) this.#interleave();
         if (used.has(key)) continue;
         used.add(key);
         if (prng.below(3) === 0) this.#remove(key, revision);
@@ -108,45 +108,45 @@ class Run {
   }
 
   /** Between two slices of a long transaction. */
-  #meanwhile(): void {
+  #interleave(): void {
     const callId = this.anyCall();
-    const what = this.prng.below(4);
-    if (what === 0) this.rig.turn();
-    else if (what === 1) this.cancel();
+    const choice = this.prng.below(4);
+    if (choice === 0) this.harness.turn();
+    else if (choice === 1) this.cancel();
     else if (callId !== undefined && this.watches.length < 400) this.create(callId);
-    this.rig.watches.flush();
-    this.take();
+    this.harness.watches.flush();
+    this.checkResponses();
   }
 
   #put(key: string, value: string, revision: number): void {
     const before = this.live.get(key) ?? null;
     const kv = { create: before?.create ?? revision, version: (before?.version ?? 0) + 1, value, mod: revision };
-    this.rig.putOne(key, value);
+    this.harness.putOne(key, value);
     this.live.set(key, kv);
     this.history.push({ revision, key, isDelete: false, kv, before });
   }
 
   #remove(key: string, revision: number): void {
     const before = this.live.get(key);
-    if (this.rig.removeSome(key) === 0) return;
+    if (this.harness.removeSome(key) === 0) return;
     this.live.delete(key);
     this.history.push({ revision, key, isDelete: true, kv: null, before: before! });
   }
 
   open(): void {
     const callId = this.#nextCall++;
-    this.rig.open(callId).slow = this.prng.below(3) === 0;
-    this.asked.set(callId, []);
+    this.harness.open(callId).slow = this.prng.below(3) === 0;
+    this.pendingRequests.set(callId, []);
   }
 
   anyCall(): number | undefined {
-    const calls = [...this.rig.clients.keys()];
+    const calls = [...this.harness.clients.keys()];
     return calls.length === 0 ? undefined : calls[this.prng.below(calls.length)];
   }
 
   create(callId: number): void {
-    const { rig, prng } = this;
-    const current = rig.store.currentRevision;
+    const { harness, prng } = this;
+    const current = harness.store.currentRevision;
     const startRevision = [0, 1 + prng.below(current), current + 1 + prng.below(20)][prng.below(3)]!;
     const request = {
       key: this.key(),
@@ -156,7 +156,7 @@ class Run {
       prevKv: prng.below(2) === 0,
       fragment: prng.below(2) === 0,
     };
-    this.asked.get(callId)!.push((response) => {
+    this.pendingRequests.get(callId)!.push((response) => {
       assert.ok(response.created, "expected the response to a create request");
       if (response.canceled) {
         assert.equal(response.cancelReason, "mvcc: watcher range is empty");
@@ -177,38 +177,38 @@ class Run {
         fragmented: false,
         state: "open",
         expected: [],
-        looked: 0,
+        scanned: 0,
       });
     });
-    rig.create(callId, request);
+    harness.create(callId, request);
   }
 
   cancel(): void {
-    const open = this.watches.filter(({ state, callId }) => state !== "canceled" && this.rig.clients.has(callId));
+    const open = this.watches.filter(({ state, callId }) => state !== "canceled" && this.harness.clients.has(callId));
     const watch = open[this.prng.below(Math.max(1, open.length))];
     if (watch === undefined) return;
-    this.asked.get(watch.callId)!.push((response) => {
+    this.pendingRequests.get(watch.callId)!.push((response) => {
       assert.ok(response.canceled && response.watchId === watch.id && response.compactRevision === 0, "a cancel");
       watch.state = "canceled";
     });
-    this.rig.cancel(watch.callId, watch.id);
-    this.rig.watches.flush();
-    this.take();
+    this.harness.cancel(watch.callId, watch.id);
+    this.harness.watches.flush();
+    this.checkResponses();
   }
 
   compact(): void {
-    const { currentRevision } = this.rig.store;
+    const { currentRevision } = this.harness.store;
     const revision = this.compactRevision + 1 + this.prng.below(Math.max(1, currentRevision - this.compactRevision));
     if (revision > currentRevision) return;
-    this.rig.compact(revision);
+    this.harness.compact(revision);
     this.compactRevision = revision;
   }
 
   /** Looks at what has come. */
-  take(): void {
-    for (const [callId, client] of this.rig.clients) {
+  checkResponses(): void {
+    for (const [callId, client] of this.harness.clients) {
       assert.equal(client.end, null);
-      for (const response of client.take()) this.#response(callId, response);
+      for (const response of client.drainResponses()) this.#response(callId, response);
     }
   }
 
@@ -222,10 +222,10 @@ class Run {
       assert.equal(revision, 0);
       watch.state = "compacted";
       this.compactedSeen++;
-      const next = this.#expected(watch)[watch.seen.length]?.revision ?? this.rig.store.currentRevision + 1;
+      const next = this.#expected(watch)[watch.seen.length]?.revision ?? this.harness.store.currentRevision + 1;
       assert.ok(Math.max(watch.from, watch.seen.at(-1)?.revision ?? 0) < response.compactRevision);
       assert.ok(next >= watch.from);
-    } else if (response.created || response.canceled) this.asked.get(callId)!.shift()!(response);
+    } else if (response.created || response.canceled) this.pendingRequests.get(callId)!.shift()!(response);
     else if (response.events.length === 0) this.#progress(callId, response, revision);
     else {
       assert.ok(watch !== undefined && watch.state === "open", "events of a watch that is not open");
@@ -268,8 +268,8 @@ class Run {
 
   /** All that the watcher is to get, of the history so far. */
   #expected(watch: Watch): Change[] {
-    for (; watch.looked < this.history.length; watch.looked++) {
-      const change = this.history[watch.looked]!;
+    for (; watch.scanned < this.history.length; watch.scanned++) {
+      const change = this.history[watch.scanned]!;
       if (change.revision < watch.from || !holds(watch, change.key)) continue;
       if (change.isDelete ? !watch.noDelete : !watch.noPut) watch.expected.push(change);
     }
@@ -285,11 +285,11 @@ class Run {
 
   /** All readers read, all is sent: nothing may be missing. */
   finish(): void {
-    for (const client of this.rig.clients.values()) client.slow = false;
-    this.rig.settle();
-    this.take();
+    for (const client of this.harness.clients.values()) client.slow = false;
+    this.harness.settle();
+    this.checkResponses();
     for (const watch of this.watches) {
-      if (watch.state !== "open" || !this.rig.clients.has(watch.callId)) continue;
+      if (watch.state !== "open" || !this.harness.clients.has(watch.callId)) continue;
       assert.equal(watch.seen.length, this.#expected(watch).length, "events are missing");
     }
   }
@@ -312,35 +312,35 @@ function describe(event: Event, prevKv: boolean): string {
 
 for (const seed of seeds) {
   test(`each watcher gets every event of its range once and in order under random operations (SEED=${seed})`, async () => {
-    const longLimits = seed % 2 === 0 ? tinyLimits : usualLongLimits;
-    const run = new Run(await WatchRig.open({ fragmentBytesMax: 30_000, longLimits }), seed);
-    const { prng, rig } = run;
+    const longLimits = seed % 2 === 0 ? tinyLimits : defaultLongLimits;
+    const run = new Run(await WatchHarness.open({ fragmentBytesMax: 30_000, longLimits }), seed);
+    const { prng, harness } = run;
     for (let step = 0; step < steps; step++) {
-      const what = prng.below(100);
+      const choice = prng.below(100);
       const callId = run.anyCall();
-      if (what < 50) run.change();
-      else if (what < 53 && rig.clients.size < 12) run.open();
+      if (choice < 50) run.change();
+      else if (choice < 53 && harness.clients.size < 12) run.open();
       else if (callId === undefined) continue;
-      else if (what < 63 && run.watches.length < 400) run.create(callId);
-      else if (what < 66) run.cancel();
-      else if (what < 70) rig.progress(callId);
-      else if (what < 71) run.compact();
-      else if (what < 72) rig.close(callId);
-      else if (what < 76) rig.read(callId);
-      else if (what < 77) rig.clients.get(callId)!.slow = prng.below(2) === 0;
-      else rig.turn();
-      rig.watches.flush();
-      run.take();
-      for (const client of rig.clients.values())
-        assert.ok(client.owed < 1_000_000, "a stalled client has a bounded number of unread bytes");
+      else if (choice < 63 && run.watches.length < 400) run.create(callId);
+      else if (choice < 66) run.cancel();
+      else if (choice < 70) harness.progress(callId);
+      else if (choice < 71) run.compact();
+      else if (choice < 72) harness.close(callId);
+      else if (choice < 76) harness.read(callId);
+      else if (choice < 77) harness.clients.get(callId)!.slow = prng.below(2) === 0;
+      else harness.turn();
+      harness.watches.flush();
+      run.checkResponses();
+      for (const client of harness.clients.values())
+        assert.ok(client.unreadBytes < 1_000_000, "a stalled client has a bounded number of unread bytes");
     }
     run.finish();
     assert.ok(run.progressSeen > 0 && run.compactedSeen > 0 && run.watches.length > 50);
-    for (const callId of [...rig.clients.keys()]) rig.close(callId);
-    const { streams, watchers, slowWatchers, pendingEvents } = rig.watches;
+    for (const callId of [...harness.clients.keys()]) harness.close(callId);
+    const { streams, watchers, slowWatchers, pendingEvents } = harness.watches;
     assert.deepEqual({ streams, watchers, slowWatchers }, { streams: 0, watchers: 0, slowWatchers: 0 });
-    rig.turn();
-    rig.turn();
-    assert.equal(rig.watches.pendingEvents, 0, String(pendingEvents));
+    harness.turn();
+    harness.turn();
+    assert.equal(harness.watches.pendingEvents, 0, String(pendingEvents));
   });
 }

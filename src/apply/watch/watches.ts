@@ -15,9 +15,9 @@ import { decodeWatchRequest, validate, WatchRequestDescriptor, type WatchCreateR
 import { CatchUps } from "./catch-ups.js";
 import { EventBatch, type PreviousReads } from "./event-batch.js";
 import { RangeIndices, type RangeIndex } from "./range-index.js";
-import { type LongLimits, LongResponse, usualLongLimits } from "./long-response.js";
+import { type LongLimits, LongResponse, defaultLongLimits } from "./long-response.js";
 import { attachWatchMetrics, SendTimes } from "./metrics.js";
-import { SpareBatches } from "./spare-batches.js";
+import { BatchPool } from "./spare-batches.js";
 import { SyncedWatchers } from "./synced-watchers.js";
 import { WatchProgress } from "./watch-progress.js";
 import { WatchResponses } from "./watch-responses.js";
@@ -29,7 +29,7 @@ import type { Clock, Prng } from "../../platform/base/index.js";
 import type { Registry } from "../../platform/metrics/index.js";
 import type { Backend } from "../../storage/backend/index.js";
 import type { MvccStore } from "../../storage/mvcc/index.js";
-import type { Judge } from "../requests/judge.js";
+import type { Authorizer } from "../requests/judge.js";
 import type { HeaderWriter } from "../requests/response.js";
 
 /** The watch ID of answers that are about no watcher. */
@@ -46,7 +46,7 @@ const flushBytes = 960 << 10;
 interface WatchesOptions {
   readonly store: MvccStore;
   readonly backend: Backend;
-  readonly judge: Judge;
+  readonly authorizer: Authorizer;
   /** This object's alone: its term is set by `raftTerm`. */
   readonly header: HeaderWriter;
   readonly send: (bytes: Uint8Array, length: number) => void;
@@ -76,7 +76,7 @@ export class Watches {
   readonly #synced: SyncedWatchers;
   readonly #catchUps: CatchUps;
   readonly #longResponse: LongResponse;
-  #compacted = 0;
+  #compactedCount = 0;
 
   constructor(options: WatchesOptions) {
     const { store, backend, prng, wake, counts } = options;
@@ -86,20 +86,20 @@ export class Watches {
     const responses = new WatchResponses(watchers, this.#writer, options.header, options.fragmentBytesMax);
     this.#responses = responses;
     const times = (this.#times = new SendTimes(options.registry, options.clock, responses));
-    const limits = options.longLimits ?? usualLongLimits;
+    const limits = options.longLimits ?? defaultLongLimits;
     const long = new LongResponse(watchers, responses, limits, (stream, size) =>
       this.#end(stream, tooLargeError(size)),
     );
     this.#longResponse = long;
     const shared = { store, watchers, indices, responses, times };
-    const compacted = (watcher: Watcher): void => this.#refuseCompacted(watcher);
+    const compacted = (watcher: Watcher): void => this.#cancelCompacted(watcher);
     const joined = (group: RangeIndex): void => this.#synced.join(group);
-    const batches = new SpareBatches(() => new EventBatch(store, watchers, counts));
+    const batches = new BatchPool(() => new EventBatch(store, watchers, counts));
     const catchUps = (this.#catchUps = new CatchUps({ ...shared, backend, batches, long, compacted, joined }));
-    const flushMuch = (): void => {
+    const flushIfLarge = (): void => {
       if (this.#writer.length >= flushBytes) this.flush();
     };
-    this.#synced = new SyncedWatchers({ ...shared, counts, catchUps, flushMuch, wake });
+    this.#synced = new SyncedWatchers({ ...shared, counts, catchUps, flushIfLarge, wake });
     this.#progress = new WatchProgress({
       intervalMs: options.progressIntervalMs,
       clock: options.clock,
@@ -119,7 +119,7 @@ export class Watches {
   }
   /** Watchers that are not told of changes as they are made. */
   get slowWatchers(): number {
-    return this.#watchers.count - this.#compacted - this.#synced.size;
+    return this.#watchers.count - this.#compactedCount - this.#synced.size;
   }
   get eventsSent(): number {
     return this.#responses.eventsSent;
@@ -161,14 +161,14 @@ export class Watches {
   }
 
   /** Takes a record of a watch stream: its opening, a request, or that it may be sent more. */
-  take(record: CallBatchReader): void {
+  handleRecord(record: CallBatchReader): void {
     const { callId, kind } = record;
     if (kind === CallKind.Call) this.#open(callId);
     const stream = this.#streams.get(callId);
     if (stream === undefined) return;
     if (kind === CallKind.Message) this.#request(stream, record);
     else if (kind === CallKind.Writable) {
-      this.#responses.taken(stream);
+      this.#responses.markRead(stream);
       this.#catchUps.release(stream);
     }
   }
@@ -205,7 +205,7 @@ export class Watches {
   #close(stream: WatchStream): void {
     this.#streams.delete(stream.callId);
     this.#responses.streams = this.#streams.size;
-    this.#responses.taken(stream);
+    this.#responses.markRead(stream);
     this.#progress.delete(stream);
     for (const watcher of stream.watchers.all()) this.#remove(watcher);
     this.#watchers.removeStream(stream);
@@ -214,9 +214,9 @@ export class Watches {
   /** The watcher is not told of anything any more, and its number is free; its ID is when the caller says so. */
   #remove(watcher: Watcher): void {
     const state = this.#watchers.state(watcher);
-    if (state === WatcherState.Compacted) this.#compacted--;
+    if (state === WatcherState.Compacted) this.#compactedCount--;
     else if (state === WatcherState.Indexed) this.#indices.of(watcher)!.delete(watcher);
-    else this.#catchUps.forget(watcher);
+    else this.#catchUps.remove(watcher);
     this.#longResponse.drop(watcher);
     this.#watchers.remove(watcher);
   }
@@ -229,7 +229,7 @@ export class Watches {
       case "createRequest":
         this.#times.begin();
         this.#create(stream, request.value, caller);
-        this.#times.answered();
+        this.#times.controlSent();
         break;
       case "cancelRequest":
         this.#cancelWatcher(stream, request.value.watchId);
@@ -241,25 +241,25 @@ export class Watches {
         // As in etcd, what is unknown ends no stream.
         return;
     }
-    if (stream.owedControl > controlBytesMax) this.#end(stream, ErrTooManyRequests);
+    if (stream.unreadControlBytes > controlBytesMax) this.#end(stream, ErrTooManyRequests);
   }
 
   #create(stream: WatchStream, request: WatchCreateRequest, caller: number): void {
     const range = watchedRangeOf(request);
-    const refusal = createRefusalOf(request, range, stream, () => this.#denialOf(request, range, caller));
+    const rejection = checkCreateRequest(request, range, stream, () => this.#authorize(request, range, caller));
     const revision = this.#options.store.currentRevision;
-    if (refusal !== null) {
-      const answer = { revision, watchId: noWatchId, created: true, canceled: true, cancelReason: refusal };
-      return this.#responses.control(stream, answer);
+    if (rejection !== null) {
+      const response = { revision, watchId: noWatchId, created: true, canceled: true, cancelReason: rejection };
+      return this.#responses.sendControl(stream, response);
     }
     const { startRevision, filters, prevKv, fragment, progressNotify } = request;
     const isPast = startRevision > 0 && startRevision <= revision;
-    const id = watchIdOf(request.watchId === 0n ? stream.takeId() : request.watchId);
+    const id = watchIdOf(request.watchId === 0n ? stream.allocateId() : request.watchId);
     const watcher = this.#watchers.add(stream, {
       id,
       ...range,
       minRevision: isPast ? startRevision : Math.max(revision + 1, startRevision),
-      isLater: startRevision > revision,
+      startsInFuture: startRevision > revision,
       noPut: filters.includes(0),
       noDelete: filters.includes(1),
       prevKv,
@@ -268,20 +268,20 @@ export class Watches {
     });
     stream.watchers.add(watcher);
     if (progressNotify && stream.progressWatchers++ === 0) this.#progress.add(stream);
-    this.#responses.control(stream, { revision, watchId: id, created: true });
-    if (isPast) this.#catchUps.wait(watcher);
+    this.#responses.sendControl(stream, { revision, watchId: id, created: true });
+    if (isPast) this.#catchUps.enqueue(watcher);
     else this.#synced.add(watcher);
   }
 
   /** Why the caller may not see these keys, as etcd's client library would print the error. */
-  #denialOf({ rangeEnd }: WatchCreateRequest, { start }: WatchedRange, caller: number): string | null {
-    const { judge } = this.#options;
-    if (!judge.isOn) return null;
-    judge.caller(caller);
+  #authorize({ rangeEnd }: WatchCreateRequest, { start }: WatchedRange, caller: number): string | null {
+    const { authorizer } = this.#options;
+    if (!authorizer.isEnabled) return null;
+    authorizer.setCaller(caller);
     const bytes = Buffer.concat([start, rangeEnd]);
     const keyEnd = start.length;
-    const refusal = judge.read({ bytes, keyStart: 0, keyEnd, endStart: keyEnd, endEnd: bytes.length });
-    return refusal && `rpc error: code = ${grpcCodeNames[refusal.code]} desc = ${refusal.message}`;
+    const rejection = authorizer.checkRead({ bytes, keyStart: 0, keyEnd, endStart: keyEnd, endEnd: bytes.length });
+    return rejection && `rpc error: code = ${grpcCodeNames[rejection.code]} desc = ${rejection.message}`;
   }
 
   #cancelWatcher(stream: WatchStream, id: bigint): void {
@@ -292,14 +292,14 @@ export class Watches {
     const wantsProgress = this.#watchers.progressNotify(watcher);
     this.#remove(watcher);
     if (wantsProgress && --stream.progressWatchers === 0) this.#progress.delete(stream);
-    this.#responses.control(stream, { revision: this.#options.store.currentRevision, watchId, canceled: true });
+    this.#responses.sendControl(stream, { revision: this.#options.store.currentRevision, watchId, canceled: true });
   }
 
   /** Answered only when every watcher of the stream has all there is, and then for all of them at once. */
   #requestProgress(stream: WatchStream): void {
     if (stream.watchers.size === 0 || !this.#responses.maySend(stream)) return;
     for (const watcher of stream.watchers.all()) if (!this.#synced.has(watcher)) return;
-    this.#responses.control(stream, { revision: this.#options.store.currentRevision, watchId: noWatchId });
+    this.#responses.sendControl(stream, { revision: this.#options.store.currentRevision, watchId: noWatchId });
   }
 
   /** The stream's progress timer has rung. */
@@ -310,21 +310,21 @@ export class Watches {
     for (const watcher of stream.watchers.all()) {
       if (!watchers.progressNotify(watcher)) continue;
       const isDue = watchers.progressDue(watcher) && this.#synced.has(watcher) && this.#responses.maySend(stream);
-      if (isDue) this.#responses.control(stream, { revision, watchId: watchers.id(watcher) });
+      if (isDue) this.#responses.sendControl(stream, { revision, watchId: watchers.id(watcher) });
       watchers.setProgressDue(watcher, true);
     }
-    this.#times.ticked();
+    this.#times.progressSent();
     this.#options.wake();
   }
 
   /** What the watcher wants next is compacted. Its ID stays taken until the client cancels it. */
-  #refuseCompacted(watcher: Watcher): void {
+  #cancelCompacted(watcher: Watcher): void {
     const watchers = this.#watchers;
     watchers.setState(watcher, WatcherState.Compacted);
-    this.#compacted++;
+    this.#compactedCount++;
     const { compactRevision } = this.#options.store;
-    const answer = { revision: 0, watchId: watchers.id(watcher), canceled: true, compactRevision };
-    this.#responses.control(watchers.stream(watcher), answer);
+    const response = { revision: 0, watchId: watchers.id(watcher), canceled: true, compactRevision };
+    this.#responses.sendControl(watchers.stream(watcher), response);
   }
 }
 
@@ -348,7 +348,7 @@ function watchedRangeOf({ key, rangeEnd }: WatchCreateRequest): WatchedRange {
 }
 
 /** The reason that the client is told, in the order in which etcd looks; null: the watch is made. */
-function createRefusalOf(
+function checkCreateRequest(
   request: WatchCreateRequest,
   range: WatchedRange,
   stream: WatchStream,

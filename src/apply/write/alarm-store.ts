@@ -24,13 +24,13 @@ export class AlarmStore {
       this.#alarms.push({ memberId: memberID, alarm });
     }
     this.#sort();
-    this.#write();
+    this.#publish();
   }
 
   /** Becomes what `other` is, as a snapshot has it. */
   adopt(other: AlarmStore): void {
     this.#alarms = other.#alarms;
-    this.#write();
+    this.#publish();
   }
 
   /** Of all types, in order of type and member. */
@@ -54,7 +54,7 @@ export class AlarmStore {
     const active = { memberId, alarm };
     this.#alarms = [...this.#alarms, active];
     this.#sort();
-    this.#write();
+    this.#publish();
     this.#backend.put(Bucket.Alarm, encodeAlarmMember({ memberID: memberId, alarm }), noValue);
     return active;
   }
@@ -64,7 +64,7 @@ export class AlarmStore {
     const known = this.#find(memberId, alarm);
     if (known === undefined) return undefined;
     this.#alarms = this.#alarms.filter((active) => active !== known);
-    this.#write();
+    this.#publish();
     this.#backend.delete(Bucket.Alarm, encodeAlarmMember({ memberID: memberId, alarm }));
     return known;
   }
@@ -73,7 +73,7 @@ export class AlarmStore {
     return this.#alarms.find((active) => active.memberId === memberId && active.alarm === alarm);
   }
 
-  #write(): void {
+  #publish(): void {
     this.#board?.write(this.#alarms.map(({ alarm }) => alarm));
   }
 

@@ -23,7 +23,7 @@ import {
   type TxnRequestInit,
 } from "../../proto/index.js";
 import { Model, ModelError } from "../model.test-support.js";
-import { clusterId, memberId, raftTerm, Rig, type Reply } from "../rig.test-support.js";
+import { clusterId, memberId, raftTerm, Harness, type Reply } from "../rig.test-support.js";
 
 const seed = Number(process.env["SEED"] ?? 20_261);
 const lease = 0x7123_4567_89ab_cdefn;
@@ -41,7 +41,7 @@ class Generator {
   below(bound: number): number {
     return this.#prng.below(bound);
   }
-  chance(percent: number): boolean {
+  withProbability(percent: number): boolean {
     return this.below(100) < percent;
   }
   pick<T>(values: readonly T[]): T {
@@ -58,15 +58,15 @@ class Generator {
     return Buffer.from(this.pick(["", "1", "2", "x".repeat(200), "\0\xff"]), "latin1");
   }
   rangeEnd(): Uint8Array {
-    if (this.chance(40)) return Buffer.alloc(0);
-    return this.chance(30) ? Buffer.from([0]) : this.key();
+    if (this.withProbability(40)) return Buffer.alloc(0);
+    return this.withProbability(30) ? Buffer.from([0]) : this.key();
   }
   revision(): number {
     return this.pick([0, 0, 0, 0, -1, -2, 1, this.#model.revision, this.#model.revision + 1, this.below(50)]);
   }
 
   range(): RangeRequestInit {
-    const plain = this.chance(40);
+    const plain = this.withProbability(40);
     return {
       key: this.key(),
       rangeEnd: this.rangeEnd(),
@@ -74,28 +74,32 @@ class Generator {
       revision: this.revision(),
       sortOrder: plain ? 0 : this.below(3),
       sortTarget: plain ? 0 : this.below(5),
-      keysOnly: this.chance(20),
-      countOnly: this.chance(15),
-      minModRevision: this.chance(10) ? this.below(20) : 0,
-      maxModRevision: this.chance(10) ? this.below(60) : 0,
-      minCreateRevision: this.chance(10) ? this.below(20) : 0,
-      maxCreateRevision: this.chance(10) ? this.below(60) : 0,
+      keysOnly: this.withProbability(20),
+      countOnly: this.withProbability(15),
+      minModRevision: this.withProbability(10) ? this.below(20) : 0,
+      maxModRevision: this.withProbability(10) ? this.below(60) : 0,
+      minCreateRevision: this.withProbability(10) ? this.below(20) : 0,
+      maxCreateRevision: this.withProbability(10) ? this.below(60) : 0,
     };
   }
   put(): PutRequestInit {
-    const ignoreValue = this.chance(10);
-    const ignoreLease = this.chance(10);
+    const ignoreValue = this.withProbability(10);
+    const ignoreLease = this.withProbability(10);
     return {
       key: this.key(),
       value: ignoreValue ? Buffer.alloc(0) : this.value(),
       lease: ignoreLease ? 0n : this.pick([0n, 0n, 0n, lease, 5n]),
-      prevKv: this.chance(30),
+      prevKv: this.withProbability(30),
       ignoreValue,
       ignoreLease,
     };
   }
   deleteRange(): DeleteRangeRequestInit {
-    return { key: this.key(), rangeEnd: this.chance(60) ? Buffer.alloc(0) : this.rangeEnd(), prevKv: this.chance(40) };
+    return {
+      key: this.key(),
+      rangeEnd: this.withProbability(60) ? Buffer.alloc(0) : this.rangeEnd(),
+      prevKv: this.withProbability(40),
+    };
   }
   compare(): CompareInit {
     const target = this.below(6);
@@ -108,7 +112,7 @@ class Generator {
       { case: "lease", value: this.pick([0n, lease, lease + 1n, -1n]) },
       undefined,
     ];
-    const targetUnion = this.chance(90) ? unions[target] : this.pick(unions);
+    const targetUnion = this.withProbability(90) ? unions[target] : this.pick(unions);
     return { result: this.below(5), target, key: this.key(), rangeEnd: this.rangeEnd(), targetUnion };
   }
   op(depth: number): RequestOpInit {
@@ -134,9 +138,9 @@ class Generator {
 }
 
 /** What the model says of a request, as the wire would carry it; an error by its text. */
-function expected(answer: () => Uint8Array): Uint8Array | string {
+function expected(respond: () => Uint8Array): Uint8Array | string {
   try {
-    return answer();
+    return respond();
   } catch (error) {
     if (error instanceof ModelError) return error.message;
     throw error;
@@ -147,16 +151,16 @@ function header(revision: number): { clusterId: bigint; memberId: bigint; revisi
   return { clusterId, memberId, revision, raftTerm };
 }
 
-function check(reply: Reply, want: Uint8Array | string, what: string): void {
-  if (typeof want === "string") assert.equal(reply.text, want, what);
+function check(reply: Reply, want: Uint8Array | string, context: string): void {
+  if (typeof want === "string") assert.equal(reply.text, want, context);
   else {
-    assert.equal(reply.text, "", what);
-    assert.equal(Buffer.from(reply.message).toString("hex"), Buffer.from(want).toString("hex"), what);
+    assert.equal(reply.text, "", context);
+    assert.equal(Buffer.from(reply.message).toString("hex"), Buffer.from(want).toString("hex"), context);
   }
 }
 
 /** One random request to both. */
-function step(rig: Rig, model: Model, generator: Generator, what: string): void {
+function step(harness: Harness, model: Model, generator: Generator, context: string): void {
   const kind = generator.below(100);
   if (kind < 30) {
     const put = generator.put();
@@ -165,15 +169,15 @@ function step(rig: Rig, model: Model, generator: Generator, what: string): void 
       const { revision, prevKv } = model.put(request);
       return encodePutResponse({ header: header(revision), prevKv });
     });
-    check(rig.request({ put }), want, `${what} put`);
+    check(harness.request({ put }), want, `${context} put`);
   } else if (kind < 40) {
     const deleteRange = generator.deleteRange();
     const request = decodeDeleteRangeRequest(encodeDeleteRangeRequest(deleteRange));
     const { revision, ...rest } = model.deleteRange(request);
     check(
-      rig.request({ deleteRange }),
+      harness.request({ deleteRange }),
       encodeDeleteRangeResponse({ header: header(revision), ...rest }),
-      `${what} deleteRange`,
+      `${context} deleteRange`,
     );
   } else if (kind < 65) {
     const range = generator.range();
@@ -182,7 +186,7 @@ function step(rig: Rig, model: Model, generator: Generator, what: string): void 
       const { revision, ...rest } = model.range(request);
       return encodeRangeResponse({ header: header(revision), ...rest });
     });
-    check(rig.range(range), want, `${what} range ${JSON.stringify(range)}`);
+    check(harness.range(range), want, `${context} range ${JSON.stringify(range)}`);
   } else {
     const isRead = kind < 75;
     const txn = isRead ? generator.readTxn() : generator.txn();
@@ -191,7 +195,7 @@ function step(rig: Rig, model: Model, generator: Generator, what: string): void 
       const { revision, ...rest } = model.txn(request);
       return encodeTxnResponse({ header: header(revision), ...rest });
     });
-    check(isRead ? rig.readTxn(txn) : rig.request({ txn }), want, `${what} txn`);
+    check(isRead ? harness.readTxn(txn) : harness.request({ txn }), want, `${context} txn`);
   }
 }
 
@@ -199,7 +203,7 @@ function step(rig: Rig, model: Model, generator: Generator, what: string): void 
 const prefixes = ["", "a", "ab", "b", "lon"].map((text) => Buffer.from(text));
 
 /** What lives under each prefix that is counted is what the model has there. */
-function checkUsage(rig: Rig, model: Model, what: string): void {
+function checkUsage(harness: Harness, model: Model, context: string): void {
   const { kvs } = model.range(decodeRangeRequest(encodeRangeRequest({ key: Buffer.of(0), rangeEnd: Buffer.of(0) })));
   const live = kvs.map(({ key = Buffer.alloc(0), value = Buffer.alloc(0) }) => ({
     key: Buffer.from(key),
@@ -209,25 +213,25 @@ function checkUsage(rig: Rig, model: Model, what: string): void {
     const under = live.filter(({ key }) => key.subarray(0, prefix.length).equals(prefix));
     return { keys: under.length, bytes: under.reduce((sum, { bytes }) => sum + bytes, 0) };
   });
-  const counted = rig.tenants.quotas.all.map(({ keys, bytes }) => ({ keys, bytes }));
-  assert.deepEqual(counted, expectedUsage, what);
+  const counted = harness.tenants.quotas.all.map(({ keys, bytes }) => ({ keys, bytes }));
+  assert.deepEqual(counted, expectedUsage, context);
 }
 
 test(`responses to random requests match the model (seed ${seed})`, async () => {
   for (let run = 0; run < 12; run++) {
     const model = new Model();
     model.leases.add(lease);
-    const rig = await Rig.open({
+    const harness = await Harness.open({
       leaseIds: [lease],
     });
     const generator = new Generator(seed + run, model);
     for (let i = 0; i < 400; i++) {
-      const what = `seed ${seed + run} step ${i}`;
-      step(rig, model, generator, what);
+      const context = `seed ${seed + run} step ${i}`;
+      step(harness, model, generator, context);
       // One after the other, over what is there already.
       if (i % 20 === 10 && i / 20 < prefixes.length)
-        assert.equal(rig.changeTenants({ setting: { quota: { prefix: prefixes[Math.floor(i / 20)]! } } }), "");
-      if (i >= 20 * prefixes.length) checkUsage(rig, model, what);
+        assert.equal(harness.changeTenants({ setting: { quota: { prefix: prefixes[Math.floor(i / 20)]! } } }), "");
+      if (i >= 20 * prefixes.length) checkUsage(harness, model, context);
     }
     assert.ok(model.revision > 100, "the run must include writes");
   }
@@ -236,23 +240,23 @@ test(`responses to random requests match the model (seed ${seed})`, async () => 
 test("the smallest slices yield the same responses, and reads between slices see the previous state", async () => {
   const model = new Model();
   model.leases.add(lease);
-  const rig = await Rig.open({ leaseIds: [lease], writeSlice: { keys: 1, bytes: 1 } });
+  const harness = await Harness.open({ leaseIds: [lease], writeSlice: { keys: 1, bytes: 1 } });
   const generator = new Generator(seed + 100, model);
   const everything = { key: Buffer.from([0]), rangeEnd: Buffer.from([0]) };
-  let before = rig.range(everything);
-  rig.betweenSlices = () => assert.deepEqual(rig.range(everything).message, before.message);
+  let before = harness.range(everything);
+  harness.betweenSlices = () => assert.deepEqual(harness.range(everything).message, before.message);
   for (let i = 0; i < 400; i++) {
-    step(rig, model, generator, `seed ${seed + 100} step ${i}`);
-    before = rig.range(everything);
+    step(harness, model, generator, `seed ${seed + 100} step ${i}`);
+    before = harness.range(everything);
   }
-  assert.ok(rig.turns > 400, `${rig.turns} turns`);
+  assert.ok(harness.turns > 400, `${harness.turns} turns`);
 });
 
 test("a member with no waiting calls ends up with the same records", async () => {
   const model = new Model();
   model.leases.add(lease);
   const leaseIds = [lease];
-  const [asked, follower] = [await Rig.open({ leaseIds }), await Rig.open({ leaseIds })];
+  const [proposer, follower] = [await Harness.open({ leaseIds }), await Harness.open({ leaseIds })];
   const generator = new Generator(seed, model);
   for (let i = 0; i < 500; i++) {
     const request = generator.pick([
@@ -260,12 +264,12 @@ test("a member with no waiting calls ends up with the same records", async () =>
       () => ({ deleteRange: generator.deleteRange() }),
       () => ({ txn: generator.txn() }),
     ])();
-    asked.request(request);
-    follower.follow(request);
+    proposer.request(request);
+    follower.applyAsFollower(request);
   }
-  assert.ok(asked.store.currentRevision > 100);
-  assert.equal(follower.store.currentRevision, asked.store.currentRevision);
-  const [a, b] = [await asked.store.hashKv(0), await follower.store.hashKv(0)];
+  assert.ok(proposer.store.currentRevision > 100);
+  assert.equal(follower.store.currentRevision, proposer.store.currentRevision);
+  const [a, b] = [await proposer.store.hashKv(0), await follower.store.hashKv(0)];
   assert.equal(a.hash, b.hash);
   assert.equal(follower.backend.consistentIndex, 500);
 });

@@ -19,9 +19,9 @@ import {
   type RequestOpInit,
   type TxnResponse,
 } from "../../proto/index.js";
-import { fitsPassword } from "../../platform/native/index.js";
+import { verifyPassword } from "../../platform/native/index.js";
 import { Bucket, MemoryBackend } from "../../storage/backend/index.js";
-import { clusterId, memberId, raftTerm, Rig } from "../rig.test-support.js";
+import { clusterId, memberId, raftTerm, Harness } from "../rig.test-support.js";
 
 const a = Buffer.from("a");
 const putA: RequestOpInit = { request: { case: "requestPut", value: { key: a, value: a } } };
@@ -31,36 +31,37 @@ function member(id: bigint, fields: Partial<Member> = {}): Member {
 }
 
 function confChange(
-  rig: Rig,
+  harness: Harness,
   change: RaftConfChangeInit,
-): Extract<(typeof rig.events)[number], { type: "confChange" }> {
-  rig.applyEntries([encodeRaftConfChange(change)], [0], EntryType.ConfChange);
-  const event = rig.events.pop();
+): Extract<(typeof harness.events)[number], { type: "confChange" }> {
+  harness.applyEntries([encodeRaftConfChange(change)], [0], EntryType.ConfChange);
+  const event = harness.events.pop();
   assert.equal(event?.type, "confChange");
   return event;
 }
 
 test("a put's header has the cluster ID, the member ID, the new revision and the current term", async () => {
-  const rig = await Rig.open();
-  const { header } = decodePutResponse(rig.request({ put: { key: a } }).message);
+  const harness = await Harness.open();
+  const { header } = decodePutResponse(harness.request({ put: { key: a } }).message);
   assert.deepEqual(header, { clusterId, memberId, revision: 2, raftTerm });
 });
 
 test("hashes the plaintext password in an entry from etcd before 3.5", async () => {
-  const rig = await Rig.open();
-  rig.follow({ authUserAdd: { name: "old", password: "first" } });
-  const fits = (password: string): boolean => fitsPassword(Buffer.from(password), rig.auth.userOf("old")!.password);
-  assert.deepEqual([fits("first"), fits("")], [true, false]);
-  rig.follow({ authUserChangePassword: { name: "old", password: "second" } });
-  assert.deepEqual([fits("first"), fits("second")], [false, true]);
+  const harness = await Harness.open();
+  harness.applyAsFollower({ authUserAdd: { name: "old", password: "first" } });
+  const matches = (password: string): boolean =>
+    verifyPassword(Buffer.from(password), harness.auth.userOf("old")!.password);
+  assert.deepEqual([matches("first"), matches("")], [true, false]);
+  harness.applyAsFollower({ authUserChangePassword: { name: "old", password: "second" } });
+  assert.deepEqual([matches("first"), matches("second")], [false, true]);
 });
 
 test("nested responses carry only the revision, and a nested transaction's header is empty", async () => {
-  const rig = await Rig.open();
+  const harness = await Harness.open();
   const range: RequestOpInit = { request: { case: "requestRange", value: { key: a } } };
   const nested: RequestOpInit = { request: { case: "requestTxn", value: { success: [range] } } };
   const remove: RequestOpInit = { request: { case: "requestDeleteRange", value: { key: Buffer.from("none") } } };
-  const reply = rig.request({ txn: { success: [remove, range, putA, range, remove, nested] } });
+  const reply = harness.request({ txn: { success: [remove, range, putA, range, remove, nested] } });
   const response = decodeTxnResponse(reply.message);
   const revisions = response.responses.map(({ response: op }) => op?.value.header);
   const only = (revision: number): object => ({ clusterId: 0n, memberId: 0n, revision, raftTerm: 0 });
@@ -71,98 +72,98 @@ test("nested responses carry only the revision, and a nested transaction's heade
 });
 
 test("the space reserved for the header is correct when the revision's varint grows", async () => {
-  const rig = await Rig.open();
+  const harness = await Harness.open();
   for (let i = 0; i < 130; i++) {
     const txn = { success: i % 2 === 0 ? [putA] : [], compare: [{ key: a, target: 3 }] };
     const failure: RequestOpInit[] = [{ request: { case: "requestRange", value: { key: a } } }];
-    const response = decodeTxnResponse(rig.request({ txn: { ...txn, success: [putA], failure } }).message);
-    assert.equal(response.header?.revision, rig.store.currentRevision);
-    rig.follow({ put: { key: a } });
+    const response = decodeTxnResponse(harness.request({ txn: { ...txn, success: [putA], failure } }).message);
+    assert.equal(response.header?.revision, harness.store.currentRevision);
+    harness.applyAsFollower({ put: { key: a } });
   }
 });
 
 test("merges a oneof variant that is repeated in one operation, as Go's parser does", async () => {
-  const rig = await Rig.open();
+  const harness = await Harness.open();
   // RequestOp { request_put { key: "a" }, request_put { value: "v" } } in a success list.
   const op = Buffer.from([0x12, 3, 0x0a, 1, 0x61, 0x12, 3, 0x12, 1, 0x76]);
   const txn = Buffer.concat([Buffer.from([0x12, op.length]), op]);
   const entry = Buffer.concat([Buffer.from([0x32, txn.length]), txn, Buffer.from([0xa2, 6, 2, 8, 9])]);
-  const [reply] = rig.applyEntries([entry], [5]);
+  const [reply] = harness.applyEntries([entry], [5]);
   assert.equal(decodeTxnResponse(reply!.message).responses.length, 1);
-  const { kvs } = decodeRangeResponse(rig.range({ key: a }).message);
+  const { kvs } = decodeRangeResponse(harness.range({ key: a }).message);
   assert.equal(Buffer.from(kvs[0]!.value).toString(), "v");
 });
 
 test("rejects an unknown lease or a missing key before anything is written", async () => {
-  const rig = await Rig.open();
-  const reply = rig.request({ put: { key: a, lease: 9n } });
+  const harness = await Harness.open();
+  const reply = harness.request({ put: { key: a, lease: 9n } });
   assert.deepEqual([reply.code, reply.text], [5, "etcdserver: requested lease not found"]);
   const ignoring: RequestOpInit = { request: { case: "requestPut", value: { key: a, ignoreValue: true } } };
-  const other = rig.request({
+  const other = harness.request({
     txn: { success: [{ request: { case: "requestPut", value: { key: Buffer.from("b") } } }, ignoring] },
   });
   assert.deepEqual([other.code, other.text], [3, "etcdserver: key not found"]);
-  assert.equal(rig.store.currentRevision, 1);
+  assert.equal(harness.store.currentRevision, 1);
 });
 
 test("alarms reject the affected requests and survive a restart", async () => {
   const backend = new MemoryBackend();
-  const rig = await Rig.open({ backend });
-  rig.request({ put: { key: a } });
+  const harness = await Harness.open({ backend });
+  harness.request({ put: { key: a } });
   const activate = { alarm: { action: AlarmAction.ACTIVATE, memberID: 5n, alarm: AlarmType.NOSPACE } };
-  assert.deepEqual(decodeAlarmResponse(rig.request(activate).message).alarms, [{ memberID: 5n, alarm: 1 }]);
-  assert.deepEqual(rig.alarmBoard.read(), [1]);
-  assert.deepEqual(rig.events.pop(), { type: "alarms", index: 2, alarms: [{ memberId: 5n, alarm: 1 }] });
+  assert.deepEqual(decodeAlarmResponse(harness.request(activate).message).alarms, [{ memberID: 5n, alarm: 1 }]);
+  assert.deepEqual(harness.alarmBoard.read(), [1]);
+  assert.deepEqual(harness.events.pop(), { type: "alarms", index: 2, alarms: [{ memberId: 5n, alarm: 1 }] });
   const full = "etcdserver: mvcc: database space exceeded";
-  assert.equal(rig.request({ put: { key: a } }).text, full);
-  assert.equal(rig.request({ txn: { failure: [putA] } }).text, full, "the branch that is not taken counts too");
-  assert.equal(rig.request({ txn: {} }).text, "");
-  assert.equal(rig.request({ deleteRange: { key: a } }).text, "");
-  assert.deepEqual(rig.events, [], "no further alarm is requested while one is active");
+  assert.equal(harness.request({ put: { key: a } }).text, full);
+  assert.equal(harness.request({ txn: { failure: [putA] } }).text, full, "the branch that is not taken counts too");
+  assert.equal(harness.request({ txn: {} }).text, "");
+  assert.equal(harness.request({ deleteRange: { key: a } }).text, "");
+  assert.deepEqual(harness.events, [], "no further alarm is requested while one is active");
 
-  const again = await Rig.open({ backend: backend.crashed() });
-  assert.deepEqual(again.alarmBoard.read(), [1]);
-  assert.equal(again.request({ put: { key: a } }).text, full);
-  const status = again.read("/etcdserverpb.Maintenance/Status", new Uint8Array(0));
+  const restarted = await Harness.open({ backend: backend.crashed() });
+  assert.deepEqual(restarted.alarmBoard.read(), [1]);
+  assert.equal(restarted.request({ put: { key: a } }).text, full);
+  const status = restarted.read("/etcdserverpb.Maintenance/Status", new Uint8Array(0));
   assert.deepEqual(decodeStatusResponse(status.message).errors, ["memberID:5 alarm:NOSPACE"]);
   const disarm = { ...activate.alarm, action: AlarmAction.DEACTIVATE };
-  assert.deepEqual(decodeAlarmResponse(again.request({ alarm: { ...disarm, memberID: 6n } }).message).alarms, []);
-  assert.equal(decodeAlarmResponse(again.request({ alarm: disarm }).message).alarms.length, 1);
-  assert.deepEqual(again.alarmBoard.read(), []);
-  assert.equal(again.request({ put: { key: a } }).text, "");
-  again.request({ alarm: { action: AlarmAction.ACTIVATE, memberID: 1n, alarm: AlarmType.CORRUPT } });
+  assert.deepEqual(decodeAlarmResponse(restarted.request({ alarm: { ...disarm, memberID: 6n } }).message).alarms, []);
+  assert.equal(decodeAlarmResponse(restarted.request({ alarm: disarm }).message).alarms.length, 1);
+  assert.deepEqual(restarted.alarmBoard.read(), []);
+  assert.equal(restarted.request({ put: { key: a } }).text, "");
+  restarted.request({ alarm: { action: AlarmAction.ACTIVATE, memberID: 1n, alarm: AlarmType.CORRUPT } });
   const corrupt = "etcdserver: corrupt cluster";
-  assert.equal(again.request({ put: { key: a } }).text, corrupt);
-  assert.equal(again.request({ deleteRange: { key: a } }).text, corrupt);
-  assert.equal(again.request({ txn: {} }).text, corrupt);
-  const got = decodeAlarmResponse(again.request({ alarm: { action: AlarmAction.GET } }).message);
+  assert.equal(restarted.request({ put: { key: a } }).text, corrupt);
+  assert.equal(restarted.request({ deleteRange: { key: a } }).text, corrupt);
+  assert.equal(restarted.request({ txn: {} }).text, corrupt);
+  const got = decodeAlarmResponse(restarted.request({ alarm: { action: AlarmAction.GET } }).message);
   assert.deepEqual(got.alarms, [{ memberID: 1n, alarm: 2 }]);
 });
 
 test("a write over the quota is applied, and the main thread is asked to raise the alarm and reject the call", async () => {
-  const rig = await Rig.open({ quotaBackendBytes: 1000 });
+  const harness = await Harness.open({ quotaBackendBytes: 1000 });
   const value = Buffer.alloc(2000);
   const requests: InternalRaftRequestInit[] = [
     { put: { key: a, value } },
     { txn: { failure: [{ request: { case: "requestPut", value: { key: a, value } } }] } },
   ];
   const entries = requests.map((request) => encodeInternalRaftRequest({ ...request, header: { ID: 77n } }));
-  assert.deepEqual(rig.applyEntries(entries, [7, 0]), []);
+  assert.deepEqual(harness.applyEntries(entries, [7, 0]), []);
   assert.deepEqual(
-    rig.events,
+    harness.events,
     [7, 0].map((callId) => ({ type: "noSpace", callId })),
   );
-  assert.equal(rig.store.currentRevision, 2, "the put was applied, and the transaction had nothing to do");
+  assert.equal(harness.store.currentRevision, 2, "the put was applied, and the transaction had nothing to do");
 });
 
 test("etcd#18667: a transaction that reads a compacted revision is rejected entirely, on the proposer and on followers", async () => {
-  const [answering, following] = [await Rig.open(), await Rig.open()];
+  const [proposer, follower] = [await Harness.open(), await Harness.open()];
   const readAt = (revision: number): RequestOpInit => ({
     request: { case: "requestRange", value: { key: a, revision } },
   });
-  for (const rig of [answering, following]) {
-    for (let i = 0; i < 5; i++) rig.follow({ put: { key: a, value: Buffer.from(String(i)) } });
-    rig.follow({ compaction: { revision: 4 } });
+  for (const harness of [proposer, follower]) {
+    for (let i = 0; i < 5; i++) harness.applyAsFollower({ put: { key: a, value: Buffer.from(String(i)) } });
+    harness.applyAsFollower({ compaction: { revision: 4 } });
   }
   for (const [revision, code] of [
     [3, GrpcCode.OutOfRange],
@@ -178,12 +179,12 @@ test("etcd#18667: a transaction that reads a compacted revision is rejected enti
         { success: ops },
         { success: [{ request: { case: "requestTxn", value: { success: ops } } }] },
       ]) {
-        const before = answering.store.currentRevision;
-        const reply = answering.request({ txn } as InternalRaftRequestInit);
-        following.follow({ txn } as InternalRaftRequestInit);
+        const before = proposer.store.currentRevision;
+        const reply = proposer.request({ txn } as InternalRaftRequestInit);
+        follower.applyAsFollower({ txn } as InternalRaftRequestInit);
         assert.equal(reply.code, code ?? GrpcCode.OK, reply.text);
-        assert.equal(answering.store.currentRevision, code === undefined ? before + 1 : before);
-        assert.equal(following.store.currentRevision, answering.store.currentRevision);
+        assert.equal(proposer.store.currentRevision, code === undefined ? before + 1 : before);
+        assert.equal(follower.store.currentRevision, proposer.store.currentRevision);
       }
     }
   }
@@ -191,10 +192,10 @@ test("etcd#18667: a transaction that reads a compacted revision is rejected enti
 
 test("entries at or below the consistent index have no effect", async () => {
   const backend = new MemoryBackend();
-  const first = await Rig.open({ backend });
+  const first = await Harness.open({ backend });
   for (let i = 0; i < 3; i++) first.request({ put: { key: a } });
-  const again = await Rig.open({ backend: backend.crashed() });
-  assert.equal(again.applier.appliedIndex, 3);
+  const restarted = await Harness.open({ backend: backend.crashed() });
+  assert.equal(restarted.applier.appliedIndex, 3);
   const entry = encodeInternalRaftRequest({ put: { key: a }, header: { ID: 1n } });
   const batch = new EntryBatch({
     term: raftTerm,
@@ -203,27 +204,27 @@ test("entries at or below the consistent index have no effect", async () => {
     ends: Uint32Array.of(entry.length, 2 * entry.length, 3 * entry.length),
     bytes: Buffer.concat([entry, entry, entry]),
   });
-  again.applyBatch(batch, [0, 0, 0]);
-  assert.equal(again.applier.appliedIndex, 4);
-  assert.equal(again.store.currentRevision, 5);
+  restarted.applyBatch(batch, [0, 0, 0]);
+  assert.equal(restarted.applier.appliedIndex, 4);
+  assert.equal(restarted.store.currentRevision, 5);
 });
 
 test("an empty entry only advances the index, and entries that cannot be applied are fatal", async () => {
-  const open = async (): Promise<Rig> => {
-    const rig = await Rig.open();
-    assert.deepEqual(rig.applyEntries([new Uint8Array(0)], [0]), []);
-    assert.equal(rig.applier.appliedIndex, 1);
-    return rig;
+  const open = async (): Promise<Harness> => {
+    const harness = await Harness.open();
+    assert.deepEqual(harness.applyEntries([new Uint8Array(0)], [0]), []);
+    assert.equal(harness.applier.appliedIndex, 1);
+    return harness;
   };
-  const rig = await open();
+  const harness = await open();
   // An empty message of field 1500.
   const unknown = Buffer.concat([encodeInternalRaftRequest({ header: { ID: 1n } }), Buffer.of(0xe2, 0x5d, 0)]);
-  assert.throws(() => rig.applyEntries([unknown], [0]), /entry 2: request field 1500 is not implemented/);
-  const nobody = encodeInternalRaftRequest({ put: { key: a } });
+  assert.throws(() => harness.applyEntries([unknown], [0]), /entry 2: request field 1500 is not implemented/);
+  const withoutId = encodeInternalRaftRequest({ put: { key: a } });
   const second = await open();
-  assert.throws(() => second.applyEntries([nobody], [0]), /entry 2 has no request ID/);
+  assert.throws(() => second.applyEntries([withoutId], [0]), /entry 2 has no request ID/);
   const third = await open();
-  assert.throws(() => third.applyEntries([nobody], [0], EntryType.ConfChangeV2), /entry type 2 is not implemented/);
+  assert.throws(() => third.applyEntries([withoutId], [0], EntryType.ConfChangeV2), /entry type 2 is not implemented/);
 });
 
 /** As etcd 3.5 writes a request for the v2 store: all its fields, the empty ones too. */
@@ -236,82 +237,86 @@ function legacyRequest(method: string, path: string, value: string): Uint8Array 
 }
 
 test("drops etcd 3.5's v2 membership requests, and treats other v2 requests as corruption", async () => {
-  const rig = await Rig.open();
+  const harness = await Harness.open();
   const attributes = legacyRequest("PUT", "/0/members/8e9e05c52164694d/attributes", '{"name":"a"}');
   const version = legacyRequest("PUT", "/0/version", "3.5.0");
-  assert.deepEqual(rig.applyEntries([attributes, version], [0, 0]), []);
-  assert.deepEqual([rig.applier.appliedIndex, rig.store.currentRevision], [2, 1]);
+  assert.deepEqual(harness.applyEntries([attributes, version], [0, 0]), []);
+  assert.deepEqual([harness.applier.appliedIndex, harness.store.currentRevision], [2, 1]);
   const others = [
     legacyRequest("PUT", "/1/key", "value"),
     legacyRequest("DELETE", "/0/members/1/attributes", ""),
     legacyRequest("PUT", "/0/members/1/version", ""),
   ];
   for (const other of others) {
-    const damaged = await Rig.open();
-    assert.throws(() => damaged.applyEntries([other], [0]), /unexpected non-metadata legacy v2 request RequestV2{ID:7/);
+    const corrupt = await Harness.open();
+    assert.throws(() => corrupt.applyEntries([other], [0]), /unexpected non-metadata legacy v2 request RequestV2{ID:7/);
   }
 });
 
 test("validates adding, promoting, updating and removing members", async () => {
   const backend = new MemoryBackend();
-  const rig = await Rig.open({ backend });
+  const harness = await Harness.open({ backend });
   const own = member(memberId, { name: "n1" });
-  const added = confChange(rig, { type: 0, nodeId: memberId, context: formatMember(own) });
+  const added = confChange(harness, { type: 0, nodeId: memberId, context: formatMember(own) });
   assert.deepEqual([added.accepted, added.id, added.confState.voters], [true, 0n, [memberId]]);
   const learner = member(2n, { isLearner: true });
-  const second = confChange(rig, { id: 8n, type: 3, nodeId: 2n, context: formatMember(learner) });
+  const second = confChange(harness, { id: 8n, type: 3, nodeId: 2n, context: formatMember(learner) });
   assert.deepEqual([second.id, second.confState.learners], [8n, [2n]]);
   const third = member(3n, { isLearner: true });
-  const refused = confChange(rig, { type: 3, nodeId: 3n, context: formatMember(third) });
-  assert.deepEqual([refused.accepted, refused.nodeId], [false, 0n]);
-  assert.equal(refused.refusal?.message, "etcdserver: too many learner members in cluster");
-  const taken = confChange(rig, { type: 0, nodeId: 4n, context: formatMember(member(4n, { peerURLs: own.peerURLs })) });
-  assert.equal(taken.refusal?.message, "etcdserver: Peer URLs already exists");
-  const known = confChange(rig, { type: 0, nodeId: 2n, context: formatMember(learner) });
-  assert.equal(known.refusal?.message, "etcdserver: member ID already exist");
-  const voter = confChange(rig, { type: 0, nodeId: memberId, context: formatPromoteContext(memberId) });
-  assert.equal(voter.refusal?.message, "etcdserver: can only promote a learner member");
-  const promoted = confChange(rig, { type: 0, nodeId: 2n, context: formatPromoteContext(2n) });
+  const rejected = confChange(harness, { type: 3, nodeId: 3n, context: formatMember(third) });
+  assert.deepEqual([rejected.accepted, rejected.nodeId], [false, 0n]);
+  assert.equal(rejected.rejection?.message, "etcdserver: too many learner members in cluster");
+  const taken = confChange(harness, {
+    type: 0,
+    nodeId: 4n,
+    context: formatMember(member(4n, { peerURLs: own.peerURLs })),
+  });
+  assert.equal(taken.rejection?.message, "etcdserver: Peer URLs already exists");
+  const known = confChange(harness, { type: 0, nodeId: 2n, context: formatMember(learner) });
+  assert.equal(known.rejection?.message, "etcdserver: member ID already exist");
+  const voter = confChange(harness, { type: 0, nodeId: memberId, context: formatPromoteContext(memberId) });
+  assert.equal(voter.rejection?.message, "etcdserver: can only promote a learner member");
+  const promoted = confChange(harness, { type: 0, nodeId: 2n, context: formatPromoteContext(2n) });
   assert.deepEqual([promoted.confState.voters, promoted.confState.learners], [[2n, memberId], []]);
-  const moved = confChange(rig, {
+  const moved = confChange(harness, {
     type: 2,
     nodeId: 2n,
     context: formatMember(member(2n, { peerURLs: ["http://x:1"] })),
   });
   assert.deepEqual(moved.members.find(({ id }) => id === 2n)?.peerURLs, ["http://x:1"]);
-  const gone = confChange(rig, { type: 1, nodeId: 2n });
+  const gone = confChange(harness, { type: 1, nodeId: 2n });
   assert.deepEqual([gone.accepted, gone.confState.voters, gone.removedSelf], [true, [memberId], false]);
-  const back = confChange(rig, { type: 0, nodeId: 2n, context: formatMember(learner) });
-  assert.equal(back.refusal?.message, "etcdserver: member not found");
+  const back = confChange(harness, { type: 0, nodeId: 2n, context: formatMember(learner) });
+  assert.equal(back.rejection?.message, "etcdserver: member not found");
 
-  const again = await Rig.open({ backend: backend.crashed() });
-  assert.deepEqual(again.membership.sortedMembers(), [own]);
-  assert.deepEqual([...again.membership.removed], [2n]);
-  assert.deepEqual(again.membership.confState?.voters, [memberId]);
-  const last = confChange(again, { type: 1, nodeId: memberId });
+  const restarted = await Harness.open({ backend: backend.crashed() });
+  assert.deepEqual(restarted.membership.sortedMembers(), [own]);
+  assert.deepEqual([...restarted.membership.removed], [2n]);
+  assert.deepEqual(restarted.membership.confState?.voters, [memberId]);
+  const last = confChange(restarted, { type: 1, nodeId: memberId });
   assert.deepEqual([last.accepted, last.removedSelf], [false, false], "removing the last voter would leave no quorum");
-  confChange(again, { type: 0, nodeId: 5n, context: formatMember(member(5n)) });
-  assert.equal(confChange(again, { type: 1, nodeId: memberId }).removedSelf, true);
+  confChange(restarted, { type: 0, nodeId: 5n, context: formatMember(member(5n)) });
+  assert.equal(confChange(restarted, { type: 1, nodeId: memberId }).removedSelf, true);
 });
 
 test("a rejected change advances the consistent index and leaves the ConfState unchanged", async () => {
   const backend = new MemoryBackend();
-  const rig = await Rig.open({ backend });
-  confChange(rig, { type: 0, nodeId: memberId, context: formatMember(member(memberId)) });
+  const harness = await Harness.open({ backend });
+  confChange(harness, { type: 0, nodeId: memberId, context: formatMember(member(memberId)) });
   const before = backend.get(Bucket.Meta, Buffer.from("confState"));
   assert.equal(Buffer.from(before!).toString(), `{"voters":[${memberId}],"auto_leave":false}`);
-  confChange(rig, { type: 1, nodeId: 9n });
+  confChange(harness, { type: 1, nodeId: 9n });
   assert.equal(backend.consistentIndex, 2);
   assert.deepEqual(backend.get(Bucket.Meta, Buffer.from("confState")), before);
 });
 
 test("stores attributes and versions, and fails on a cluster version above ours", async () => {
   const backend = new MemoryBackend();
-  const rig = await Rig.open({ backend });
-  confChange(rig, { type: 0, nodeId: memberId, context: formatMember(member(memberId)) });
+  const harness = await Harness.open({ backend });
+  confChange(harness, { type: 0, nodeId: memberId, context: formatMember(member(memberId)) });
   const memberAttributes = { name: "n1", clientUrls: ["http://c:1"] };
-  rig.follow({ clusterMemberAttrSet: { memberID: memberId, memberAttributes } });
-  rig.follow({ clusterVersionSet: { ver: "3.7.0" } });
+  harness.applyAsFollower({ clusterMemberAttrSet: { memberID: memberId, memberAttributes } });
+  harness.applyAsFollower({ clusterVersionSet: { ver: "3.7.0" } });
   const text = (bucket: "members" | "cluster" | "meta", key: string): string =>
     Buffer.from(backend.get(bucket, Buffer.from(key)) ?? []).toString();
   const id = memberId.toString(16);
@@ -320,21 +325,24 @@ test("stores attributes and versions, and fails on a cluster version above ours"
   assert.equal(text("cluster", "clusterVersion"), "3.7.0");
   assert.equal(text("meta", "storageVersion"), "3.7.0");
   assert.deepEqual(
-    rig.events.map(({ type }) => type),
+    harness.events.map(({ type }) => type),
     ["members", "clusterVersion"],
   );
-  assert.throws(() => rig.follow({ clusterMemberAttrSet: { memberID: 99n } }), /unknown member 63/);
-  const other = await Rig.open();
-  assert.throws(() => other.follow({ clusterVersionSet: { ver: "3.8.0" } }), /lower than determined cluster version/);
+  assert.throws(() => harness.applyAsFollower({ clusterMemberAttrSet: { memberID: 99n } }), /unknown member 63/);
+  const other = await Harness.open();
+  assert.throws(
+    () => other.applyAsFollower({ clusterVersionSet: { ver: "3.8.0" } }),
+    /lower than determined cluster version/,
+  );
 });
 
 test("metrics report applied requests and the store's state", async () => {
-  const rig = await Rig.open();
-  rig.request({ put: { key: a, value: a } });
-  rig.request({ txn: { success: [putA, putA] } });
-  rig.request({ put: { key: a, lease: 4n } });
-  rig.range({ key: a });
-  const text = rig.registry.text();
+  const harness = await Harness.open();
+  harness.request({ put: { key: a, value: a } });
+  harness.request({ txn: { success: [putA, putA] } });
+  harness.request({ put: { key: a, lease: 4n } });
+  harness.range({ key: a });
+  const text = harness.registry.text();
   assert.match(text, /etcd_server_apply_duration_seconds_count\{op="Put",success="true",version="v3"\} 1\n/);
   assert.match(text, /etcd_server_apply_duration_seconds_count\{op="Put",success="false",version="v3"\} 1\n/);
   assert.match(text, /etcd_server_range_duration_seconds_count\{success="true"\} 1\n/);
@@ -348,13 +356,13 @@ test("logs slow requests in etcd's format, with keys but never values", async ()
   const warn = (message: string, fields: LogFields = {}): void => {
     if (message === "apply request took too long") requests.push(fields["request"]);
   };
-  const rig = await Rig.open({ slowLogger: { ...silentLogger, warn } });
-  rig.request({ put: { key: a, value: Buffer.from("secret") } });
-  rig.request({ put: { key: a, value: Buffer.alloc(1 << 20) } });
-  rig.request({ txn: { success: [putA] } });
-  rig.request({ deleteRange: { key: a, rangeEnd: Buffer.from("b") } });
-  rig.request({ leaseGrant: { ID: 7n, TTL: 60 } });
-  rig.range({ key: a, limit: 3 });
+  const harness = await Harness.open({ slowLogger: { ...silentLogger, warn } });
+  harness.request({ put: { key: a, value: Buffer.from("secret") } });
+  harness.request({ put: { key: a, value: Buffer.alloc(1 << 20) } });
+  harness.request({ txn: { success: [putA] } });
+  harness.request({ deleteRange: { key: a, rangeEnd: Buffer.from("b") } });
+  harness.request({ leaseGrant: { ID: 7n, TTL: 60 } });
+  harness.range({ key: a, limit: 3 });
   assert.deepEqual(requests, [
     'put:<key:"a" value_size:6 >',
     'put:<key:"a" value_size:1048576 >',

@@ -16,7 +16,7 @@ import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js
 import {
   AlarmType,
   DeleteRangeFields,
-  isAboutMembers,
+  isMembershipUpdate,
   loggedRequest,
   PutFields,
   RaftRequestFields,
@@ -26,23 +26,23 @@ import {
 import type { Backend } from "../../storage/backend/index.js";
 import type { MvccStore, SliceLimits } from "../../storage/mvcc/index.js";
 import type { AlarmStore } from "./alarm-store.js";
-import { AuthApplier, isAboutAuth } from "./auth-applier.js";
+import { AuthApplier, isAuthRequest } from "./auth-applier.js";
 import { ClusterApplier } from "./cluster-applier.js";
 import type { FromApply } from "../messages/control.js";
 import { KvWriter } from "./kv-writer.js";
-import { LeaseAnswers } from "../leases/lease-answers.js";
+import { LeaseResponder } from "../leases/lease-answers.js";
 import { LeaseWriter } from "./lease-writer.js";
 import { LongWrites } from "./long-writes.js";
 import type { TenantStore } from "./tenant-store.js";
-import { nobodysCall, type ApplyMessageReader } from "../messages/messages.js";
+import { noWaiterCallId, type ApplyMessageReader } from "../messages/messages.js";
 import { type ApplyMetrics, type ApplyOp, type KvCounts, opOfField } from "../requests/metrics.js";
-import type { Judge } from "../requests/judge.js";
+import type { Authorizer } from "../requests/judge.js";
 import { leaseCost, putCost, Quota, txnCost } from "./quota.js";
 import { headerBytesMax, type HeaderWriter } from "../requests/response.js";
 import { writeSlice } from "../requests/slice.js";
 
 /** From this cluster version on every member stores what checkpoints leave of leases. */
-const storingVersion = { major: 3, minor: 6, patch: 0 } as const;
+const checkpointPersistVersion = { major: 3, minor: 6, patch: 0 } as const;
 
 /** A committed entry cannot be applied by this server; the member must stop. */
 class ApplyError extends Error {
@@ -63,7 +63,7 @@ interface ApplierOptions {
   readonly leases: LeaseTable;
   readonly auth: AuthStore;
   readonly tenants: TenantStore;
-  readonly judge: Judge;
+  readonly authorizer: Authorizer;
   readonly compactor: Compactions;
   /** Answers go here; whoever calls `apply` sends and clears it. */
   readonly replies: ReplyBatchWriter;
@@ -95,11 +95,11 @@ export class Applier {
   readonly #quota: Quota;
   readonly #cluster: ClusterApplier;
   readonly #auth: AuthApplier;
-  readonly #judge: Judge;
+  readonly #authorizer: Authorizer;
   readonly #kv: KvWriter;
-  readonly #long: LongWrites;
+  readonly #longWrites: LongWrites;
   readonly #lease: LeaseWriter;
-  readonly #leaseAnswers: LeaseAnswers;
+  readonly #leaseResponder: LeaseResponder;
   readonly #entry = new RaftRequestFields();
   readonly #put = new PutFields();
   readonly #delete = new DeleteRangeFields();
@@ -111,17 +111,17 @@ export class Applier {
   #next = 0;
   /** The entry at `#next` is a delete, a transaction or a revoke that goes on in slices. */
   #busy = false;
-  #busyBegan = 0;
+  #busyStartedAt = 0;
   /** The transaction under way does not take the store beyond its quota. */
   #txnFits = true;
   readonly #slice: SliceLimits;
-  #capped = false;
-  #corrupt = false;
+  #hasNoSpaceAlarm = false;
+  #hasCorruptAlarm = false;
   // Of the entry in hand.
   #bytes: Uint8Array = new Uint8Array(0);
   #callId = 0;
   /** This member has proposed it. */
-  #isOwn = false;
+  #isOwnProposal = false;
 
   constructor(options: ApplierOptions) {
     this.#options = options;
@@ -132,12 +132,12 @@ export class Applier {
     this.#quota = new Quota(options.quotaBackendBytes, () => this.#dbSize);
     this.#cluster = new ClusterApplier(options);
     this.#auth = new AuthApplier(options);
-    this.#judge = options.judge;
+    this.#authorizer = options.authorizer;
     this.#kv = new KvWriter(options, options.replies);
     this.#slice = options.writeSlice ?? writeSlice;
-    this.#long = new LongWrites(options, this.#kv.counts);
+    this.#longWrites = new LongWrites(options, this.#kv.counts);
     this.#lease = new LeaseWriter(options.store, options.leases, this.#kv.counts);
-    this.#leaseAnswers = new LeaseAnswers(options);
+    this.#leaseResponder = new LeaseResponder(options);
     this.#appliedIndex = options.backend.consistentIndex;
     this.#appliedTerm = options.backend.term;
     this.#readAlarms();
@@ -147,9 +147,9 @@ export class Applier {
     return this.#appliedIndex;
   }
   /** As in etcd: members of 3.5 need to be told to, and all of a cluster must do alike. */
-  get #storesCheckpoints(): boolean {
+  get #persistsCheckpoints(): boolean {
     const { leaseCheckpointPersist, membership } = this.#options;
-    return leaseCheckpointPersist === true || membership.isAtLeast(storingVersion);
+    return leaseCheckpointPersist === true || membership.isAtLeast(checkpointPersistVersion);
   }
   get appliedTerm(): number {
     return this.#appliedTerm;
@@ -184,7 +184,7 @@ export class Applier {
 
   /** The caller of what is under way, perhaps, is gone: it need not be answered. */
   cancel(callId: number): void {
-    if (this.#busy) this.#long.cancel(callId);
+    if (this.#busy) this.#longWrites.cancel(callId);
   }
 
   /** The backend holds another, later state: entries up to its consistent index are applied. */
@@ -208,26 +208,26 @@ export class Applier {
     this.#header.raftTerm = message.raftTerm;
     this.#dbSize = this.#backend.sizes().total;
     this.#bytes = message.bytes;
-    let began = this.#busy ? this.#busyBegan : this.#options.clock.now();
+    let startedAt = this.#busy ? this.#busyStartedAt : this.#options.clock.now();
     for (; this.#next < count; this.#next++) {
       const index = firstIndex + this.#next;
       if (index <= this.#appliedIndex) continue;
       if (index !== this.#appliedIndex + 1)
         fail("apply: entries are not consecutive", { index, appliedIndex: this.#appliedIndex });
       const waiter = message.callId(this.#next);
-      this.#isOwn = waiter !== 0;
-      this.#callId = waiter === nobodysCall ? 0 : waiter;
+      this.#isOwnProposal = waiter !== 0;
+      this.#callId = waiter === noWaiterCallId ? 0 : waiter;
       const start = message.entryStart(this.#next);
       const end = message.entryEnd(this.#next);
       if (message.entryType(this.#next) === EntryType.Normal) {
-        began = this.#applyNormal(index, term, start, end, began);
+        startedAt = this.#applyNormal(index, term, start, end, startedAt);
         if (this.#busy) {
-          this.#busyBegan = began;
+          this.#busyStartedAt = startedAt;
           return false;
         }
       } else {
         this.#applyConfChange(message.entryType(this.#next), index, term, start, end);
-        began = this.#options.clock.now();
+        startedAt = this.#options.clock.now();
       }
       this.#appliedIndex = index;
       this.#appliedTerm = term;
@@ -237,30 +237,31 @@ export class Applier {
   }
 
   /** Returns the time at which it was done, the begin of the next entry. */
-  #applyNormal(index: number, term: number, start: number, end: number, began: number): number {
+  #applyNormal(index: number, term: number, start: number, end: number, startedAt: number): number {
     if (start === end) {
       // A new leader's first entry.
       this.#backend.endEntry(index, term);
-      return began;
+      return startedAt;
     }
     const entry = this.#entry;
     entry.read(this.#bytes, start, end);
     if (entry.isLegacy) {
       this.#dropLegacy(index, start, end);
       this.#backend.endEntry(index, term);
-      return began;
+      return startedAt;
     }
     if (!entry.hasId) throw new ApplyError(`entry ${index} has no request ID`);
     const op = opOfField(entry.field);
     if (op === undefined) throw new ApplyError(`entry ${index}: request field ${entry.field} is not implemented`);
-    if (this.#judge.isOn && !this.#busy) this.#judge.entry(this.#bytes, entry.headerStart, entry.headerEnd);
-    const refusal = this.#dispatch(index, entry.field, entry.start, entry.end);
-    if (this.#busy) return began;
+    if (this.#authorizer.isEnabled && !this.#busy)
+      this.#authorizer.setCallerFromEntry(this.#bytes, entry.headerStart, entry.headerEnd);
+    const rejection = this.#dispatch(index, entry.field, entry.start, entry.end);
+    if (this.#busy) return startedAt;
     this.#backend.endEntry(index, term);
     const ended = this.#options.clock.now();
-    this.#options.metrics.applied(op, refusal === null || refusal === ErrCompacted, ended - began);
-    if (this.#isOwn) this.#options.metrics.requested(op, true, this.#message!.startMs, ended);
-    if (ended - began > this.#options.warningApplyDurationMs) this.#warnSlow(op, ended - began, refusal);
+    this.#options.metrics.observeApply(op, rejection === null || rejection === ErrCompacted, ended - startedAt);
+    if (this.#isOwnProposal) this.#options.metrics.observeRequest(op, true, this.#message!.startMs, ended);
+    if (ended - startedAt > this.#options.warningApplyDurationMs) this.#warnSlow(op, ended - startedAt, rejection);
     return ended;
   }
 
@@ -268,7 +269,7 @@ export class Applier {
   #dropLegacy(index: number, start: number, end: number): void {
     const request = readLegacyRequest(this.#bytes, start, end);
     const text = `RequestV2{ID:${request.id} Method:${JSON.stringify(request.method)} Path:${JSON.stringify(request.path)}}`;
-    if (!isAboutMembers(request))
+    if (!isMembershipUpdate(request))
       throw new ApplyError(`entry ${index}: unexpected non-metadata legacy v2 request ${text}`);
     this.#options.logger.info("dropping legacy v2 WAL request", { request: text });
   }
@@ -277,20 +278,20 @@ export class Applier {
   #dispatch(index: number, field: number, start: number, end: number): EtcdErrorClass | null {
     switch (field) {
       case RequestField.Put:
-        return this.#answered(this.#applyPut(start, end));
+        return this.#respondIfRejected(this.#applyPut(start, end));
       case RequestField.Txn:
-        return this.#answered(this.#applyTxn(start, end));
+        return this.#respondIfRejected(this.#applyTxn(start, end));
       case RequestField.DeleteRange:
-        return this.#answered(this.#applyDeleteRange(start, end));
+        return this.#respondIfRejected(this.#applyDeleteRange(start, end));
       case RequestField.Compaction:
         return this.#applyCompaction(start, end);
       case RequestField.LeaseGrant:
-        return this.#answered(this.#applyLeaseGrant(start, end));
+        return this.#respondIfRejected(this.#applyLeaseGrant(start, end));
       case RequestField.LeaseRevoke:
-        return this.#answered(this.#applyLeaseRevoke(start, end));
+        return this.#respondIfRejected(this.#applyLeaseRevoke(start, end));
       case RequestField.LeaseCheckpoint:
-        this.#lease.checkpoint(this.#bytes, start, end, this.#storesCheckpoints);
-        if (this.#callId !== 0) this.#leaseAnswers.bare(this.#callId);
+        this.#lease.checkpoint(this.#bytes, start, end, this.#persistsCheckpoints);
+        if (this.#callId !== 0) this.#leaseResponder.respondHeaderOnly(this.#callId);
         return null;
       case RequestField.Alarm:
         this.#cluster.alarm(index, this.#bytes, start, end, this.#callId);
@@ -300,39 +301,41 @@ export class Applier {
         this.#cluster.clusterVersion(index, this.#bytes, start, end);
         return null;
       case RequestField.ClusterMemberAttrSet:
-        this.#cluster.memberAttributes(index, this.#bytes, start, end, this.#isOwn);
+        this.#cluster.memberAttributes(index, this.#bytes, start, end, this.#isOwnProposal);
         return null;
       case RequestField.DowngradeInfoSet:
         this.#cluster.downgradeInfo(index, this.#bytes, start, end);
         return null;
       case RequestField.TenantChange:
-        return this.#answered(this.#applyTenantChange(index, start, end));
+        return this.#respondIfRejected(this.#applyTenantChange(index, start, end));
       default:
-        if (isAboutAuth(field))
-          return this.#answered(this.#auth.apply(index, field, this.#bytes, start, end, this.#callId));
+        if (isAuthRequest(field))
+          return this.#respondIfRejected(this.#auth.apply(index, field, this.#bytes, start, end, this.#callId));
         // Reads in the log, which no server of this version proposes, have no effect.
         return null;
     }
   }
 
   /** Answers a refused request with its error. */
-  #answered(refusal: EtcdErrorClass | null): EtcdErrorClass | null {
+  #respondIfRejected(rejection: EtcdErrorClass | null): EtcdErrorClass | null {
     // Nobody hears of it before the alarm is on, which is main's to raise.
-    if (refusal === ErrNoSpace && !this.#capped) this.#options.post({ type: "noSpace", callId: this.#callId });
-    else if (refusal !== null && this.#callId !== 0) this.#replies.status(this.#callId, refusal.code, refusal.message);
-    return refusal;
+    if (rejection === ErrNoSpace && !this.#hasNoSpaceAlarm)
+      this.#options.post({ type: "noSpace", callId: this.#callId });
+    else if (rejection !== null && this.#callId !== 0)
+      this.#replies.status(this.#callId, rejection.code, rejection.message);
+    return rejection;
   }
 
   #applyPut(start: number, end: number): EtcdErrorClass | null {
-    if (this.#corrupt) return ErrCorrupt;
-    if (this.#capped) return ErrNoSpace;
+    if (this.#hasCorruptAlarm) return ErrCorrupt;
+    if (this.#hasNoSpaceAlarm) return ErrNoSpace;
     const fields = this.#put;
     fields.read(this.#bytes, start, end);
-    const denial = this.#judge.put(fields);
+    const denial = this.#authorizer.checkPut(fields);
     if (denial !== null) return denial;
-    const refusal = this.#kv.refusePut(fields, end - start) ?? this.#kv.refuseGrowth();
-    if (refusal === ErrKeyNotFound) this.counts.ranges++;
-    if (refusal !== null) return refusal;
+    const rejection = this.#kv.checkPut(fields, end - start) ?? this.#kv.checkPrefixQuotas();
+    if (rejection === ErrKeyNotFound) this.counts.ranges++;
+    if (rejection !== null) return rejection;
     if (fields.needsPrevious) this.counts.txns++;
     const fits = this.#quota.allows(putCost(fields));
     this.#store.begin();
@@ -354,82 +357,82 @@ export class Applier {
   /** In slices: `#busy` tells that it is not done, and it is called again. */
   #applyDeleteRange(start: number, end: number): EtcdErrorClass | null {
     if (!this.#busy) {
-      if (this.#corrupt) return ErrCorrupt;
-      const denial = this.#judge.isOn ? this.#denyDelete(start, end) : null;
+      if (this.#hasCorruptAlarm) return ErrCorrupt;
+      const denial = this.#authorizer.isEnabled ? this.#authorizeDelete(start, end) : null;
       if (denial !== null) return denial;
-      this.#long.beginDelete(this.#bytes, start, end, this.#callId);
+      this.#longWrites.beginDelete(this.#bytes, start, end, this.#callId);
     }
-    this.#busy = !this.#long.step(this.#slice);
+    this.#busy = !this.#longWrites.step(this.#slice);
     return null;
   }
 
-  #denyDelete(start: number, end: number): EtcdErrorClass | null {
+  #authorizeDelete(start: number, end: number): EtcdErrorClass | null {
     this.#delete.read(this.#bytes, start, end);
-    return this.#judge.deleteRange(this.#delete);
+    return this.#authorizer.checkDeleteRange(this.#delete);
   }
 
   #applyCompaction(start: number, end: number): EtcdErrorClass | null {
-    if (this.#corrupt) return this.#answered(ErrCorrupt);
+    if (this.#hasCorruptAlarm) return this.#respondIfRejected(ErrCorrupt);
     const { compactor } = this.#options;
-    const refusal = compactor.apply(this.#bytes, start, end, this.#callId, this.#message!.raftTerm);
+    const rejection = compactor.apply(this.#bytes, start, end, this.#callId, this.#message!.raftTerm);
     // etcd reads some key, for the revision.
-    if (refusal === null) this.counts.ranges++;
-    return refusal;
+    if (rejection === null) this.counts.ranges++;
+    return rejection;
   }
 
   #applyLeaseGrant(start: number, end: number): EtcdErrorClass | null {
-    if (this.#corrupt) return ErrCorrupt;
-    if (this.#capped) return ErrNoSpace;
+    if (this.#hasCorruptAlarm) return ErrCorrupt;
+    if (this.#hasNoSpaceAlarm) return ErrNoSpace;
     const fits = this.#quota.allows(leaseCost);
     const lease = this.#lease;
-    const refusal = lease.grant(this.#bytes, start, end);
-    if (refusal !== null) return refusal;
+    const rejection = lease.grant(this.#bytes, start, end);
+    if (rejection !== null) return rejection;
     this.#options.metrics.leaseGranted(lease.grantedTtl);
     if (!fits) return ErrNoSpace;
-    if (this.#callId !== 0) this.#leaseAnswers.granted(this.#callId, lease.low, lease.high);
+    if (this.#callId !== 0) this.#leaseResponder.respondGranted(this.#callId, lease.low, lease.high);
     return null;
   }
 
   /** In slices, as a DeleteRange. */
   #applyLeaseRevoke(start: number, end: number): EtcdErrorClass | null {
     if (!this.#busy) {
-      if (this.#corrupt) return ErrCorrupt;
-      const refusal = this.#lease.beginRevoke(this.#bytes, start, end, this.#judge);
-      if (refusal !== null) return refusal;
+      if (this.#hasCorruptAlarm) return ErrCorrupt;
+      const rejection = this.#lease.beginRevoke(this.#bytes, start, end, this.#authorizer);
+      if (rejection !== null) return rejection;
     }
     this.#busy = !this.#lease.stepRevoke(this.#slice.keys);
-    if (!this.#busy && this.#callId !== 0) this.#leaseAnswers.bare(this.#callId);
+    if (!this.#busy && this.#callId !== 0) this.#leaseResponder.respondHeaderOnly(this.#callId);
     return null;
   }
 
   /** In slices, as a DeleteRange. */
   #applyTxn(start: number, end: number): EtcdErrorClass | null {
     if (!this.#busy) {
-      const refusal = this.#beginTxn(start, end);
-      if (refusal !== null) return refusal;
+      const rejection = this.#beginTxn(start, end);
+      if (rejection !== null) return rejection;
     }
-    this.#busy = !this.#long.step(this.#slice);
+    this.#busy = !this.#longWrites.step(this.#slice);
     if (this.#busy) return null;
-    return this.#long.refusal ?? (this.#txnFits ? null : ErrNoSpace);
+    return this.#longWrites.rejection ?? (this.#txnFits ? null : ErrNoSpace);
   }
 
   #beginTxn(start: number, end: number): EtcdErrorClass | null {
-    if (this.#corrupt) return ErrCorrupt;
-    if (this.#capped && txnCost(this.#bytes, start, end) > 0) return ErrNoSpace;
-    const denial = this.#judge.txn(this.#bytes, start, end);
+    if (this.#hasCorruptAlarm) return ErrCorrupt;
+    if (this.#hasNoSpaceAlarm && txnCost(this.#bytes, start, end) > 0) return ErrNoSpace;
+    const denial = this.#authorizer.checkTxn(this.#bytes, start, end);
     if (denial !== null) return denial;
     this.#txnFits = this.#quota.allowsAny(end - start) || this.#quota.allows(txnCost(this.#bytes, start, end));
-    this.#long.beginTxn(this.#bytes, start, end, this.#txnFits ? this.#callId : 0);
+    this.#longWrites.beginTxn(this.#bytes, start, end, this.#txnFits ? this.#callId : 0);
     return null;
   }
 
   /** Main hears of it first, and answers. */
   #applyTenantChange(index: number, start: number, end: number): EtcdErrorClass | null {
-    const { auth, judge, membership, post, tenants } = this.#options;
-    const refusal =
-      judge.administration() ?? tenants.change(this.#bytes, start, end, { index, members: membership.members });
-    if (refusal === null) post({ type: "tenants", tenants: tenants.state, auth: auth.state, callId: this.#callId });
-    return refusal;
+    const { auth, authorizer, membership, post, tenants } = this.#options;
+    const rejection =
+      authorizer.checkAdmin() ?? tenants.change(this.#bytes, start, end, { index, members: membership.members });
+    if (rejection === null) post({ type: "tenants", tenants: tenants.state, auth: auth.state, callId: this.#callId });
+    return rejection;
   }
 
   #applyConfChange(type: number, index: number, term: number, start: number, end: number): void {
@@ -439,18 +442,18 @@ export class Applier {
   }
 
   #readAlarms(): void {
-    this.#capped = this.#options.alarms.has(AlarmType.NOSPACE);
-    this.#corrupt = this.#options.alarms.has(AlarmType.CORRUPT);
+    this.#hasNoSpaceAlarm = this.#options.alarms.has(AlarmType.NOSPACE);
+    this.#hasCorruptAlarm = this.#options.alarms.has(AlarmType.CORRUPT);
   }
 
-  #warnSlow(op: ApplyOp, milliseconds: number, refusal: EtcdErrorClass | null): void {
+  #warnSlow(op: ApplyOp, milliseconds: number, rejection: EtcdErrorClass | null): void {
     this.#options.metrics.slowApply();
     this.#options.logger.warn("apply request took too long", {
       took: `${milliseconds.toFixed(3)}ms`,
       "expected-duration": `${this.#options.warningApplyDurationMs}ms`,
       prefix: "",
       request: this.#requestText(op),
-      ...(refusal === null ? {} : { error: refusal.message }),
+      ...(rejection === null ? {} : { error: rejection.message }),
     });
   }
 

@@ -25,12 +25,12 @@ import { hashPassword } from "../../platform/native/index.js";
 import type { MvccStore } from "../../storage/mvcc/index.js";
 import type { TenantStore } from "./tenant-store.js";
 import type { FromApply, Login } from "../messages/control.js";
-import type { Judge } from "../requests/judge.js";
+import type { Authorizer } from "../requests/judge.js";
 import { headerBytesMax, type HeaderWriter } from "../requests/response.js";
 
 interface AuthApplierOptions {
   readonly auth: AuthStore;
-  readonly judge: Judge;
+  readonly authorizer: Authorizer;
   readonly store: MvccStore;
   readonly tenants: Pick<TenantStore, "roleDeleted" | "state">;
   readonly membership: Pick<MembershipStore, "members">;
@@ -39,7 +39,7 @@ interface AuthApplierOptions {
 }
 
 /** Whether an entry's request is one of auth's. */
-export function isAboutAuth(field: number): boolean {
+export function isAuthRequest(field: number): boolean {
   return field >= RequestField.AuthEnable && field <= RequestField.AuthRoleRevokePermission;
 }
 
@@ -61,9 +61,9 @@ export class AuthApplier {
     callId: number,
   ): EtcdErrorClass | null {
     if (field === RequestField.Authenticate) return this.#logIn(index, bytes, start, end, callId);
-    const refusal = this.#options.judge.administration() ?? this.#change(index, field, bytes, start, end);
-    if (refusal === null) this.#tell(callId, { forgotten: forgottenUser(field, bytes, start, end) });
-    return refusal;
+    const rejection = this.#options.authorizer.checkAdmin() ?? this.#change(index, field, bytes, start, end);
+    if (rejection === null) this.#postResult(callId, { invalidatedUser: invalidatedUserOf(field, bytes, start, end) });
+    return rejection;
   }
 
   #change(index: number, field: number, bytes: Uint8Array, start: number, end: number): EtcdErrorClass | null {
@@ -104,8 +104,8 @@ export class AuthApplier {
   #deleteRole(index: number, role: string): EtcdErrorClass | null {
     const { auth, membership, post, tenants } = this.#options;
     const { members } = membership;
-    const refusal = auth.deleteRole(role);
-    if (refusal !== null || !tenants.roleDeleted(role, { index, members })) return refusal;
+    const rejection = auth.deleteRole(role);
+    if (rejection !== null || !tenants.roleDeleted(role, { index, members })) return rejection;
     post({ type: "tenants", tenants: tenants.state, auth: auth.state, callId: 0 });
     return null;
   }
@@ -118,11 +118,11 @@ export class AuthApplier {
     const user = auth.userOf(name);
     if (user === undefined || user.options?.noPassword === true) return ErrAuthFailed;
     // All members, etcd's too, form the same token: with the index that was applied before this entry.
-    this.#tell(callId, { login: { user: name, token: `${simpleToken}.${index - 1}` } });
+    this.#postResult(callId, { login: { user: name, token: `${simpleToken}.${index - 1}` } });
     return null;
   }
 
-  #tell(callId: number, what: { readonly login?: Login; readonly forgotten?: string | undefined }): void {
+  #postResult(callId: number, result: { readonly login?: Login; readonly invalidatedUser?: string | undefined }): void {
     const { auth, header, store, post } = this.#options;
     const end = header.write(store.currentRevision, this.#header, 0);
     post({
@@ -130,21 +130,21 @@ export class AuthApplier {
       auth: auth.state,
       callId,
       response: copyOf(this.#header, 0, end),
-      login: what.login ?? null,
-      forgotten: what.forgotten ?? null,
+      login: result.login ?? null,
+      invalidatedUser: result.invalidatedUser ?? null,
     });
   }
 }
 
 /** The user whose tokens are worth nothing after the request; undefined: nobody's. */
-function forgottenUser(field: number, bytes: Uint8Array, start: number, end: number): string | undefined {
+function invalidatedUserOf(field: number, bytes: Uint8Array, start: number, end: number): string | undefined {
   if (field === RequestField.AuthUserDelete) return decodeAuthUserDeleteRequest(bytes, start, end).name;
   if (field === RequestField.AuthUserChangePassword) return decodeAuthUserChangePasswordRequest(bytes, start, end).name;
   return undefined;
 }
 
 /** What --bcrypt-cost is unless it is set. */
-const usualCost = 10;
+const defaultBcryptCost = 10;
 
 /**
  * Entries of an etcd before 3.5 hold the password itself, and each member makes a hash of its own, as etcd's do: the one
@@ -152,6 +152,6 @@ const usualCost = 10;
  */
 function withHash<T extends { readonly password: string; readonly hashedPassword: string }>(request: T): T {
   if (request.password === "" || request.hashedPassword !== "") return request;
-  const hash = hashPassword(Buffer.from(request.password), usualCost);
+  const hash = hashPassword(Buffer.from(request.password), defaultBcryptCost);
   return { ...request, hashedPassword: Buffer.from(hash).toString("base64") };
 }

@@ -47,21 +47,21 @@ export class ClusterApplier {
   confChange(index: number, bytes: Uint8Array, start: number, end: number): Uint8Array | undefined {
     const { membership, localId, post, tenants } = this.#options;
     const change = readConfChange(bytes, start, end);
-    const refusal = membership.apply(change);
-    if (refusal === null) tenants.membersChanged(membership.members);
+    const rejection = membership.apply(change);
+    if (rejection === null) tenants.membersChanged(membership.members);
     post({
       type: "confChange",
       index,
-      accepted: refusal === null,
+      accepted: rejection === null,
       id: change.id,
       changeType: change.type,
-      nodeId: refusal === null ? change.nodeId : 0n,
-      refusal: refusal === null ? null : { code: refusal.code, message: refusal.message },
+      nodeId: rejection === null ? change.nodeId : 0n,
+      rejection: rejection === null ? null : { code: rejection.code, message: rejection.message },
       confState: membership.confState ?? emptyConfState,
       members: membership.sortedMembers(),
-      removedSelf: refusal === null && change.type === ConfChangeType.RemoveNode && change.nodeId === localId,
+      removedSelf: rejection === null && change.type === ConfChangeType.RemoveNode && change.nodeId === localId,
     });
-    return refusal === null ? membership.confStateBytes() : undefined;
+    return rejection === null ? membership.confStateBytes() : undefined;
   }
 
   clusterVersion(index: number, bytes: Uint8Array, start: number, end: number): void {
@@ -88,11 +88,11 @@ export class ClusterApplier {
   alarm(index: number, bytes: Uint8Array, start: number, end: number, callId: number): void {
     const { alarms, post, replies, header, store } = this.#options;
     const request = decodeAlarmRequest(bytes, start, end);
-    const answered = this.#changeAlarm(request);
+    const reported = this.#changeAlarm(request);
     if (request.action !== AlarmAction.GET) post({ type: "alarms", index, alarms: alarms.all });
     if (callId === 0) return;
     const rest = encodeAlarmResponse({
-      alarms: answered.map(({ memberId, alarm }) => ({ memberID: memberId, alarm })),
+      alarms: reported.map(({ memberId, alarm }) => ({ memberID: memberId, alarm })),
     });
     const revision = store.currentRevision;
     const at = replies.begin(callId, ReplyKind.MessageAndEnd, header.size(revision) + rest.length);
@@ -110,10 +110,10 @@ export class ClusterApplier {
       metrics.alarm(memberID, alarm, 1);
       return [alarms.activate(memberID, alarm)];
     }
-    const gone = action === AlarmAction.DEACTIVATE ? alarms.deactivate(memberID, alarm) : undefined;
-    if (gone === undefined) return [];
+    const deactivated = action === AlarmAction.DEACTIVATE ? alarms.deactivate(memberID, alarm) : undefined;
+    if (deactivated === undefined) return [];
     metrics.alarm(memberID, alarm, -1);
-    return [gone];
+    return [deactivated];
   }
 }
 

@@ -47,7 +47,7 @@ export class KvWriter {
    * Why the put must be refused, judged on what the store holds now; if nothing else, `refuseGrowth` is to be asked.
    * `requestBytes`: of the whole request to which it belongs.
    */
-  refusePut(fields: PutFields, requestBytes: number): EtcdErrorClass | null {
+  checkPut(fields: PutFields, requestBytes: number): EtcdErrorClass | null {
     if (fields.hasLease && !this.#leases.has(fields.leaseLow, fields.leaseHigh)) return ErrLeaseNotFound;
     const needsKey = fields.ignoreValue || fields.ignoreLease;
     if (needsKey && !this.#store.findKey(fields.bytes, fields.keyStart, fields.keyEnd, 0)) return ErrKeyNotFound;
@@ -56,8 +56,8 @@ export class KvWriter {
   }
 
   /** Why the request's puts, each of which could be made, must be refused together; to be asked once a request. */
-  refuseGrowth(): EtcdErrorClass | null {
-    return this.#quotas.refusal();
+  checkPrefixQuotas(): EtcdErrorClass | null {
+    return this.#quotas.checkRequest();
   }
 
   /** Stores the key. With `at` ≥ 0 the response's `prev_kv` is written there; returns the new `at`. */

@@ -7,7 +7,7 @@ import { ErrLeaseNotFound, type EtcdErrorClass } from "../../proto/errors/index.
 import type { LeaseTable } from "../../state/lease/index.js";
 import type { MvccStore } from "../../storage/mvcc/index.js";
 import { FieldCursor } from "../../proto/index.js";
-import type { Judge } from "../requests/judge.js";
+import type { Authorizer } from "../requests/judge.js";
 import type { KvCounts } from "../requests/metrics.js";
 
 export class LeaseWriter {
@@ -20,7 +20,7 @@ export class LeaseWriter {
   #high = 0;
   #ttl = 0;
   /** Gathers the keys of the revoke under way, in order of name; null: it has. */
-  #gathering: Generator<undefined, Uint8Array[]> | null = null;
+  #sorting: Generator<undefined, Uint8Array[]> | null = null;
   /** Those keys, and how many of them are deleted. */
   #keys: readonly Uint8Array[] = [];
   #deleted = 0;
@@ -57,26 +57,26 @@ export class LeaseWriter {
   }
 
   /** LeaseRevokeRequest: 1 ID. Without an error `stepRevoke` is called until it returns true. */
-  beginRevoke(bytes: Uint8Array, start: number, end: number, judge: Judge): EtcdErrorClass | null {
+  beginRevoke(bytes: Uint8Array, start: number, end: number, authorizer: Authorizer): EtcdErrorClass | null {
     const cursor = this.#cursor;
     this.#low = this.#high = 0;
     cursor.reset(bytes, start, end);
     while (cursor.next()) if (cursor.tag === 0x08) this.#readId();
     if (!this.#leases.has(this.#low, this.#high)) return ErrLeaseNotFound;
-    const denial = judge.isOn ? judge.lease(this.#low, this.#high) : null;
+    const denial = authorizer.isEnabled ? authorizer.checkLease(this.#low, this.#high) : null;
     if (denial !== null) return denial;
     this.#deleted = 0;
     if (this.#leases.keyCountOf(this.#low, this.#high) > 1) {
       this.#keys = [];
-      this.#gathering = this.#leases.sortedKeysOf(this.#low, this.#high);
-    } else this.#gathered(this.#leases.keysOf(this.#low, this.#high));
+      this.#sorting = this.#leases.sortedKeysOf(this.#low, this.#high);
+    } else this.#setKeys(this.#leases.keysOf(this.#low, this.#high));
     this.#store.begin();
     return null;
   }
 
   /** Does one slice, of at most `keysMax` keys; true: the lease is gone. */
   stepRevoke(keysMax: number): boolean {
-    if (this.#gathering !== null && !this.#gather()) return false;
+    if (this.#sorting !== null && !this.#stepSort()) return false;
     const end = Math.min(this.#deleted + keysMax, this.#keys.length);
     for (; this.#deleted < end; this.#deleted++) {
       const key = this.#keys[this.#deleted]!;
@@ -91,28 +91,28 @@ export class LeaseWriter {
   }
 
   /** True: all keys are gathered. */
-  #gather(): boolean {
-    const { done, value } = this.#gathering!.next();
+  #stepSort(): boolean {
+    const { done, value } = this.#sorting!.next();
     if (done !== true) return false;
-    this.#gathering = null;
-    this.#gathered(value);
+    this.#sorting = null;
+    this.#setKeys(value);
     return true;
   }
 
-  #gathered(keys: readonly Uint8Array[]): void {
+  #setKeys(keys: readonly Uint8Array[]): void {
     this.#keys = keys;
     this.#counts.deletes += keys.length;
     if (keys.length > 1) this.#counts.txns++;
   }
 
   /** LeaseCheckpointRequest: repeated 1 LeaseCheckpoint {1 ID, 2 remaining_TTL}. `isStored`: to outlast a restart. */
-  checkpoint(bytes: Uint8Array, start: number, end: number, isStored: boolean): void {
+  checkpoint(bytes: Uint8Array, start: number, end: number, persist: boolean): void {
     const each = new FieldCursor();
     each.reset(bytes, start, end);
-    while (each.next()) if (each.tag === 0x0a) this.#checkpointOne(bytes, each.start, each.end, isStored);
+    while (each.next()) if (each.tag === 0x0a) this.#checkpointOne(bytes, each.start, each.end, persist);
   }
 
-  #checkpointOne(bytes: Uint8Array, start: number, end: number, isStored: boolean): void {
+  #checkpointOne(bytes: Uint8Array, start: number, end: number, persist: boolean): void {
     const cursor = this.#cursor;
     this.#low = this.#high = this.#ttl = 0;
     cursor.reset(bytes, start, end);
@@ -120,7 +120,7 @@ export class LeaseWriter {
       if (cursor.tag === 0x08) this.#readId();
       else if (cursor.tag === 0x10) this.#ttl = cursor.int64;
     }
-    this.#leases.checkpoint(this.#low, this.#high, this.#ttl, isStored);
+    this.#leases.checkpoint(this.#low, this.#high, this.#ttl, persist);
   }
 
   #readId(): void {

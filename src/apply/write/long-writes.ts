@@ -13,7 +13,7 @@ import { headerBytesMax, type HeaderWriter } from "../requests/response.js";
 import { Slice } from "../requests/slice.js";
 import { TxnWriter } from "./txn-writer.js";
 import { DeleteRangeFields } from "../../proto/index.js";
-import { refuseTooLarge, responseBytesMax } from "../requests/refusals.js";
+import { rejectTooLarge, responseBytesMax } from "../requests/refusals.js";
 import type { KvCounts } from "../requests/metrics.js";
 
 /** An answer up to this size is copied into the batch of its turn. */
@@ -47,13 +47,13 @@ export class LongWrites {
   // Of the request in hand.
   #phase: Phase = Phase.None;
   #callId = 0;
-  #refusal: EtcdErrorClass | null = null;
+  #rejection: EtcdErrorClass | null = null;
   /** Where the answer starts, and the room left for its header. */
   #at = 0;
-  #room = 0;
+  #headerSpace = 0;
   #opsBefore = 0;
   /** Who has waited for the answer is gone. */
-  #dropped = false;
+  #isCanceled = false;
 
   constructor(options: LongWritesOptions, counts: KvCounts) {
     this.#options = options;
@@ -67,8 +67,8 @@ export class LongWrites {
   }
 
   /** Why the request was refused; right when `step` has returned true. */
-  get refusal(): EtcdErrorClass | null {
-    return this.#refusal;
+  get rejection(): EtcdErrorClass | null {
+    return this.#rejection;
   }
 
   /** The request at `bytes[start, end)` must stay until it is done. Call 0: nobody waits for the answer. */
@@ -103,8 +103,8 @@ export class LongWrites {
     }
     if (this.#phase === Phase.TxnPath) {
       if (!this.#txn.stepPath(slice)) return false;
-      this.#refusal = this.#txn.refuse();
-      if (this.#refusal !== null) {
+      this.#rejection = this.#txn.check();
+      if (this.#rejection !== null) {
         this.#phase = Phase.None;
         return true;
       }
@@ -119,15 +119,15 @@ export class LongWrites {
   cancel(callId: number): void {
     if (this.#phase === Phase.None || this.#callId !== callId) return;
     if (this.#phase === Phase.TxnPath) this.#callId = 0;
-    else this.#dropped = true;
+    else this.#isCanceled = true;
     if (this.#phase === Phase.Txn) this.#txn.dropResponse();
   }
 
   #begin(phase: Phase, callId: number): void {
     this.#phase = phase;
     this.#callId = callId;
-    this.#refusal = null;
-    this.#dropped = false;
+    this.#rejection = null;
+    this.#isCanceled = false;
   }
 
   /** Where the answer goes; −1: nowhere. */
@@ -145,9 +145,9 @@ export class LongWrites {
     this.#opsBefore = this.#opCount;
     this.#store.begin();
     this.#at = this.#beginReply();
-    this.#room = this.#header.size(this.#store.currentRevision + 1);
+    this.#headerSpace = this.#header.size(this.#store.currentRevision + 1);
     if (this.#at < 0) this.#txn.beginExecute(-1, 0);
-    else this.#txn.beginExecute(this.#at + this.#room, this.#at + this.#responseBytesMax);
+    else this.#txn.beginExecute(this.#at + this.#headerSpace, this.#at + this.#responseBytesMax);
   }
 
   #endTxn(): void {
@@ -157,9 +157,9 @@ export class LongWrites {
     if (responseEnd >= 0) {
       const { bytes } = this.#reply;
       const size = this.#header.size(revision);
-      if (size !== this.#room) {
-        bytes.copyWithin(this.#at + size, this.#at + this.#room, responseEnd);
-        responseEnd += size - this.#room;
+      if (size !== this.#headerSpace) {
+        bytes.copyWithin(this.#at + size, this.#at + this.#headerSpace, responseEnd);
+        responseEnd += size - this.#headerSpace;
       }
       this.#header.write(revision, bytes, this.#at);
     }
@@ -171,8 +171,8 @@ export class LongWrites {
     this.#phase = Phase.None;
     if (this.#callId === 0) return;
     const reply = this.#reply;
-    if (this.#dropped) reply.abandon();
-    else if (overflowed) refuseTooLarge(reply, this.#callId);
+    if (this.#isCanceled) reply.abandon();
+    else if (overflowed) rejectTooLarge(reply, this.#callId);
     else reply.finish(responseEnd);
     if (reply.length > copiedReplyBytesMax) this.#options.send(reply.bytes, reply.length);
     else if (reply.length > 0) this.#options.replies.append(reply.bytes, reply.length);

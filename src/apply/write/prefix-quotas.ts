@@ -18,9 +18,9 @@ export class CountedPrefix implements LiveUsage {
   newKeys = 0;
   newBytes = 0;
   /** Requests that were refused. */
-  refused = 0;
-  #keysRefusal: EtcdErrorClass | undefined;
-  #bytesRefusal: EtcdErrorClass | undefined;
+  rejected = 0;
+  #keysError: EtcdErrorClass | undefined;
+  #bytesError: EtcdErrorClass | undefined;
 
   constructor(quota: PrefixQuota, { keys, bytes }: LiveUsage) {
     this.quota = quota;
@@ -29,18 +29,18 @@ export class CountedPrefix implements LiveUsage {
   }
 
   /** A request of so many bytes cannot go beyond the quota, whatever it puts. */
-  hasRoomFor(requestBytes: number): boolean {
+  hasCapacityFor(requestBytes: number): boolean {
     const { keys, bytes } = this.quota;
     return (keys === 0 || this.keys + requestBytes <= keys) && (bytes === 0 || this.bytes + requestBytes <= bytes);
   }
 
   /** Why what is new does not fit. Whoever is beyond a quota may still write what adds nothing. */
-  get refusal(): EtcdErrorClass | null {
+  get quotaError(): EtcdErrorClass | null {
     const { prefix, keys, bytes } = this.quota;
     if (keys > 0 && this.newKeys > 0 && this.keys + this.newKeys > keys)
-      return (this.#keysRefusal ??= prefixQuotaExceeded(quoteBytes(prefix), `${keys} keys`));
+      return (this.#keysError ??= prefixQuotaExceeded(quoteBytes(prefix), `${keys} keys`));
     if (bytes > 0 && this.newBytes > 0 && this.bytes + this.newBytes > bytes)
-      return (this.#bytesRefusal ??= prefixQuotaExceeded(quoteBytes(prefix), `${bytes} bytes`));
+      return (this.#bytesError ??= prefixQuotaExceeded(quoteBytes(prefix), `${bytes} bytes`));
     return null;
   }
 }
@@ -52,7 +52,7 @@ export class PrefixQuotas implements ValueListener {
   #all: readonly CountedPrefix[] = [];
   #byPrefix = new PrefixMap<CountedPrefix>([]);
   /** Those that the request in hand may take beyond their quotas. */
-  readonly #concerned: CountedPrefix[] = [];
+  readonly #affected: CountedPrefix[] = [];
 
   constructor(store: MvccStore) {
     this.#store = store;
@@ -74,7 +74,7 @@ export class PrefixQuotas implements ValueListener {
     const newKeys = keysAdded(before, after);
     const newBytes = bytesAdded(keyEnd - keyStart, before, after);
     let each: Counted = this.#byPrefix.find(bytes, keyStart, keyEnd);
-    for (; each !== null; each = each.around) {
+    for (; each !== null; each = each.parent) {
       each.value.keys += newKeys;
       each.value.bytes += newBytes;
     }
@@ -85,33 +85,34 @@ export class PrefixQuotas implements ValueListener {
     if (this.#all.length === 0 || ignoreValue) return;
     const innermost = this.#byPrefix.find(bytes, keyStart, keyEnd);
     // What the key has now is looked up only where it matters.
-    if (hasRoomFor(innermost, requestBytes)) return;
+    if (allHaveCapacityFor(innermost, requestBytes)) return;
     const before = this.#store.valueBytesOf(bytes, keyStart, keyEnd);
     const after = valueEnd - valueStart;
-    for (let each: Counted = innermost; each !== null; each = each.around) {
-      this.#concerned.push(each.value);
+    for (let each: Counted = innermost; each !== null; each = each.parent) {
+      this.#affected.push(each.value);
       each.value.newKeys += keysAdded(before, after);
       each.value.newBytes += bytesAdded(keyEnd - keyStart, before, after);
     }
   }
 
   /** Why the puts that were added may not be made, or null; the next ones are another request's. */
-  refusal(): EtcdErrorClass | null {
-    let refusal: EtcdErrorClass | null = null;
-    for (const each of this.#concerned) {
-      if (refusal === null) {
-        refusal = each.refusal;
-        if (refusal !== null) each.refused++;
+  checkRequest(): EtcdErrorClass | null {
+    let error: EtcdErrorClass | null = null;
+    for (const each of this.#affected) {
+      if (error === null) {
+        error = each.quotaError;
+        if (error !== null) each.rejected++;
       }
       each.newKeys = each.newBytes = 0;
     }
-    this.#concerned.length = 0;
-    return refusal;
+    this.#affected.length = 0;
+    return error;
   }
 }
 
-function hasRoomFor(innermost: Counted, requestBytes: number): boolean {
-  for (let each = innermost; each !== null; each = each.around) if (!each.value.hasRoomFor(requestBytes)) return false;
+function allHaveCapacityFor(innermost: Counted, requestBytes: number): boolean {
+  for (let each = innermost; each !== null; each = each.parent)
+    if (!each.value.hasCapacityFor(requestBytes)) return false;
   return true;
 }
 

@@ -65,10 +65,10 @@ export function txnCost(bytes: Uint8Array, start: number, end: number): number {
       }
       continue;
     }
-    const around = outer.pop();
-    if (around === undefined) return txn.total;
-    around.charge(txn.total);
-    txn = around;
+    const parent = outer.pop();
+    if (parent === undefined) return txn.total;
+    parent.charge(txn.total);
+    txn = parent;
   }
 }
 

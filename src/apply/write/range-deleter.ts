@@ -15,7 +15,7 @@ const deletedTag = 0x10;
 const gapBytes = 64;
 
 /** `deleteNext` looks at so many keys that are not alive before it says that it found none. */
-const keysPassedMax = 16;
+const keysSkippedMax = 16;
 
 /** Writes a response's header at `at`; returns where it ends. */
 type WriteHeader = (revision: number, bytes: Uint8Array, at: number) => number;
@@ -102,7 +102,7 @@ export class RangeDeleter implements RangeSink {
     const deleted = this.#store.deleteNext(limits.keys);
     if (deleted !== -1) {
       this.#deleted += deleted;
-      this.#worked += Math.max(deleted, keysPassedMax);
+      this.#worked += Math.max(deleted, keysSkippedMax);
       return false;
     }
     this.#phase = Phase.Done;

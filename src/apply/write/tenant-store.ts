@@ -78,7 +78,7 @@ export class TenantStore {
       return tenants;
     }
     tenants.#changedIndex = changedIndex;
-    tenants.#become(new Map(settings.map((setting) => [nameOf(setting)!, setting])));
+    tenants.#setSettings(new Map(settings.map((setting) => [nameOf(setting)!, setting])));
     return tenants;
   }
 
@@ -106,7 +106,7 @@ export class TenantStore {
     if (!settings.delete(name) && remove) return ErrTenantSettingNotFound;
     if (!remove) settings.set(name, setting!);
     if (settings.size > settingsMax) return ErrTooManyTenantSettings;
-    this.#become(settings);
+    this.#setSettings(settings);
     this.#changedIndex = index;
     this.#save(members);
     if (rolesOf(setting!).length > 0) this.#auth.rightsChanged();
@@ -115,9 +115,9 @@ export class TenantStore {
 
   /** What was set for a role goes with it. False: that was nothing. */
   roleDeleted(role: string, { index, members }: ChangeContext): boolean {
-    const left = [...this.#settings].filter(([, setting]) => !rolesOf(setting).includes(role));
-    if (left.length === this.#settings.size) return false;
-    this.#become(new Map(left));
+    const remaining = [...this.#settings].filter(([, setting]) => !rolesOf(setting).includes(role));
+    if (remaining.length === this.#settings.size) return false;
+    this.#setSettings(new Map(remaining));
     this.#changedIndex = index;
     this.#save(members);
     return true;
@@ -128,7 +128,7 @@ export class TenantStore {
     if (this.#changedIndex > 0) this.#save(members);
   }
 
-  #become(settings: ReadonlyMap<string, TenantSetting>): void {
+  #setSettings(settings: ReadonlyMap<string, TenantSetting>): void {
     const counted: CountedPrefix[] = [];
     const before = new Map(this.quotas.all.map((each) => [latin1(each.quota.prefix), each]));
     for (const { quota } of settings.values()) {

@@ -30,12 +30,12 @@ import {
   RangeFields,
   TxnTag,
 } from "../../proto/index.js";
-import { refuseTxnRange } from "../requests/refusals.js";
+import { checkTxnRangeRevision } from "../requests/refusals.js";
 
 const responsesTag = 0x1a;
 const succeededTag = 0x10;
 /** Where the response stands when there is none: nobody waits for it, or it has become too long. */
-const unanswered = -1;
+const noResponse = -1;
 
 export class TxnWriter {
   readonly #store: MvccStore;
@@ -58,7 +58,7 @@ export class TxnWriter {
   #depth = -1;
   /** A Range or DeleteRange is under way. */
   #running: OpKind = OpKind.None;
-  #at = unanswered;
+  #at = noResponse;
   #endMax = 0;
   #overflowed = false;
 
@@ -92,16 +92,16 @@ export class TxnWriter {
   }
 
   /** Checks all ops on the path; the error, or null when they may be executed. */
-  refuse(): EtcdErrorClass | null {
+  check(): EtcdErrorClass | null {
     this.#pathAt = 0;
     const { counts } = this.#kv;
     const before = counts.ranges;
     counts.ranges += this.#path.compares;
-    const refusalOfOne = this.#refuseTxn(this.#path.start, this.#path.end, 0);
-    const refusalOfAll = this.#kv.refuseGrowth();
+    const opError = this.#checkTxn(this.#path.start, this.#path.end, 0);
+    const quotaError = this.#kv.checkPrefixQuotas();
     // To etcd this was a transaction of its own, which has only read.
     if (counts.ranges - before > 1) counts.txns++;
-    return refusalOfOne ?? refusalOfAll;
+    return opError ?? quotaError;
   }
 
   /**
@@ -123,51 +123,51 @@ export class TxnWriter {
     while (this.#depth >= 0) {
       if (slice.isUsedUp) return false;
       const before = this.#at;
-      const goesOn = this.#advance(slice);
+      const canContinue = this.#advance(slice);
       slice.bytes -= Math.max(0, this.#at - before);
-      if (!goesOn) return false;
+      if (!canContinue) return false;
     }
     return true;
   }
 
   /** No response is wanted any more: what only reads is left out from here on. */
   dropResponse(): void {
-    this.#at = unanswered;
+    this.#at = noResponse;
     if (this.#running === OpKind.Range) this.#running = OpKind.None;
   }
 
-  #refuseTxn(start: number, end: number, depth: number): EtcdErrorClass | null {
+  #checkTxn(start: number, end: number, depth: number): EtcdErrorClass | null {
     const cursor = this.#cursors.at(depth);
     const { bytes } = this.#path;
     const branch = this.#path.taken[this.#pathAt++] ? TxnTag.Success : TxnTag.Failure;
     for (cursor.reset(bytes, start, end); nextField(cursor, branch);) {
       this.#op.read(bytes, cursor.start, cursor.end);
-      const refusal = this.#refuseOp(bytes, depth);
-      if (refusal !== null) return refusal;
+      const error = this.#checkOp(bytes, depth);
+      if (error !== null) return error;
     }
     return null;
   }
 
-  #refuseOp(bytes: Uint8Array, depth: number): EtcdErrorClass | null {
+  #checkOp(bytes: Uint8Array, depth: number): EtcdErrorClass | null {
     const { kind, start, end } = this.#op;
     switch (kind) {
       case OpKind.Range:
         this.#rangeFields.read(bytes, start, end);
-        return refuseTxnRange(this.#rangeFields.revision, this.#store);
+        return checkTxnRangeRevision(this.#rangeFields.revision, this.#store);
       case OpKind.Put:
         this.#put.read(bytes, start, end);
-        return this.#refusePut();
+        return this.#checkPut();
       case OpKind.Txn:
-        return this.#refuseTxn(start, end, depth + 1);
+        return this.#checkTxn(start, end, depth + 1);
       default:
         return null;
     }
   }
 
-  #refusePut(): EtcdErrorClass | null {
-    const refusal = this.#kv.refusePut(this.#put, this.#path.end - this.#path.start);
-    if (this.#put.needsPrevious && refusal !== ErrLeaseNotFound) this.#kv.counts.ranges++;
-    return refusal;
+  #checkPut(): EtcdErrorClass | null {
+    const error = this.#kv.checkPut(this.#put, this.#path.end - this.#path.start);
+    if (this.#put.needsPrevious && error !== ErrLeaseNotFound) this.#kv.counts.ranges++;
+    return error;
   }
 
   #enter(start: number, end: number): void {
@@ -230,7 +230,7 @@ export class TxnWriter {
   #openOp(kind: OpKind): void {
     const depth = this.#depth;
     this.#at = this.#opStarts[depth] = openDelimited(this.#writer, this.#at, responsesTag);
-    this.#variantStarts[depth] = unanswered;
+    this.#variantStarts[depth] = noResponse;
     // A response's variants have the tags of the request's. Without a variant it stays empty.
     if (kind === OpKind.None) return;
     this.#at = this.#variantStarts[depth] = openDelimited(this.#writer, this.#at, kind);
@@ -265,7 +265,7 @@ export class TxnWriter {
 
   #stepRange(slice: Slice): boolean {
     const isDone = this.#range.step(slice);
-    slice.keys -= this.#range.worked;
+    slice.keys -= this.#range.workDone;
     this.#at = this.#range.at;
     if (this.#range.overflowed) this.#overflow();
     else if (isDone) this.#closeOp();
@@ -292,7 +292,7 @@ export class TxnWriter {
 
   #executePut(): void {
     if (this.#at < 0) {
-      this.#kv.put(this.#put, unanswered);
+      this.#kv.put(this.#put, noResponse);
       return;
     }
     // A put always changes something: the transaction's revision is the one after.

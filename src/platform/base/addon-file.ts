@@ -47,12 +47,12 @@ function isGlibc(): boolean {
 
 /** The folder of the package.json named "etcd-ts", wherever this file was compiled to. */
 export function packageRoot(): string {
-  for (let folder = dirname(fileURLToPath(import.meta.url)); ; folder = dirname(folder)) {
-    const file = join(folder, "package.json");
+  for (let dir = dirname(fileURLToPath(import.meta.url)); ; dir = dirname(dir)) {
+    const file = join(dir, "package.json");
     if (existsSync(file) && (JSON.parse(readFileSync(file, "utf8")) as { name?: string }).name === "etcd-ts") {
-      return folder;
+      return dir;
     }
-    if (folder === dirname(folder))
+    if (dir === dirname(dir))
       throw new Error("cannot find the package.json of etcd-ts in any parent directory of the compiled files");
   }
 }

@@ -9,7 +9,7 @@
  */
 
 /** What an assertion shows of the state that broke it. */
-type WrongValues = Readonly<Record<string, number | bigint | boolean | string | null | undefined>>;
+type AssertionValues = Readonly<Record<string, number | bigint | boolean | string | null | undefined>>;
 
 /**
  * An invariant of this program does not hold; the process must not go on. The values stand in the message, "log gap
@@ -18,14 +18,14 @@ type WrongValues = Readonly<Record<string, number | bigint | boolean | string | 
 export class AssertionError extends Error {
   override readonly name = "AssertionError";
 
-  constructor(message: string, values: WrongValues = {}) {
+  constructor(message: string, values: AssertionValues = {}) {
     const shown = Object.entries(values).map(([name, value]) => `${name} ${String(value)}`);
     super(shown.length === 0 ? message : `${message} (${shown.join(", ")})`);
   }
 }
 
 /** Throws `AssertionError` with `message` and the values that were wrong. */
-export function fail(message: string, values: WrongValues): never {
+export function fail(message: string, values: AssertionValues): never {
   throw new AssertionError(message, values);
 }
 

@@ -9,14 +9,14 @@ test("copies of any length are unaffected by later copies and by changes to the 
   const prng = new SeededPrng(5);
   // What a socket or LMDB hands over is a Buffer, and used again.
   const source = Buffer.alloc(10_000);
-  const kept: { copy: Uint8Array; wanted: Uint8Array }[] = [];
+  const kept: { copy: Uint8Array; expected: Uint8Array }[] = [];
   for (let i = 0; i < 2000; i++) {
     const length = prng.below(prng.below(20) === 0 ? source.length : 500);
     for (let at = 0; at < length; at++) source[at] = prng.below(256);
-    kept.push({ copy: slab.copy(source, length), wanted: copyOf(source, 0, length) });
+    kept.push({ copy: slab.copy(source, length), expected: copyOf(source, 0, length) });
   }
   source.fill(0);
-  for (const { copy, wanted } of kept) assert.deepEqual(copy, wanted);
+  for (const { copy, expected } of kept) assert.deepEqual(copy, expected);
 });
 
 test("short copies share a block, and long ones get an allocation of their exact size", () => {

@@ -36,7 +36,7 @@ export { latin1Of } from "./latin1-of.js";
 export { LogSampler } from "./log-sampler.js";
 export { bytesText, clockText, durationText, nowMs, type Clock } from "./log-text.js";
 export { createLogger, isLogLevel, LogOutputError, type LogLevel, type RootLogger } from "./pino-logger.js";
-export { tidyBackups, type Rotation } from "./rotating-file.js";
+export { cleanUpRotatedFiles, type Rotation } from "./rotating-file.js";
 export { silentLogger, type LogFields, type Logger } from "./logger.js";
 export { SeededPrng, type Prng } from "./prng.js";
 export { ascending, sortInSlices } from "./sort-in-slices.js";
@@ -44,13 +44,7 @@ export { keepOwner } from "./keep-owner.js";
 export { syncPath } from "./sync-path.js";
 export { openErrorText, systemErrorText, systemReason, withGoSystemErrors } from "./system-reason.js";
 export { isTypoOf, suggestionText } from "./typo.js";
-export { lineTable, sourcePlace, sourceStack, type LinePlace } from "./source-lines.js";
-export {
-  cpuIntervalMs,
-  profileThread,
-  sampleHeap,
-  type ProfileQuestion,
-  type ThreadProfile,
-} from "./thread-profile.js";
-export { beginThread, heapLimits, nameThread, takeThread, threadFile, threadTask } from "./threads.js";
-export { writePieces } from "./write-pieces.js";
+export { lineTable, sourceLocation, sourceStack, type SourceLocation } from "./source-lines.js";
+export { cpuIntervalMs, profileThread, sampleHeap, type ProfileRequest, type ThreadProfile } from "./thread-profile.js";
+export { prestartThread, heapLimits, nameThread, acquireThread, threadFile, threadTask } from "./threads.js";
+export { writeChunks } from "./write-pieces.js";

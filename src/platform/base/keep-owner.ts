@@ -5,12 +5,12 @@ import { chownSync, statSync } from "node:fs";
  * Gives `successor` the owner of `file`, if this process may give files away: else the file serves its maker all the same.
  * Throws the system's error.
  */
-export function keepOwner(file: string, successor: string): void {
+export function keepOwner(file: string, replacement: string): void {
   const { uid, gid } = statSync(file);
-  const made = statSync(successor);
-  if (made.uid === uid && made.gid === gid) return;
+  const current = statSync(replacement);
+  if (current.uid === uid && current.gid === gid) return;
   try {
-    chownSync(successor, uid, gid);
+    chownSync(replacement, uid, gid);
   } catch (error) {
     const { code = "" } = error as NodeJS.ErrnoException;
     // EINVAL: the other one is unknown in this process' user namespace.

@@ -3,13 +3,13 @@ import { test } from "node:test";
 import { KeyBytes } from "./key-bytes.js";
 
 test("stores short and long keys, and reuses the addresses of removed ones", () => {
-  const names = new KeyBytes();
+  const keys = new KeyBytes();
   const lengths = [0, 1, 8, 9, 1024, 1025, 5000];
-  const nameOf = (length: number, fill: string): Buffer => Buffer.alloc(length, fill);
-  const add = (fill: string): number[] => lengths.map((length) => names.add(nameOf(length, fill), 0, length));
+  const keyOf = (length: number, fill: string): Buffer => Buffer.alloc(length, fill);
+  const add = (fill: string): number[] => lengths.map((length) => keys.add(keyOf(length, fill), 0, length));
   const kept = add("a");
   const first = add("b");
-  first.forEach((address, i) => names.remove(address, lengths[i]!));
+  first.forEach((address, i) => keys.remove(address, lengths[i]!));
   const second = add("c");
   assert.deepEqual(second.toSorted(), first.toSorted());
   lengths.forEach((length, i) => {
@@ -17,8 +17,8 @@ test("stores short and long keys, and reuses the addresses of removed ones", () 
       [kept[i]!, "a"],
       [second[i]!, "c"],
     ] as const) {
-      assert.ok(names.equals(address, length, nameOf(length, fill), 0));
-      assert.equal(names.text(address, 0, length), fill.repeat(length));
+      assert.ok(keys.equals(address, length, keyOf(length, fill), 0));
+      assert.equal(keys.text(address, 0, length), fill.repeat(length));
     }
   });
 });

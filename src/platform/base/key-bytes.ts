@@ -30,7 +30,7 @@ export class KeyBytes {
   readonly #freeLong: number[] = [];
   #nextLong = longBase;
   /** The next unused unit of the last chunk. */
-  #unit = unitsPerChunk;
+  #nextUnit = unitsPerChunk;
 
   /** Copies `bytes[start, end)`; returns its address. */
   add(bytes: Uint8Array, start: number, end: number): number {
@@ -93,18 +93,18 @@ export class KeyBytes {
       this.#free[units] = this.#readLink(freed);
       return freed;
     }
-    if (this.#unit + units > unitsPerChunk) this.#newChunk();
-    const address = (this.#chunks.length - 1) * unitsPerChunk + this.#unit;
-    this.#unit += units;
+    if (this.#nextUnit + units > unitsPerChunk) this.#newChunk();
+    const address = (this.#chunks.length - 1) * unitsPerChunk + this.#nextUnit;
+    this.#nextUnit += units;
     return address;
   }
 
   /** What is left of the last chunk becomes a free block. */
   #newChunk(): void {
-    const left = unitsPerChunk - this.#unit;
-    if (left > 0) this.#release((this.#chunks.length - 1) * unitsPerChunk + this.#unit, left);
+    const left = unitsPerChunk - this.#nextUnit;
+    if (left > 0) this.#release((this.#chunks.length - 1) * unitsPerChunk + this.#nextUnit, left);
     this.#chunks.push(new Uint8Array(chunkBytes));
-    this.#unit = 0;
+    this.#nextUnit = 0;
   }
 
   #release(address: number, units: number): void {

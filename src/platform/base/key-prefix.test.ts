@@ -12,17 +12,17 @@ test("prefixEnd returns the first key that does not have the prefix", () => {
 
 test("finds the same prefixes as a linear scan, longest first", () => {
   const prng = new SeededPrng(1);
-  const text = (lengthMax: number): string =>
+  const randomKey = (lengthMax: number): string =>
     Array.from({ length: prng.below(lengthMax + 1) }, () => "ab\xff"[prng.below(3)]).join("");
   for (let run = 0; run < 50; run++) {
-    const prefixes = Array.from({ length: run }, () => text(5));
+    const prefixes = Array.from({ length: run }, () => randomKey(5));
     const map = new PrefixMap(prefixes.map((prefix, i) => [Buffer.from(prefix, "latin1"), i]));
     for (let i = 0; i < 50; i++) {
-      const key = text(7);
+      const key = randomKey(7);
       const bytes = Buffer.from(`a${key}a`, "latin1");
       const found: [length: number, value: number][] = [];
       let entry: PrefixEntry<number> | null = map.find(bytes, 1, bytes.length - 1);
-      for (; entry !== null; entry = entry.around) found.push([entry.prefix.length, entry.value]);
+      for (; entry !== null; entry = entry.parent) found.push([entry.prefix.length, entry.value]);
       const expected = prefixes.flatMap((prefix, at) => (key.startsWith(prefix) ? [[prefix.length, at] as const] : []));
       assert.deepEqual(
         found,

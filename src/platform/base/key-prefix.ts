@@ -22,40 +22,40 @@ export interface PrefixEntry<T> {
   readonly prefix: Uint8Array;
   readonly value: T;
   /** That of the longest other prefix that this one begins with. */
-  readonly around: PrefixEntry<T> | null;
+  readonly parent: PrefixEntry<T> | null;
 }
 
-interface ListedEntry<T> extends PrefixEntry<T> {
-  readonly nextInSlot: ListedEntry<T> | undefined;
+interface ChainedEntry<T> extends PrefixEntry<T> {
+  readonly nextInSlot: ChainedEntry<T> | undefined;
 }
 
 /** Values by prefix. However many there are, those of a key are found by one walk over its bytes. */
 export class PrefixMap<T> {
   /** By the last bits of the prefix's hash; mostly empty, since a key asks for each length that some prefix has. */
-  readonly #slots: (ListedEntry<T> | undefined)[];
+  readonly #slots: (ChainedEntry<T> | undefined)[];
   /** By number of bytes: 1 if some prefix has so many. */
   readonly #lengths: Uint8Array;
 
   /** A prefix may be there several times. */
   constructor(values: readonly (readonly [prefix: Uint8Array, value: T])[]) {
-    const inOrder = values.toSorted(([a], [b]) => a.length - b.length);
-    this.#lengths = new Uint8Array((inOrder.at(-1)?.[0].length ?? -1) + 1);
+    const byLength = values.toSorted(([a], [b]) => a.length - b.length);
+    this.#lengths = new Uint8Array((byLength.at(-1)?.[0].length ?? -1) + 1);
     this.#slots = Array.from({ length: 2 ** Math.ceil(Math.log2(4 * values.length + 1)) }, () => undefined);
-    for (const [prefix, value] of inOrder) {
-      const around = this.find(prefix, 0, prefix.length);
+    for (const [prefix, value] of byLength) {
+      const parent = this.find(prefix, 0, prefix.length);
       this.#lengths[prefix.length] = 1;
       const slot = this.#slotOf(prefix.reduce(withByte, basis));
-      this.#slots[slot] = { prefix, value, around, nextInSlot: this.#slots[slot] };
+      this.#slots[slot] = { prefix, value, parent, nextInSlot: this.#slots[slot] };
     }
   }
 
   /** That of the longest prefix that `bytes[start, end)` begins with; its other ones are around it. */
   find(bytes: Uint8Array, start: number, end: number): PrefixEntry<T> | null {
     const lengths = this.#lengths;
-    const beyond = Math.min(end - start + 1, lengths.length);
+    const lengthEnd = Math.min(end - start + 1, lengths.length);
     let found: PrefixEntry<T> | null = null;
     let hash = basis;
-    for (let length = 0; length < beyond; length++) {
+    for (let length = 0; length < lengthEnd; length++) {
       if (length > 0) hash = withByte(hash, bytes[start + length - 1]!);
       if (lengths[length] === 1) found = this.#entryOf(hash, bytes, start, length) ?? found;
     }

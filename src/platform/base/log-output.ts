@@ -5,57 +5,57 @@
  */
 
 /** Takes what fits of a line, or of its rest, within `waitMs`; returns how many bytes that were. */
-export type TakeWhatFits = (bytes: Uint8Array, waitMs: number) => number;
+export type LogSink = (bytes: Uint8Array, waitMs: number) => number;
 
-const waitingBytesMax = 256 << 10;
+const pendingBytesMax = 256 << 10;
 const retryMs = 1000;
 
 export class LogOutput {
-  readonly #take: TakeWhatFits;
-  readonly #onLost: (lines: number) => void;
-  readonly #waiting: Uint8Array[] = [];
-  #waitingBytes = 0;
-  #lost = 0;
-  #retry: NodeJS.Timeout | null = null;
+  readonly #sink: LogSink;
+  readonly #onDropped: (lines: number) => void;
+  readonly #pending: Uint8Array[] = [];
+  #pendingBytes = 0;
+  #droppedLines = 0;
+  #retryTimer: NodeJS.Timeout | null = null;
 
   /** `onLost` is told how many lines were lost, once there is room again. */
-  constructor(take: TakeWhatFits, onLost: (lines: number) => void) {
-    this.#take = take;
-    this.#onLost = onLost;
+  constructor(sink: LogSink, onDropped: (lines: number) => void) {
+    this.#sink = sink;
+    this.#onDropped = onDropped;
   }
 
   add(line: Uint8Array): void {
-    if (this.#waitingBytes >= waitingBytesMax) this.flush();
-    if (this.#waitingBytes >= waitingBytesMax) {
-      this.#lost++;
+    if (this.#pendingBytes >= pendingBytesMax) this.flush();
+    if (this.#pendingBytes >= pendingBytesMax) {
+      this.#droppedLines++;
       return;
     }
-    this.#waiting.push(line);
-    this.#waitingBytes += line.length;
+    this.#pending.push(line);
+    this.#pendingBytes += line.length;
     this.flush();
   }
 
   /** Writes what waits. A reader that pauses is given `waitMs` in all. */
   flush(waitMs = 0): void {
     const untilMs = performance.now() + waitMs;
-    while (this.#waiting.length > 0) {
-      const line = this.#waiting[0]!;
-      const written = this.#take(line, Math.max(0, untilMs - performance.now()));
-      this.#waitingBytes -= written;
+    while (this.#pending.length > 0) {
+      const line = this.#pending[0]!;
+      const written = this.#sink(line, Math.max(0, untilMs - performance.now()));
+      this.#pendingBytes -= written;
       if (written < line.length) {
-        this.#waiting[0] = line.subarray(written);
-        if (this.#retry === null) this.#retry = setTimeout(() => this.#tryAgain(), retryMs).unref();
+        this.#pending[0] = line.subarray(written);
+        if (this.#retryTimer === null) this.#retryTimer = setTimeout(() => this.#retryFlush(), retryMs).unref();
         return;
       }
-      this.#waiting.shift();
+      this.#pending.shift();
     }
-    const lost = this.#lost;
-    this.#lost = 0;
-    if (lost > 0) this.#onLost(lost);
+    const dropped = this.#droppedLines;
+    this.#droppedLines = 0;
+    if (dropped > 0) this.#onDropped(dropped);
   }
 
-  #tryAgain(): void {
-    this.#retry = null;
+  #retryFlush(): void {
+    this.#retryTimer = null;
     this.flush();
   }
 }

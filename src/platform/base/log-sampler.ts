@@ -23,7 +23,7 @@ export class LogSampler {
   }
 
   /** Whether one more such line is to be written. */
-  takes(level: string, message: string): boolean {
+  shouldLog(level: string, message: string): boolean {
     const now = this.#nowMs();
     const window = this.#windowOf(level + message);
     if (now >= window.endMs) {
@@ -38,8 +38,8 @@ export class LogSampler {
     const found = this.#windows.get(key);
     if (found !== undefined) return found;
     if (this.#windows.size >= messagesMax) this.#windows.clear();
-    const made = { count: 0, endMs: -Infinity };
-    this.#windows.set(key, made);
-    return made;
+    const created = { count: 0, endMs: -Infinity };
+    this.#windows.set(key, created);
+    return created;
   }
 }

@@ -30,9 +30,9 @@ export function clockText(milliseconds: number): string {
 }
 
 function offsetText(minutes: number): string {
-  const two = (value: number): string => String(value).padStart(2, "0");
-  const all = Math.abs(minutes);
-  return `${minutes < 0 ? "-" : "+"}${two(Math.floor(all / 60))}${two(all % 60)}`;
+  const twoDigits = (value: number): string => String(value).padStart(2, "0");
+  const absolute = Math.abs(minutes);
+  return `${minutes < 0 ? "-" : "+"}${twoDigits(Math.floor(absolute / 60))}${twoDigits(absolute % 60)}`;
 }
 
 /** As Go prints a duration. */

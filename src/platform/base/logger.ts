@@ -16,13 +16,13 @@ export interface Logger {
   named(name: string): Logger;
 }
 
-const nothing = (): void => {};
+const noop = (): void => {};
 
 /** Drops every line. */
 export const silentLogger: Logger = {
-  debug: nothing,
-  info: nothing,
-  warn: nothing,
-  error: nothing,
+  debug: noop,
+  info: noop,
+  warn: noop,
+  error: noop,
   named: () => silentLogger,
 };

@@ -6,9 +6,9 @@ export class TimeError extends Error {
 }
 
 const example = "such as 2026-12-20T08:17:35Z or 2026-12-20 09:17:35+01:00";
-const dateTimeForm = /^(\d{4})-(\d\d)-(\d\d)(?:[T ](\d\d):(\d\d)(?::(\d\d)(?:[.,](\d+))?)?)? *(.*)$/is;
+const dateTimePattern = /^(\d{4})-(\d\d)-(\d\d)(?:[T ](\d\d):(\d\d)(?::(\d\d)(?:[.,](\d+))?)?)? *(.*)$/is;
 /** Go prints a zone's name after its offset. */
-const offsetForm = /^([+-])(\d\d)(?::?(\d\d))?(?: [A-Z]{3,5})?$/i;
+const offsetPattern = /^([+-])(\d\d)(?::?(\d\d))?(?: [A-Z]{3,5})?$/i;
 /** The first second of the year 5138, which no one means; a larger number is in milliseconds. */
 const unixSecondsMax = 1e11;
 
@@ -16,12 +16,12 @@ const unixSecondsMax = 1e11;
  * Returns Unix milliseconds, rounded down. Accepts RFC 3339 and ISO 8601 with a time zone, a space in place of the T,
  * and `@` followed by Unix seconds. Throws TimeError.
  */
-export function parseTime(given: string): number {
-  const text = given.trim();
+export function parseTime(input: string): number {
+  const text = input.trim();
   if (text === "") throw new TimeError("it is empty");
   const [, seconds, secondsFraction] = /^@(\d+)(?:\.(\d+))?$/.exec(text) ?? [];
   if (Number(seconds) < unixSecondsMax) return Number(seconds) * 1000 + fractionMs(secondsFraction);
-  const parts = dateTimeForm.exec(text);
+  const parts = dateTimePattern.exec(text);
   if (parts === null) throw new TimeError(`expected a date, a time and a time zone, ${example}, or @ and Unix seconds`);
   const [, year, month, day, hour, minute, second = "00", fraction, zone = ""] = parts;
   const date = `${year}-${month}-${day}`;
@@ -41,7 +41,7 @@ function offsetMinutes(zone: string): number {
   if (/^(Z|UTC|GMT)$/i.test(zone)) return 0;
   if (zone === "")
     throw new TimeError("it is ambiguous without a time zone; append Z for UTC, or an offset like +01:00");
-  const [, sign, hours, minutes = "00"] = offsetForm.exec(zone) ?? [];
+  const [, sign, hours, minutes = "00"] = offsetPattern.exec(zone) ?? [];
   if (sign === undefined) throw new TimeError(`the time zone ${zone} is ambiguous; use Z or an offset like +01:00`);
   if (Number(hours) > 23 || Number(minutes) > 59) throw new TimeError(`the offset ${zone} does not exist`);
   return (sign === "-" ? -1 : 1) * (Number(hours) * 60 + Number(minutes));

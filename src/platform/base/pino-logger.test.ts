@@ -7,12 +7,12 @@ import { after, describe, test } from "node:test";
 import { createLogger, isLogLevel, LogOutputError, type LoggerOptions, type RootLogger } from "./pino-logger.js";
 
 const write: LoggerOptions["write"] = (file, bytes) => writeSync(file, bytes);
-const folder = mkdtempSync(join(tmpdir(), "etcd-ts-logger-"));
-after(() => rmSync(folder, { recursive: true }));
+const dir = mkdtempSync(join(tmpdir(), "etcd-ts-logger-"));
+after(() => rmSync(dir, { recursive: true }));
 
 /** What a logger writes into its file. */
 function logged(options: Partial<LoggerOptions>, log: (logger: RootLogger) => void): string[] {
-  const file = join(folder, "log");
+  const file = join(dir, "log");
   rmSync(file, { force: true });
   log(createLogger({ level: "info", format: "json", outputs: [file], write, ...options }));
   return readFileSync(file, "utf8").split("\n").slice(0, -1);
@@ -65,13 +65,16 @@ describe("json", () => {
 });
 
 describe("levels", () => {
-  const shown = (level: LoggerOptions["level"]): number =>
+  const countLogged = (level: LoggerOptions["level"]): number =>
     logged({ level }, (logger) => {
       for (const each of ["debug", "info", "warn", "error", "fatal"] as const) logger[each]("x");
     }).length;
 
   test("write only lines of at least the configured severity", () => {
-    assert.deepEqual((["debug", "info", "warn", "error", "panic", "fatal"] as const).map(shown), [5, 4, 3, 2, 1, 1]);
+    assert.deepEqual(
+      (["debug", "info", "warn", "error", "panic", "fatal"] as const).map(countLogged),
+      [5, 4, 3, 2, 1, 1],
+    );
   });
 
   test("may change at run time, for named loggers as well", () => {
@@ -107,7 +110,7 @@ test("console format separates fields with tabs", () => {
 
 describe("outputs", () => {
   test("every output receives every line, and files are appended to", () => {
-    const outputs = ["one", "two"].map((name) => join(folder, name));
+    const outputs = ["one", "two"].map((name) => join(dir, name));
     for (let i = 0; i < 2; i++) createLogger({ level: "info", format: "json", outputs, write }).info("x");
     const [one, two] = outputs.map((file) => readFileSync(file, "utf8"));
     assert.equal(one, two);
@@ -123,9 +126,9 @@ describe("outputs", () => {
 
   test("/dev/null disables all other outputs", () => {
     assert.deepEqual(
-      logged({ outputs: [join(folder, "log"), "/dev/null"] }, (logger) => {
+      logged({ outputs: [join(dir, "log"), "/dev/null"] }, (logger) => {
         logger.info("x");
-        writeFileSync(join(folder, "log"), "");
+        writeFileSync(join(dir, "log"), "");
       }),
       [],
     );
@@ -133,16 +136,16 @@ describe("outputs", () => {
 
   test("sends one datagram per line to the journal, and queues lines while it is full", () => {
     const sent: string[] = [];
-    let hasRoom = true;
+    let hasCapacity = true;
     const send: LoggerOptions["send"] = (_, datagram) => {
-      if (hasRoom) sent.push(Buffer.from(datagram).toString());
-      return hasRoom;
+      if (hasCapacity) sent.push(Buffer.from(datagram).toString());
+      return hasCapacity;
     };
     const logger = createLogger({ level: "info", format: "console", outputs: ["systemd/journal"], write, send });
     assert.deepEqual(sent, [""], "the first datagram only checks for a listener");
-    hasRoom = false;
+    hasCapacity = false;
     logger.info("first");
-    hasRoom = true;
+    hasCapacity = true;
     logger.error("second");
     assert.match(sent[1]!, /^PRIORITY=6\n[^]*\tfirst\n$/);
     assert.match(sent[2]!, /^PRIORITY=3\n[^]*\tsecond\n$/);

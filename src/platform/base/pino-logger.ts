@@ -7,20 +7,20 @@ import { openSync } from "node:fs";
 import { basename, dirname } from "node:path";
 import pino from "pino";
 import { journalEntry, journalSocket } from "./journal.js";
-import { LogOutput, type TakeWhatFits } from "./log-output.js";
+import { LogOutput, type LogSink } from "./log-output.js";
 import { LogSampler } from "./log-sampler.js";
 import { clockText, nowMs } from "./log-text.js";
 import type { LogFields, Logger } from "./logger.js";
 import { RotatingFile, type Rotation, type WriteWhatFits } from "./rotating-file.js";
-import { sourcePlace } from "./source-lines.js";
+import { sourceLocation } from "./source-lines.js";
 import { openErrorText } from "./system-reason.js";
 
 /** etcd's names of levels, by how grave a line is. Nothing here logs at panic: asking for it shows what is fatal. */
-const gravity = { debug: 0, info: 1, warn: 2, error: 3, panic: 4, fatal: 4 } as const;
-export type LogLevel = keyof typeof gravity;
+const severity = { debug: 0, info: 1, warn: 2, error: 3, panic: 4, fatal: 4 } as const;
+export type LogLevel = keyof typeof severity;
 
 export function isLogLevel(text: string): text is LogLevel {
-  return Object.hasOwn(gravity, text);
+  return Object.hasOwn(severity, text);
 }
 
 export interface LoggerOptions {
@@ -50,10 +50,10 @@ export interface RootLogger extends Logger {
 }
 
 /** How long an output that takes nothing holds up the end of the process. */
-const lastWordsMs = 1000;
+const exitFlushTimeoutMs = 1000;
 
 /** Places by the frames that V8 writes: one for each line of the sources that logs. */
-const places = new Map<string, string>();
+const locationCache = new Map<string, string>();
 
 /** "folder/file.ts:12" of the code that has called `method`. */
 function callerOf(method: (message: string) => void): string {
@@ -63,15 +63,15 @@ function callerOf(method: (message: string) => void): string {
   Error.captureStackTrace(holder, method);
   const stack = holder.stack ?? "";
   Error.stackTraceLimit = limit;
-  let place = places.get(stack);
-  if (place === undefined) places.set(stack, (place = placeOf(stack)));
-  return place;
+  let location = locationCache.get(stack);
+  if (location === undefined) locationCache.set(stack, (location = locationOf(stack)));
+  return location;
 }
 
-function placeOf(stack: string): string {
+function locationOf(stack: string): string {
   const match = /([^\s(]+):(\d+):\d+\)?$/.exec(stack);
   if (match === null) return "undefined";
-  const { file, line } = sourcePlace(match[1]!, Number(match[2]));
+  const { file, line } = sourceLocation(match[1]!, Number(match[2]));
   const path = file.replace(/\.js$/, ".ts");
   return `${basename(dirname(path))}/${basename(path)}:${line}`;
 }
@@ -88,22 +88,22 @@ function printable(fields: LogFields): LogFields {
 class PinoLogger implements RootLogger {
   readonly #pino: pino.Logger;
   /** One for all that are named by each other. */
-  readonly #shown: { level: LogLevel };
+  readonly #threshold: { level: LogLevel };
   readonly #outputs: readonly LogOutput[];
   readonly #sampler: LogSampler;
 
-  constructor(logger: pino.Logger, shown: { level: LogLevel }, outputs: readonly LogOutput[], sampler: LogSampler) {
+  constructor(logger: pino.Logger, threshold: { level: LogLevel }, outputs: readonly LogOutput[], sampler: LogSampler) {
     this.#pino = logger;
-    this.#shown = shown;
+    this.#threshold = threshold;
     this.#outputs = outputs;
     this.#sampler = sampler;
   }
 
   get level(): LogLevel {
-    return this.#shown.level;
+    return this.#threshold.level;
   }
   set level(level: LogLevel) {
-    this.#shown.level = level;
+    this.#threshold.level = level;
   }
 
   debug(message: string, fields?: LogFields): void {
@@ -123,42 +123,42 @@ class PinoLogger implements RootLogger {
     this.flush();
   }
   flush(): void {
-    for (const output of this.#outputs) output.flush(lastWordsMs);
+    for (const output of this.#outputs) output.flush(exitFlushTimeoutMs);
   }
   named(name: string): Logger {
-    return new PinoLogger(this.#pino.child({ logger: name }), this.#shown, this.#outputs, this.#sampler);
+    return new PinoLogger(this.#pino.child({ logger: name }), this.#threshold, this.#outputs, this.#sampler);
   }
 
   #log(level: Exclude<pino.Level, "trace">, message: string, fields: LogFields = {}): void {
-    if (gravity[level] < gravity[this.#shown.level] || !this.#sampler.takes(level, message)) return;
+    if (severity[level] < severity[this.#threshold.level] || !this.#sampler.shouldLog(level, message)) return;
     this.#pino[level]({ caller: callerOf(this[level]), msg: message, ...printable(fields) });
   }
 }
 
 /** zap's console form: time, level, logger, caller, message, fields, between tabs. */
 function consoleLine(line: string): string {
-  const { level, ts, logger, caller: place, msg, ...fields } = JSON.parse(line) as Record<string, string>;
+  const { level, ts, logger, caller: location, msg, ...fields } = JSON.parse(line) as Record<string, string>;
   // zap puts spaces between fields, not within the braces. No string of JSON holds a line break.
   const spaced = JSON.stringify(fields, null, 1).replace(/,\n */g, ", ").replace(/\n */g, "");
   const rest = spaced === "{}" ? [] : [spaced];
-  return `${[ts, level, ...(logger === undefined ? [] : [logger]), place, msg, ...rest].join("\t")}\n`;
+  return `${[ts, level, ...(logger === undefined ? [] : [logger]), location, msg, ...rest].join("\t")}\n`;
 }
 
 const journal = "systemd/journal";
 /** Among other outputs, it stands for all of them. */
-const nowhere = "/dev/null";
+const devNull = "/dev/null";
 
 /** Throws LogOutputError. */
-function openOutput(output: string, { write, rotation = null, send }: LoggerOptions): TakeWhatFits {
+function openOutput(output: string, { write, rotation = null, send }: LoggerOptions): LogSink {
   const toFile =
-    (file: number): TakeWhatFits =>
+    (file: number): LogSink =>
     (bytes, waitMs) =>
       write(file, bytes, waitMs);
   if (output === "stdout") return toFile(1);
   if (output === "default" || output === "stderr") return toFile(2);
   if (output === journal) return toJournal(send!);
   try {
-    if (rotation === null || output === nowhere) return toFile(openSync(output, "a"));
+    if (rotation === null || output === devNull) return toFile(openSync(output, "a"));
     const file = new RotatingFile(output, rotation, write);
     return (bytes, waitMs) => file.write(bytes, waitMs);
   } catch (error) {
@@ -166,7 +166,7 @@ function openOutput(output: string, { write, rotation = null, send }: LoggerOpti
   }
 }
 
-function toJournal(send: NonNullable<LoggerOptions["send"]>): TakeWhatFits {
+function toJournal(send: NonNullable<LoggerOptions["send"]>): LogSink {
   try {
     send(journalSocket, new Uint8Array(0), 0);
   } catch (error) {
@@ -185,10 +185,10 @@ function toJournal(send: NonNullable<LoggerOptions["send"]>): TakeWhatFits {
 /** Makes the process's logger. Throws LogOutputError. */
 export function createLogger(options: LoggerOptions): RootLogger {
   const { level, format } = options;
-  const names = options.outputs.includes(nowhere) ? [nowhere] : options.outputs;
+  const names = options.outputs.includes(devNull) ? [devNull] : options.outputs;
   const outputs = names.map((name) => {
-    const onLost = (lines: number): void => logger.warn("dropped log lines: log output is not writable", { lines });
-    return new LogOutput(openOutput(name, options), onLost);
+    const onDropped = (lines: number): void => logger.warn("dropped log lines: log output is not writable", { lines });
+    return new LogOutput(openOutput(name, options), onDropped);
   });
   const isJournal = names.includes(journal);
   const destination = {
@@ -198,12 +198,12 @@ export function createLogger(options: LoggerOptions): RootLogger {
       for (const output of outputs) output.add(bytes);
     },
   };
-  const shape = {
+  const pinoOptions = {
     level: "debug",
     base: null,
     timestamp: () => `,"ts":"${clockText(nowMs())}"`,
     formatters: { level: (label: string) => ({ level: label }) },
   };
-  const logger = new PinoLogger(pino(shape, destination), { level }, outputs, new LogSampler());
+  const logger = new PinoLogger(pino(pinoOptions, destination), { level }, outputs, new LogSampler());
   return logger;
 }

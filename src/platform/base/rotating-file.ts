@@ -37,7 +37,7 @@ export interface Rotation {
 export type WriteWhatFits = (file: number, bytes: Uint8Array, waitMs: number) => number;
 
 const dayMs = 24 * 60 * 60 * 1000;
-const compressed = ".gz";
+const gzipSuffix = ".gz";
 /** Of a file that is there for the first time. */
 const newFileMode = 0o600;
 
@@ -47,8 +47,8 @@ export class RotatingFile {
   readonly #write: WriteWhatFits;
   #file: number;
   #bytes: number;
-  #isWithinLine = false;
-  #tidying: Promise<void> | null = null;
+  #isMidLine = false;
+  #cleanup: Promise<void> | null = null;
 
   /** Throws the system's error when the file cannot be opened. */
   constructor(path: string, rotation: Rotation, write: WriteWhatFits) {
@@ -58,21 +58,21 @@ export class RotatingFile {
     mkdirSync(dirname(path), { recursive: true });
     this.#file = openSync(path, "a", newFileMode);
     this.#bytes = fstatSync(this.#file).size;
-    this.#tidy();
+    this.#scheduleCleanup();
   }
 
   /** Resolves when former files are as they should be. */
-  get tidied(): Promise<void> {
-    return this.#tidying ?? Promise.resolve();
+  get cleanupDone(): Promise<void> {
+    return this.#cleanup ?? Promise.resolve();
   }
 
   /** Writes what fits of a line, or of its rest. */
   write(line: Uint8Array, waitMs: number): number {
     const isFull = this.#bytes > 0 && this.#bytes + line.length > this.#rotation.bytesMax;
-    if (isFull && !this.#isWithinLine) this.#rotate();
+    if (isFull && !this.#isMidLine) this.#rotate();
     const written = this.#write(this.#file, line, waitMs);
     this.#bytes += written;
-    if (written > 0) this.#isWithinLine = written < line.length;
+    if (written > 0) this.#isMidLine = written < line.length;
     return written;
   }
 
@@ -86,7 +86,7 @@ export class RotatingFile {
       closeSync(this.#file);
       this.#file = file;
       this.#bytes = 0;
-      this.#tidy();
+      this.#scheduleCleanup();
       chmodSync(path, mode & 0o777);
       chownSync(path, uid, gid);
     } catch {
@@ -99,39 +99,39 @@ export class RotatingFile {
     const stem = this.#path.slice(0, this.#path.length - extension.length);
     for (let at = Date.now(); ; at++) {
       const name = `${stem}-${timeInName(at, this.#rotation.isLocalTime)}${extension}`;
-      if (!existsSync(name) && !existsSync(name + compressed)) return name;
+      if (!existsSync(name) && !existsSync(name + gzipSuffix)) return name;
     }
   }
 
-  #tidy(): void {
-    const after = this.#tidying ?? Promise.resolve();
-    this.#tidying = after.then(() => tidyBackups(this.#path, this.#rotation)).catch(() => {});
+  #scheduleCleanup(): void {
+    const previous = this.#cleanup ?? Promise.resolve();
+    this.#cleanup = previous.then(() => cleanUpRotatedFiles(this.#path, this.#rotation)).catch(() => {});
   }
 }
 
 /** Removes and compresses former files of `path` as the rotation wants it. */
-export async function tidyBackups(path: string, rotation: Rotation): Promise<void> {
+export async function cleanUpRotatedFiles(path: string, rotation: Rotation): Promise<void> {
   const { backupsMax, daysMax, isCompressed, isLocalTime } = rotation;
   if (backupsMax === 0 && daysMax === 0 && !isCompressed) return;
-  const folder = dirname(path);
-  const backups = await backupsOf(path);
+  const dir = dirname(path);
+  const backups = await listRotatedFiles(path);
   const oldest = daysMax === 0 ? "" : timeInName(Date.now() - daysMax * dayMs, isLocalTime);
   const kept = backupsMax === 0 ? backups : backups.slice(0, backupsMax);
   for (const { name, time } of backups) {
-    const backup = join(folder, name);
+    const backup = join(dir, name);
     if (time < oldest || !kept.some((one) => one.name === name)) await rm(backup, { force: true });
-    else if (isCompressed && !name.endsWith(compressed)) await compress(backup);
+    else if (isCompressed && !name.endsWith(gzipSuffix)) await compress(backup);
   }
 }
 
 /** The newest first. */
-async function backupsOf(path: string): Promise<{ readonly name: string; readonly time: string }[]> {
+async function listRotatedFiles(path: string): Promise<{ readonly name: string; readonly time: string }[]> {
   const extension = extname(path);
-  const start = `${basename(path, extension)}-`;
+  const prefix = `${basename(path, extension)}-`;
   const found = (await readdir(dirname(path))).flatMap((name) => {
-    const plain = name.endsWith(compressed) ? name.slice(0, -compressed.length) : name;
-    if (!plain.startsWith(start) || !plain.endsWith(extension)) return [];
-    const time = plain.slice(start.length, plain.length - extension.length);
+    const plain = name.endsWith(gzipSuffix) ? name.slice(0, -gzipSuffix.length) : name;
+    if (!plain.startsWith(prefix) || !plain.endsWith(extension)) return [];
+    const time = plain.slice(prefix.length, plain.length - extension.length);
     return timePattern.test(time) ? [{ name, time }] : [];
   });
   return found.toSorted((a, b) => (a.time < b.time ? 1 : -1));
@@ -148,8 +148,8 @@ function timeInName(milliseconds: number, isLocal: boolean): string {
 /** What is cut short has a name that no backup has, and is made anew. */
 async function compress(path: string): Promise<void> {
   const { mode } = await stat(path);
-  const making = `${path}${compressed}.tmp`;
-  await pipeline(createReadStream(path), createGzip(), createWriteStream(making, { mode: mode & 0o777 }));
-  await rename(making, path + compressed);
+  const tempPath = `${path}${gzipSuffix}.tmp`;
+  await pipeline(createReadStream(path), createGzip(), createWriteStream(tempPath, { mode: mode & 0o777 }));
+  await rename(tempPath, path + gzipSuffix);
   await rm(path);
 }

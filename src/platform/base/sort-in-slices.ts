@@ -16,7 +16,7 @@ export function* sortInSlices(
   const { length } = order;
   let from: Uint32Array = order;
   let to: Uint32Array = new Uint32Array(length);
-  let left = sliceMax;
+  let movesLeft = sliceMax;
   for (let width = 1; width < length; width *= 2) {
     for (let start = 0; start < length; start += 2 * width) {
       const middle = Math.min(start + width, length);
@@ -26,8 +26,8 @@ export function* sortInSlices(
       for (let at = start; at < end; at++) {
         const takesFirst = a < middle && (b === end || !before(from[b]!, from[a]!));
         to[at] = takesFirst ? from[a++]! : from[b++]!;
-        if (--left > 0) continue;
-        left = sliceMax;
+        if (--movesLeft > 0) continue;
+        movesLeft = sliceMax;
         yield;
       }
     }

@@ -5,25 +5,26 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { pathToFileURL } from "node:url";
-import { findLine, lineTable, sourceStack, type LinePlace } from "./source-lines.js";
+import { findLine, lineTable, sourceStack, type SourceLocation } from "./source-lines.js";
 
-const folder = mkdtempSync(join(tmpdir(), "etcd-ts-lines-"));
-after(() => rmSync(folder, { recursive: true }));
+const dir = mkdtempSync(join(tmpdir(), "etcd-ts-lines-"));
+after(() => rmSync(dir, { recursive: true }));
 
-const at = (file: string, line: number): LinePlace => ({ file, line });
-const places = [null, at("a.ts", 7), at("a.ts", 8), null, at("a.ts", 10), at("b.ts", 11), at("a.ts", 12)];
+const at = (file: string, line: number): SourceLocation => ({ file, line });
+const locations = [null, at("a.ts", 7), at("a.ts", 8), null, at("a.ts", 10), at("b.ts", 11), at("a.ts", 12)];
 
 test("finds every mapped line, and attributes an unmapped line to the preceding run", () => {
-  const table = lineTable(places);
-  for (const [i, place] of places.entries()) if (place !== null) assert.deepEqual(findLine(table, i + 1), place);
+  const table = lineTable(locations);
+  for (const [i, location] of locations.entries())
+    if (location !== null) assert.deepEqual(findLine(table, i + 1), location);
   assert.equal(findLine(table, 1), null);
   assert.deepEqual(findLine(table, 4), at("a.ts", 9));
   assert.equal(table.runs.length, 3 * 3);
 });
 
 test("rewrites stack frames in a bundle, and keeps the locations of other files", () => {
-  const bundle = join(folder, "x.js");
-  writeFileSync(`${bundle}.lines`, JSON.stringify(lineTable(places)));
+  const bundle = join(dir, "x.js");
+  writeFileSync(`${bundle}.lines`, JSON.stringify(lineTable(locations)));
   const stack = [
     "Error: no file:1:2",
     `    at f (${pathToFileURL(bundle).href}:3:14)`,

@@ -8,7 +8,7 @@ import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 
 /** A line of a source, counted from 1. */
-export interface LinePlace {
+export interface SourceLocation {
   /** Below the package's folder: "src/raft/log.ts". */
   readonly file: string;
   readonly line: number;
@@ -22,24 +22,24 @@ interface LineTable {
 }
 
 /** The table of a bundle whose line i + 1 is `places[i]`; null: no source's, it counts to what stands before it. */
-export function lineTable(places: readonly (LinePlace | null)[]): LineTable {
+export function lineTable(locations: readonly (SourceLocation | null)[]): LineTable {
   const files: string[] = [];
   const runs: number[] = [];
-  let next: LinePlace | null = null;
-  for (const [i, place] of places.entries()) {
-    const isNew = place !== null && (place.file !== next?.file || place.line !== next.line);
-    if (isNew) {
-      if (!files.includes(place.file)) files.push(place.file);
-      runs.push(i + 1, files.indexOf(place.file), place.line);
+  let next: SourceLocation | null = null;
+  for (const [i, location] of locations.entries()) {
+    const startsRun = location !== null && (location.file !== next?.file || location.line !== next.line);
+    if (startsRun) {
+      if (!files.includes(location.file)) files.push(location.file);
+      runs.push(i + 1, files.indexOf(location.file), location.line);
     }
-    next = place ?? next;
+    next = location ?? next;
     if (next !== null) next = { file: next.file, line: next.line + 1 };
   }
   return { files, runs };
 }
 
 /** The source's place of a line of the bundle; null: before the first run. */
-export function findLine({ files, runs }: LineTable, line: number): LinePlace | null {
+export function findLine({ files, runs }: LineTable, line: number): SourceLocation | null {
   let [low, high] = [0, runs.length / 3];
   while (low < high) {
     const middle = (low + high) >>> 1;
@@ -54,8 +54,8 @@ export function findLine({ files, runs }: LineTable, line: number): LinePlace | 
 const tables = new Map<string, LineTable | null>();
 
 function tableOf(path: string): LineTable | null {
-  const known = tables.get(path);
-  if (known !== undefined) return known;
+  const cached = tables.get(path);
+  if (cached !== undefined) return cached;
   let table: LineTable | null = null;
   try {
     table = JSON.parse(readFileSync(`${path}.lines`, "utf8")) as LineTable;
@@ -67,7 +67,7 @@ function tableOf(path: string): LineTable | null {
 }
 
 /** The source of a line of running code, whose file is a path or a file: URL. */
-export function sourcePlace(file: string, line: number): LinePlace {
+export function sourceLocation(file: string, line: number): SourceLocation {
   const path = file.startsWith("file:") ? fileURLToPath(file) : file;
   const table = tableOf(path);
   return (table === null ? null : findLine(table, line)) ?? { file: path, line };
@@ -78,8 +78,8 @@ export function sourceStack(stack: string): string {
   return stack.replace(
     /(?<=[\s(])(file:\/\/[^\s()]+|\/[^\s()]+):(\d+):\d+(?=\)?$)/gm,
     (_, file: string, line: string) => {
-      const place = sourcePlace(file, Number(line));
-      return `${place.file}:${place.line}`;
+      const location = sourceLocation(file, Number(line));
+      return `${location.file}:${location.line}`;
     },
   );
 }

@@ -14,8 +14,8 @@ const reasons: Readonly<Record<string, string>> = {
 };
 
 /** `otherwise`: what is known of a `code` that has no words here. */
-export function systemReason(code: string, otherwise: string): string {
-  return reasons[code] ?? otherwise;
+export function systemReason(code: string, fallback: string): string {
+  return reasons[code] ?? fallback;
 }
 
 function reasonOf(error: unknown): string {

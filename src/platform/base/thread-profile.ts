@@ -6,7 +6,7 @@
 import type { HeapProfiler, Profiler, Session } from "node:inspector";
 
 /** What is wanted of each thread. */
-export type ProfileQuestion = { readonly kind: "cpu"; readonly seconds: number } | { readonly kind: "heap" };
+export type ProfileRequest = { readonly kind: "cpu"; readonly seconds: number } | { readonly kind: "heap" };
 
 /** The answer, which travels between threads as JSON. */
 export interface ThreadProfile {
@@ -49,8 +49,8 @@ export async function sampleHeap(): Promise<void> {
 }
 
 /** Rejects while such a profile is being made already. */
-export async function profileThread(thread: string, question: ProfileQuestion): Promise<string> {
-  const profile = question.kind === "cpu" ? await cpuProfile(question.seconds) : await heapProfile();
+export async function profileThread(thread: string, request: ProfileRequest): Promise<string> {
+  const profile = request.kind === "cpu" ? await cpuProfile(request.seconds) : await heapProfile();
   return JSON.stringify({ thread, ...profile } satisfies ThreadProfile);
 }
 

@@ -28,19 +28,19 @@ function newThread(path: string, name: string): WaitingThread {
 }
 
 /** Threads that were begun and not taken yet, by their file: held by the process, as bundles share no modules. */
-const begun: Map<string, WaitingThread> = ((process as unknown as Record<symbol, Map<string, WaitingThread>>)[
+const prestarted: Map<string, WaitingThread> = ((process as unknown as Record<symbol, Map<string, WaitingThread>>)[
   Symbol.for("etcd-ts.threads")
 ] ??= new Map());
 
 /** Begins a thread that will be taken later, so that it loads its modules while this thread loads its own. */
-export function beginThread(path: string, name: string): void {
-  begun.set(path, newThread(path, name));
+export function prestartThread(path: string, name: string): void {
+  prestarted.set(path, newThread(path, name));
 }
 
 /** The thread that was begun, or a new one. */
-export function takeThread(path: string, name: string): WaitingThread {
-  const thread = begun.get(path) ?? newThread(path, name);
-  begun.delete(path);
+export function acquireThread(path: string, name: string): WaitingThread {
+  const thread = prestarted.get(path) ?? newThread(path, name);
+  prestarted.delete(path);
   return thread;
 }
 

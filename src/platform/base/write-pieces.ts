@@ -10,35 +10,35 @@ const flushBytes = 64 << 20;
  * Appends the pieces, which stay as they are; null: the next one is not ready. Some are written, and those before are
  * flushed, on other threads while the next are made. Resolves with their length; a last flush is the caller's.
  */
-export async function writePieces(
+export async function writeChunks(
   file: FileHandle,
-  pieces: Iterable<Uint8Array | null> | AsyncIterable<Uint8Array>,
+  chunks: Iterable<Uint8Array | null> | AsyncIterable<Uint8Array>,
   onProgress: (bytes: number) => void = () => {},
 ): Promise<number> {
   let written: Promise<void> = Promise.resolve();
   let flushed: Promise<void> = Promise.resolve();
-  let waiting: Uint8Array[] = [];
+  let pending: Uint8Array[] = [];
   let [bytes, writtenAt, flushedAt] = [0, 0, 0];
-  const writeWaiting = async (): Promise<void> => {
+  const writePending = async (): Promise<void> => {
     await written;
-    written = watched(writeAll(file, waiting));
-    waiting = [];
+    written = markHandled(writeAll(file, pending));
+    pending = [];
     writtenAt = bytes;
     onProgress(bytes);
   };
   try {
-    for await (const piece of pieces) {
-      if (piece === null) continue;
-      waiting.push(piece);
-      bytes += piece.length;
+    for await (const chunk of chunks) {
+      if (chunk === null) continue;
+      pending.push(chunk);
+      bytes += chunk.length;
       if (bytes - writtenAt < writeBytes) continue;
-      await writeWaiting();
+      await writePending();
       if (bytes - flushedAt < flushBytes) continue;
       flushedAt = bytes;
       await flushed;
-      flushed = watched(file.datasync());
+      flushed = markHandled(file.datasync());
     }
-    if (waiting.length > 0) await writeWaiting();
+    if (pending.length > 0) await writePending();
     await Promise.all([written, flushed]);
     return bytes;
   } finally {
@@ -49,12 +49,12 @@ export async function writePieces(
 async function writeAll(file: FileHandle, buffers: readonly Uint8Array[]): Promise<void> {
   for (let left = buffers; left.length > 0;) {
     const { bytesWritten } = await file.writev(left);
-    left = behind(left, bytesWritten);
+    left = dropLeadingBytes(left, bytesWritten);
   }
 }
 
 /** What follows the first `bytes` bytes. */
-function behind(buffers: readonly Uint8Array[], bytes: number): Uint8Array[] {
+function dropLeadingBytes(buffers: readonly Uint8Array[], bytes: number): Uint8Array[] {
   const left = [];
   for (const buffer of buffers) {
     if (buffer.length > bytes) left.push(buffer.subarray(bytes));
@@ -64,7 +64,7 @@ function behind(buffers: readonly Uint8Array[], bytes: number): Uint8Array[] {
 }
 
 /** A failure is thrown where the promise is awaited, which may be some time after it has happened. */
-function watched(step: Promise<void>): Promise<void> {
+function markHandled(step: Promise<void>): Promise<void> {
   step.catch(() => {});
   return step;
 }

@@ -6,7 +6,7 @@ import { advertiseDefaultHost } from "./advertise.js";
 import { defaultHost } from "./default-host.js";
 import { parseUrls, type EtcdUrl } from "./go-url.js";
 
-const everywhere = parseUrls("http://0.0.0.0:1234");
+const wildcardUrls = parseUrls("http://0.0.0.0:1234");
 
 function advertised(given: Map<string, unknown>, host?: string): string | undefined {
   advertiseDefaultHost(given, () => host);
@@ -14,17 +14,17 @@ function advertised(given: Map<string, unknown>, host?: string): string | undefi
 }
 
 test("advertises the machine's address and the listener's port for a wildcard listener", () => {
-  const listeners = new Map([["listen-client-urls", everywhere]]);
+  const listeners = new Map([["listen-client-urls", wildcardUrls]]);
   assert.equal(advertised(new Map(listeners), "192.0.2.1"), "http://192.0.2.1:1234");
   assert.equal(advertised(new Map(listeners), "2001:db8::1"), "http://[2001:db8::1]:1234");
   assert.equal(advertised(new Map(listeners)), undefined, "no default route");
 });
 
 test("does not change explicit advertise URLs, or those of other listeners", () => {
-  const own = parseUrls("http://a:1");
+  const explicit = parseUrls("http://a:1");
   const given = new Map([
-    ["listen-client-urls", everywhere],
-    ["advertise-client-urls", own],
+    ["listen-client-urls", wildcardUrls],
+    ["advertise-client-urls", explicit],
   ]);
   assert.equal(advertised(given, "192.0.2.1"), "http://a:1");
   assert.equal(advertised(new Map([["listen-client-urls", parseUrls("http://127.0.0.1:1")]]), "192.0.2.1"), undefined);

@@ -6,7 +6,7 @@ import { defaultHost } from "./default-host.js";
 import { parseUrls, type EtcdUrl } from "./go-url.js";
 import { options } from "./options.js";
 
-const pairs = [
+const listenAndAdvertiseOptions = [
   ["listen-peer-urls", "initial-advertise-peer-urls"],
   ["listen-client-urls", "advertise-client-urls"],
 ] as const;
@@ -14,16 +14,16 @@ const pairs = [
 /** Puts the machine's address where etcd does. Returns it if it was used. */
 export function advertiseDefaultHost(given: Map<string, unknown>, hostOf = defaultHost): string | undefined {
   // Each of these options has URLs for its value.
-  const urlsOf = (name: (typeof pairs)[number][number]): readonly EtcdUrl[] =>
+  const urlsOf = (name: (typeof listenAndAdvertiseOptions)[number][number]): readonly EtcdUrl[] =>
     (given.get(name) as readonly EtcdUrl[] | undefined) ?? options[name].default;
   const print = (urls: readonly EtcdUrl[]): string => urls.map(({ text }) => text).join(",");
-  const unsaid = pairs.filter(
+  const defaulted = listenAndAdvertiseOptions.filter(
     ([listen, advertise]) =>
       urlsOf(listen)[0]!.hostname === "0.0.0.0" && print(urlsOf(advertise)) === print(options[advertise].default),
   );
-  const host = unsaid.length === 0 ? undefined : hostOf();
+  const host = defaulted.length === 0 ? undefined : hostOf();
   if (host === undefined) return undefined;
-  for (const [listen, advertise] of unsaid) {
+  for (const [listen, advertise] of defaulted) {
     const address = host.includes(":") ? `[${host}]` : host;
     given.set(advertise, parseUrls(`http://${address}:${urlsOf(listen)[0]!.port}`));
   }

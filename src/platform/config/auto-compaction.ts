@@ -31,7 +31,7 @@ function readDuration(text: string): number {
   try {
     return parseDurationMs(text);
   } catch {
-    const fault = /^[+-]?(\d+\.?\d*|\.\d+)$/.test(text) ? "missing unit in" : "invalid";
-    throw new OptionValueError(`error parsing CompactionRetention: time: ${fault} duration ${JSON.stringify(text)}`);
+    const problem = /^[+-]?(\d+\.?\d*|\.\d+)$/.test(text) ? "missing unit in" : "invalid";
+    throw new OptionValueError(`error parsing CompactionRetention: time: ${problem} duration ${JSON.stringify(text)}`);
   }
 }

@@ -85,16 +85,17 @@ test("unknown backup and audit keys in the file are reported, and others are not
 });
 
 test("a mistyped URL is rejected", () => {
-  for (const place of ["s3:/bkt/q", "s3:bkt", "S3:/bkt", "s3//bkt", "gs:/bkt"])
-    assert.match(failure([`--backup-to=${place}`])[1], /mistyped URL/);
-  for (const place of ["s3://bkt/q", "./s3:/q", "s3", "/mnt/a:/b"])
-    assert.equal(messagesOf([`--backup-to=${place}`], {}), "");
+  for (const location of ["s3:/bkt/q", "s3:bkt", "S3:/bkt", "s3//bkt", "gs:/bkt"])
+    assert.match(failure([`--backup-to=${location}`])[1], /mistyped URL/);
+  for (const location of ["s3://bkt/q", "./s3:/q", "s3", "/mnt/a:/b"])
+    assert.equal(messagesOf([`--backup-to=${location}`], {}), "");
 });
 
 test("a location among the member's files is rejected, and one in the data directory is reported", () => {
-  const args = (place: string): string[] => ["--data-dir=/d/", "--wal-dir=/w", `--backup-to=${place}`];
-  for (const place of ["/d/member", "/d/x/../member/snap/b", "/w", "/w/b/"])
-    assert.match(failure(args(place))[1], /is inside/);
-  for (const place of ["/d", "/d/members"]) assert.match(messagesOf(args(place), {}), /inside the data directory/);
-  for (const place of ["/d2", "/wal", "/"]) assert.equal(messagesOf(args(place), {}), "");
+  const args = (location: string): string[] => ["--data-dir=/d/", "--wal-dir=/w", `--backup-to=${location}`];
+  for (const location of ["/d/member", "/d/x/../member/snap/b", "/w", "/w/b/"])
+    assert.match(failure(args(location))[1], /is inside/);
+  for (const location of ["/d", "/d/members"])
+    assert.match(messagesOf(args(location), {}), /inside the data directory/);
+  for (const location of ["/d2", "/wal", "/"]) assert.equal(messagesOf(args(location), {}), "");
 });

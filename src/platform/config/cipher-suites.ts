@@ -5,7 +5,7 @@
  */
 
 /** IANA's numbers of the served ones. */
-const served: Readonly<Record<string, number>> = {
+const supportedSuites: Readonly<Record<string, number>> = {
   TLS_AES_128_GCM_SHA256: 0x1301,
   TLS_AES_256_GCM_SHA384: 0x1302,
   TLS_CHACHA20_POLY1305_SHA256: 0x1303,
@@ -17,7 +17,8 @@ const served: Readonly<Record<string, number>> = {
   TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256: 0xcca9,
 };
 
-const goAlone: ReadonlySet<string> = new Set([
+/** Suites that Go accepts but etcd-ts does not implement. */
+const goOnlySuites: ReadonlySet<string> = new Set([
   "TLS_RSA_WITH_RC4_128_SHA",
   "TLS_RSA_WITH_3DES_EDE_CBC_SHA",
   "TLS_RSA_WITH_AES_128_CBC_SHA",
@@ -37,9 +38,9 @@ const goAlone: ReadonlySet<string> = new Set([
 ]);
 
 /** Returns why a list cannot be used: it has an unknown name, or no suite that is implemented. */
-export function cipherSuitesFault(names: readonly string[]): string | undefined {
+export function cipherSuitesError(names: readonly string[]): string | undefined {
   const missing = unsupportedCipherSuites(names);
-  const unknown = missing.find((name) => !goAlone.has(name));
+  const unknown = missing.find((name) => !goOnlySuites.has(name));
   if (unknown !== undefined) return `unexpected TLS cipher suite ${JSON.stringify(unknown)}`;
   if (names.length === 0 || missing.length < names.length) return undefined;
   return `none of the cipher suites ${missing.join(", ")} is supported: add an ECDHE suite with GCM or CHACHA20_POLY1305`;
@@ -59,6 +60,7 @@ export function cipherSuiteIds(names: readonly string[]): number[] {
 
 function cipherSuiteId(name: string): number | undefined {
   // Go also knows two suites by older names, without the hash.
-  const id = served[name] ?? (name.endsWith("_CHACHA20_POLY1305") ? served[`${name}_SHA256`] : undefined);
+  const id =
+    supportedSuites[name] ?? (name.endsWith("_CHACHA20_POLY1305") ? supportedSuites[`${name}_SHA256`] : undefined);
   return typeof id === "number" ? id : undefined;
 }

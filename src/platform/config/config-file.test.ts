@@ -6,19 +6,19 @@ import { join } from "node:path";
 import { after, describe, test } from "node:test";
 import type { Config } from "./config.js";
 import { config, failure, load } from "./load.test-support.js";
-import { refusedFiles } from "./refused.test-support.js";
+import { invalidFiles } from "./refused.test-support.js";
 
 describe("configuration file", () => {
-  const folder = mkdtempSync(join(tmpdir(), "etcd-ts-config-"));
-  after(() => rmSync(folder, { recursive: true }));
+  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-config-"));
+  after(() => rmSync(dir, { recursive: true }));
   const file = (text: string | Uint8Array): string => {
-    const path = join(folder, "etcd.yaml");
+    const path = join(dir, "etcd.yaml");
     writeFileSync(path, text);
     return path;
   };
   const fromFile = (text: string | Uint8Array, ...args: string[]): Config =>
     config("--config-file", file(text), ...args);
-  const refusal = (text: string | Uint8Array): string => {
+  const errorFor = (text: string | Uint8Array): string => {
     const [code, message] = failure([`--config-file=${file(text)}`]);
     assert.equal(code, 1);
     return message;
@@ -50,8 +50,8 @@ describe("configuration file", () => {
   test("durations are whole nanoseconds", () => {
     assert.equal(fromFile("grpc-keepalive-interval: 600000000000\n").grpcKeepaliveInterval, 600_000);
     assert.equal(fromFile("warning-apply-duration: 1\n").warningApplyDuration, 1e-6);
-    assert.match(refusal("warning-apply-duration: 10m\n"), /whole number of nanoseconds/);
-    assert.match(refusal('warning-apply-duration: "100"\n'), /whole number of nanoseconds/);
+    assert.match(errorFor("warning-apply-duration: 10m\n"), /whole number of nanoseconds/);
+    assert.match(errorFor('warning-apply-duration: "100"\n'), /whole number of nanoseconds/);
     assert.equal(fromFile("heartbeat-interval: 50\n").heartbeatInterval, 50);
   });
 
@@ -73,7 +73,7 @@ describe("configuration file", () => {
       "feature-gates: Nope=true",
       "feature-gates: {LeaseCheckpoint: true}",
     ]) {
-      assert.ok(refusal(`${text}\n`).startsWith(`${text.split(":")[0]} in `), text);
+      assert.ok(errorFor(`${text}\n`).startsWith(`${text.split(":")[0]} in `), text);
     }
   });
 
@@ -82,7 +82,7 @@ describe("configuration file", () => {
     assert.equal(fromFile(`feature-gates: "${gates}"\n`).featureGates, gates);
     const stops = "StopGRPCServiceOnDefrag=true";
     assert.equal(fromFile(`feature-gates: ${stops}\n`).featureGates, stops);
-    assert.match(refusal("feature-gates: LeaseCheckpointPersist=true\n"), /requires enabling feature gate/);
+    assert.match(errorFor("feature-gates: LeaseCheckpointPersist=true\n"), /requires enabling feature gate/);
   });
 
   test("follows YAML 1.1", () => {
@@ -90,7 +90,7 @@ describe("configuration file", () => {
     assert.equal(fromFile("max-request-bytes: 0x10000\n").maxRequestBytes, 65536);
     assert.equal(fromFile("max-request-bytes: 010\n").maxRequestBytes, 8);
     assert.equal(fromFile("snapshot-count: 1e3\n").snapshotCount, 1000);
-    assert.match(refusal("{"), /^error converting YAML to JSON: yaml: line 1: /);
+    assert.match(errorFor("{"), /^error converting YAML to JSON: yaml: line 1: /);
     assert.equal(fromFile("name: a\nname: b\n").name, "b", "the last duplicate key wins");
     assert.equal(
       fromFile("name: a\nName: b\nNAME: c\n").name,
@@ -114,12 +114,12 @@ describe("configuration file", () => {
     for (const content of [text, Buffer.from(text, "utf16le"), bigEndian]) assert.equal(fromFile(content).name, "é😀");
   });
 
-  for (const [what, [content, text]] of Object.entries(refusedFiles))
-    test(`fails with etcd's message: ${what}`, () => assert.equal(refusal(content), text));
+  for (const [what, [content, text]] of Object.entries(invalidFiles))
+    test(`fails with etcd's message: ${what}`, () => assert.equal(errorFor(content), text));
 
   test("rejects a file or group that is not a mapping", () => {
     for (const text of ["hello", "- name: a", "42", "client-transport-security: a", "socket-options: [reuse-port]"])
-      assert.match(refusal(text), /expected a mapping of keys to values, got /, text);
+      assert.match(errorFor(text), /expected a mapping of keys to values, got /, text);
   });
 
   test("reads only the first document, and uses the defaults if it is empty", () => {
@@ -131,7 +131,7 @@ describe("configuration file", () => {
     assert.equal(fromFile("name: 2024-01-01\n").name, "2024-01-01");
     assert.equal(fromFile("name: 12:30\n").name, "12:30");
     assert.equal(fromFile("quota-backend-bytes: 9223372036854775807\n").quotaBackendBytes, Number.MAX_SAFE_INTEGER);
-    assert.match(refusal("quota-backend-bytes: 9223372036854775808\n"), /out of range/);
+    assert.match(errorFor("quota-backend-bytes: 9223372036854775808\n"), /out of range/);
   });
 
   test("accepts multi-line lists as in etcd's sample file", () => {

@@ -49,10 +49,10 @@ function readDocument(path: string): YamlDocument {
 }
 
 /** Null when it is not there. Of keys that differ in case alone etcd takes the last one by the order of their bytes. */
-function property(holder: unknown, key: string): unknown {
-  if (holder === null) return null;
-  if (typeof holder !== "object" || Array.isArray(holder))
-    throw new OptionValueError(`expected a mapping of keys to values, got ${inspect(holder)}`);
-  const found = Object.entries(holder).filter(([name]) => name.toLowerCase() === key);
+function property(mapping: unknown, key: string): unknown {
+  if (mapping === null) return null;
+  if (typeof mapping !== "object" || Array.isArray(mapping))
+    throw new OptionValueError(`expected a mapping of keys to values, got ${inspect(mapping)}`);
+  const found = Object.entries(mapping).filter(([name]) => name.toLowerCase() === key);
   return found.toSorted(([a], [b]) => (a < b ? -1 : 1)).at(-1)?.[1] ?? null;
 }

@@ -130,8 +130,8 @@ describe("URLs", () => {
 describe("the option table", () => {
   test("every default survives printing and parsing", () => {
     for (const [name, each] of Object.entries(options)) {
-      const { parse, print, default: byDefault } = each as Option<unknown>;
-      assert.deepEqual(parse(print(byDefault)), byDefault, name);
+      const { parse, print, default: defaultValue } = each as Option<unknown>;
+      assert.deepEqual(parse(print(defaultValue)), defaultValue, name);
     }
   });
 

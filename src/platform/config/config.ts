@@ -4,7 +4,7 @@
  */
 import { isIP } from "node:net";
 import { autoCompactionRule } from "./auto-compaction.js";
-import { cipherSuitesFault } from "./cipher-suites.js";
+import { cipherSuitesError } from "./cipher-suites.js";
 import { hasFeature } from "./feature-gates.js";
 import { addressText, type EtcdUrl } from "./go-url.js";
 import { printDuration, type Option } from "./kinds.js";
@@ -48,14 +48,14 @@ export function makeConfig(given: OptionValues): Config {
   // One property was set for each option of the table, each with its option's own type.
   const config = values as { -readonly [K in keyof Config]: Config[K] };
   if (config.dataDir === "") config.dataDir = `${config.name}.etcd`;
-  mend(config);
-  if (!given.has("initial-cluster")) config.initialCluster = clusterOfOne(config);
-  check(config, given);
+  normalize(config);
+  if (!given.has("initial-cluster")) config.initialCluster = defaultInitialCluster(config);
+  validateConfig(config, given);
   return Object.freeze(config);
 }
 
 /** Puts right what etcd puts right, too, instead of refusing it. */
-function mend(config: { -readonly [K in keyof Config]: Config[K] }): void {
+function normalize(config: { -readonly [K in keyof Config]: Config[K] }): void {
   if (config.snapshotCount === 0) config.snapshotCount = options["snapshot-count"].default;
   if (config.snapshotCatchupEntries === 0) config.snapshotCatchupEntries = options["snapshot-catchup-entries"].default;
   if (config.backendBatchInterval === 0) config.backendBatchInterval = 100;
@@ -70,13 +70,13 @@ function mend(config: { -readonly [K in keyof Config]: Config[K] }): void {
 }
 
 /** As in etcd, a member without a name of its own takes the default peer URL for granted. */
-function clusterOfOne({ name, initialAdvertisePeerUrls }: Config): string {
+function defaultInitialCluster({ name, initialAdvertisePeerUrls }: Config): string {
   const isNamed = name !== options.name.default;
   const urls = isNamed ? initialAdvertisePeerUrls : options["initial-advertise-peer-urls"].default;
   return urls.map(({ text }) => `${name || options.name.default}=${text}`).join(",");
 }
 
-function check(config: Config, given: OptionValues): void {
+function validateConfig(config: Config, given: OptionValues): void {
   checkLogging(config);
   checkBindable(listenersOf(config));
   checkHttpUrls(config);
@@ -85,7 +85,7 @@ function check(config: Config, given: OptionValues): void {
   checkTicks(config);
   if (config.advertiseClientUrls.length === 0)
     throw new ConfigError("--advertise-client-urls is required when --listen-client-urls is set explicitly");
-  checkWords(config);
+  checkValues(config);
   checkCertificates(config);
   checkBackup(config);
   checkBackupEncryption(config);
@@ -103,17 +103,17 @@ function checkBindable(urls: readonly EtcdUrl[]): void {
 }
 
 function checkHttpUrls({ listenClientUrls, listenClientHttpUrls }: Config): void {
-  const taken = new Set(listenClientUrls.map(addressText));
-  const both = listenClientHttpUrls.find((url) => taken.has(addressText(url)));
-  if (both !== undefined) {
+  const grpcAddresses = new Set(listenClientUrls.map(addressText));
+  const duplicate = listenClientHttpUrls.find((url) => grpcAddresses.has(addressText(url)));
+  if (duplicate !== undefined) {
     throw new ConfigError(
-      `cannot bind both --listen-client-urls and --listen-client-http-urls on the same url ${both.text}`,
+      `cannot bind both --listen-client-urls and --listen-client-http-urls on the same url ${duplicate.text}`,
     );
   }
 }
 
 function checkAdvertised({ initialAdvertisePeerUrls, advertiseClientUrls }: Config): void {
-  const wanted = [
+  const checks = [
     [initialAdvertisePeerUrls, "--initial-advertise-peer-urls", 'must be "host:port"'],
     [
       advertiseClientUrls,
@@ -121,7 +121,7 @@ function checkAdvertised({ initialAdvertisePeerUrls, advertiseClientUrls }: Conf
       'must be in the format "host:port", "unix:/path/to/socket" or "unixs:/path/to/socket"',
     ],
   ] as const;
-  for (const [urls, flag, rule] of wanted) {
+  for (const [urls, flag, rule] of checks) {
     const hostless = urls.find(({ scheme, hostname }) => !scheme.startsWith("unix") && hostname === "");
     if (hostless === undefined) continue;
     const all = JSON.stringify(urls.map(({ text }) => text).join(","));
@@ -131,8 +131,8 @@ function checkAdvertised({ initialAdvertisePeerUrls, advertiseClientUrls }: Conf
 
 function checkDiscovery(config: Config, given: OptionValues): void {
   const { discoveryFallback, discoveryToken, discoveryEndpoints, discoverySrv } = config;
-  const isNamed = given.has("initial-cluster") && config.initialCluster !== "";
-  if ([isNamed, discoverySrv !== "", discoveryEndpoints.length > 0].filter(Boolean).length > 1) {
+  const hasInitialCluster = given.has("initial-cluster") && config.initialCluster !== "";
+  if ([hasInitialCluster, discoverySrv !== "", discoveryEndpoints.length > 0].filter(Boolean).length > 1) {
     throw new ConfigError(
       'multiple discovery or bootstrap flags are set. Choose one of "initial-cluster", "discovery-endpoints" or "discovery-srv"',
     );
@@ -171,8 +171,8 @@ function checkLogging(config: Config): void {
   if (logOutputs.length === 0) throw new ConfigError('open sink "": open : no such file or directory');
   if (logOutputs.length > 1 && logOutputs.includes("default"))
     throw new ConfigError('multi logoutput for "default" is not supported yet');
-  checkText(() => logRotation(config));
-  checkText(() => readRotation(config.auditRotationConfigJson));
+  checkParses(() => logRotation(config));
+  checkParses(() => readRotation(config.auditRotationConfigJson));
   if (logOutputs.length > 1 && logOutputs.includes("systemd/journal")) {
     const given = logOutputs.map((output) => JSON.stringify(output)).join(" ");
     throw new ConfigError(
@@ -182,19 +182,19 @@ function checkLogging(config: Config): void {
 }
 
 /** Words and bounds that etcd looks at only once all values are there. */
-function checkWords(config: Config): void {
+function checkValues(config: Config): void {
   const { autoCompactionMode, compactHashCheckTime } = config;
   if (autoCompactionMode === "") throw new ConfigError("undefined auto-compaction-mode");
   if (autoCompactionMode !== "periodic" && autoCompactionMode !== "revision")
     throw new ConfigError(`unknown auto-compaction-mode ${JSON.stringify(autoCompactionMode)}`);
-  checkText(() => autoCompactionRule(config));
-  checkText(() => requestRates(config));
+  checkParses(() => autoCompactionRule(config));
+  checkParses(() => requestRates(config));
   if (compactHashCheckTime <= 0)
     throw new ConfigError(`--compact-hash-check-time must be >0 (set to ${printDuration(compactHashCheckTime)})`);
-  checkTlsWords(config);
+  checkTlsVersionsAndSuites(config);
 }
 
-function checkTlsWords({ tlsMinVersion, tlsMaxVersion, cipherSuites }: Config): void {
+function checkTlsVersionsAndSuites({ tlsMinVersion, tlsMaxVersion, cipherSuites }: Config): void {
   for (const version of [tlsMinVersion, tlsMaxVersion]) {
     if (version !== "" && version !== "TLS1.2" && version !== "TLS1.3") {
       throw new ConfigError(`unexpected TLS version ${JSON.stringify(version)} (must be one of: TLS1.2, TLS1.3)`);
@@ -204,14 +204,14 @@ function checkTlsWords({ tlsMinVersion, tlsMaxVersion, cipherSuites }: Config): 
     throw new ConfigError(`min version (${tlsMinVersion}) is greater than max version (${tlsMaxVersion})`);
   if (tlsMinVersion === "TLS1.3" && cipherSuites.length > 0)
     throw new ConfigError("cipher suites cannot be configured when only TLS1.3 is enabled");
-  const fault = cipherSuitesFault(cipherSuites);
-  if (fault !== undefined) throw new ConfigError(fault);
+  const problem = cipherSuitesError(cipherSuites);
+  if (problem !== undefined) throw new ConfigError(problem);
 }
 
 /** `read` makes something of a text, or says why it cannot. */
-function checkText(read: () => unknown): void {
+function checkParses(parse: () => unknown): void {
   try {
-    read();
+    parse();
   } catch (error) {
     throw new ConfigError((error as Error).message, { cause: error });
   }

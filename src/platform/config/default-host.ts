@@ -6,15 +6,15 @@ import { readFileSync } from "node:fs";
 import { networkInterfaces } from "node:os";
 
 const routeTables = [
-  { family: "IPv4", path: "/proc/self/net/route", interfaceOf: /^(\S+)\t0{8}\t\S+\t\S+\t\S+\t\S+\t\S+\t0{8}\t/m },
-  { family: "IPv6", path: "/proc/self/net/ipv6_route", interfaceOf: /^0{32} 00 .* (?!lo$)(\S+)$/m },
+  { family: "IPv4", path: "/proc/self/net/route", interfacePattern: /^(\S+)\t0{8}\t\S+\t\S+\t\S+\t\S+\t\S+\t0{8}\t/m },
+  { family: "IPv6", path: "/proc/self/net/ipv6_route", interfacePattern: /^0{32} 00 .* (?!lo$)(\S+)$/m },
 ] as const;
 
 /** Undefined where the machine has no default route. */
 export function defaultHost(): string | undefined {
-  const interfaces = interfacesOf();
-  for (const { family, path, interfaceOf } of routeTables) {
-    const name = interfaceOf.exec(readTable(path))?.[1];
+  const interfaces = listInterfaces();
+  for (const { family, path, interfacePattern } of routeTables) {
+    const name = interfacePattern.exec(readTable(path))?.[1];
     const found = interfaces[name ?? ""]?.find((address) => address.family === family);
     if (found !== undefined) return found.address;
   }
@@ -22,7 +22,7 @@ export function defaultHost(): string | undefined {
 }
 
 /** None where the process may not ask for them, as below RestrictAddressFamilies of systemd. */
-function interfacesOf(): ReturnType<typeof networkInterfaces> {
+function listInterfaces(): ReturnType<typeof networkInterfaces> {
   try {
     return networkInterfaces();
   } catch {

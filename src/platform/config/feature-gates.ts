@@ -30,21 +30,21 @@ interface FeatureGate {
 
 /** Every gate, with those of the option's value switched. */
 export function featureGateStates(value: string): FeatureGate[] {
-  const changed = gatesIn(value);
-  return Object.entries(gateDefaults).map(([name, byDefault]) => ({
+  const overrides = parseGatePairs(value);
+  return Object.entries(gateDefaults).map(([name, defaultValue]) => ({
     name: name as GateName,
     stage: betaGates.has(name) ? "BETA" : "ALPHA",
-    isOn: changed.get(name) ?? byDefault,
+    isOn: overrides.get(name) ?? defaultValue,
   }));
 }
 
 /** Whether the configuration has a feature on. */
 export function hasFeature({ featureGates: value }: { readonly featureGates: string }, gate: GateName): boolean {
-  return gatesIn(value).get(gate) ?? gateDefaults[gate];
+  return parseGatePairs(value).get(gate) ?? gateDefaults[gate];
 }
 
 /** Of one named twice, the last. */
-function gatesIn(value: string): Map<string, boolean> {
+function parseGatePairs(value: string): Map<string, boolean> {
   const pairs = value.split(",").filter((pair) => pair.trim() !== "");
   return new Map(pairs.map(readGate));
 }
@@ -69,14 +69,14 @@ function readGate(pair: string): readonly [string, boolean] {
 
 /** The gates that the text switches away from their default, as text; "" for none. Throws OptionValueError. */
 function parseGates(value: string): string {
-  const asked = gatesIn(value);
-  const unknown = [...asked.keys()].find((name) => !Object.hasOwn(gateDefaults, name));
+  const requested = parseGatePairs(value);
+  const unknown = [...requested.keys()].find((name) => !Object.hasOwn(gateDefaults, name));
   if (unknown !== undefined) throw new OptionValueError(`unrecognized feature gate: ${unknown}`);
-  const byDefault = featureGateStates("");
-  return byDefault
+  const defaults = featureGateStates("");
+  return defaults
     .map(({ name, stage, isOn }) => {
       // A group has those that are not named themselves.
-      const wanted = asked.get(name) ?? asked.get(stage === "BETA" ? "AllBeta" : "AllAlpha");
+      const wanted = requested.get(name) ?? requested.get(stage === "BETA" ? "AllBeta" : "AllAlpha");
       return wanted === undefined || wanted === isOn ? "" : `${name}=${wanted}`;
     })
     .filter((pair) => pair !== "")
@@ -84,7 +84,7 @@ function parseGates(value: string): string {
 }
 
 /** The option; its value names the gates that are not at their default. */
-export function featureGates(about: Parameters<typeof text>[0]): Option<string> {
-  const made = text({ ...about, lines: gateLines });
-  return { ...made, parse: parseGates, fromYaml: (value) => parseGates(made.fromYaml(value)) };
+export function featureGates(spec: Parameters<typeof text>[0]): Option<string> {
+  const base = text({ ...spec, lines: gateLines });
+  return { ...base, parse: parseGates, fromYaml: (value) => parseGates(base.fromYaml(value)) };
 }

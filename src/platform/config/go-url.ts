@@ -30,7 +30,7 @@ export function parseUrls(value: string): readonly EtcdUrl[] {
 
 /** Reads one URL. Throws OptionValueError. */
 function parseUrl(value: string): EtcdUrl {
-  const { scheme: name, authority, path, text } = takeApart(value);
+  const { scheme: name, authority, path, text } = splitUrl(value);
   const scheme = schemes.find((known) => known === name);
   if (scheme === undefined) throw new OptionValueError(`URL scheme must be http, https, unix, or unixs: ${value}`);
   const { host, hostname, port } = parseAuthority(value, authority);
@@ -40,11 +40,11 @@ function parseUrl(value: string): EtcdUrl {
   return { scheme, hostname, port: Number(port), text };
 }
 
-function notParsed(value: string, why: string): OptionValueError {
-  return new OptionValueError(`parse ${JSON.stringify(value)}: ${why}`);
+function parseError(value: string, reason: string): OptionValueError {
+  return new OptionValueError(`parse ${JSON.stringify(value)}: ${reason}`);
 }
 
-interface Parts {
+interface UrlParts {
   readonly scheme: string;
   readonly authority: string;
   readonly path: string;
@@ -52,17 +52,17 @@ interface Parts {
 }
 
 /** What follows ? or # is kept in the text alone. */
-function takeApart(value: string): Parts {
+function splitUrl(value: string): UrlParts {
   // oxlint-disable-next-line no-control-regex -- Go rejects these characters
-  if (/[\x00-\x1f\x7f]/.test(value)) throw notParsed(value, "net/url: invalid control character in URL");
-  const [, given, rest] = /^(?:([a-zA-Z][a-zA-Z0-9+.-]*):)?(.*)$/.exec(value)!;
+  if (/[\x00-\x1f\x7f]/.test(value)) throw parseError(value, "net/url: invalid control character in URL");
+  const [, rawScheme, rest] = /^(?:([a-zA-Z][a-zA-Z0-9+.-]*):)?(.*)$/.exec(value)!;
   const address = rest!.split(/[?#]/, 1)[0]!;
-  if (given === undefined) {
-    if (value.startsWith(":")) throw notParsed(value, "missing protocol scheme");
+  if (rawScheme === undefined) {
+    if (value.startsWith(":")) throw parseError(value, "missing protocol scheme");
     if (address.split("/", 1)[0]!.includes(":"))
-      throw notParsed(value, "first path segment in URL cannot contain colon");
+      throw parseError(value, "first path segment in URL cannot contain colon");
   }
-  const scheme = (given ?? "").toLowerCase();
+  const scheme = (rawScheme ?? "").toLowerCase();
   const [, authority = "", path] = /^(?:\/\/([^/]*))?(.*)$/.exec(address)!;
   return { scheme, authority, path: path!, text: `${scheme}:${rest}` };
 }
@@ -70,9 +70,9 @@ function takeApart(value: string): Parts {
 function parseAuthority(value: string, authority: string): { host: string; hostname: string; port?: string } {
   const host = authority.slice(authority.lastIndexOf("@") + 1);
   const [, inBrackets, plain, end] = /^(?:\[(.*)\]|([^:]*))(.*)$/.exec(host)!;
-  if (!/^(:\d*)?$/.test(end!)) throw notParsed(value, `invalid port ${JSON.stringify(end)} after host`);
+  if (!/^(:\d*)?$/.test(end!)) throw parseError(value, `invalid port ${JSON.stringify(end)} after host`);
   const hostname = inBrackets ?? plain!;
-  const wrong = /[^\w.~!$&'()*+,;=:[\]<>"%\u0080-\u{10ffff}-]/u.exec(hostname);
-  if (wrong !== null) throw notParsed(value, `invalid character ${JSON.stringify(wrong[0])} in host name`);
+  const invalid = /[^\w.~!$&'()*+,;=:[\]<>"%\u0080-\u{10ffff}-]/u.exec(hostname);
+  if (invalid !== null) throw parseError(value, `invalid character ${JSON.stringify(invalid[0])} in host name`);
   return end === "" ? { host, hostname } : { host, hostname, port: end!.slice(1) };
 }

@@ -55,12 +55,12 @@ const scalarTags: Yaml.ScalarTag[] = [
     test: /^([yY]|yes|Yes|YES|true|True|TRUE|on|On|ON|[nN]|no|No|NO|false|False|FALSE|off|Off|OFF)$/,
     resolve: (text) => /^(y|t|on$)/i.test(text),
   },
-  { tag: "tag:yaml.org,2002:int", default: true, test: /^[-+.0-9]/, resolve: numberOrText },
-  { tag: "tag:yaml.org,2002:float", resolve: numberOrText },
+  { tag: "tag:yaml.org,2002:int", default: true, test: /^[-+.0-9]/, resolve: numberOrString },
+  { tag: "tag:yaml.org,2002:float", resolve: numberOrString },
 ];
 
 /** Dates, and numbers to the base 60, are texts. */
-function numberOrText(text: string): bigint | number | string {
+function numberOrString(text: string): bigint | number | string {
   const plain = text.replaceAll("_", "");
   const integer = parseGoInteger(plain);
   if (integer !== undefined) return integer;
@@ -75,11 +75,11 @@ type Decoded = readonly [codePoint: number, width: number];
 /** The text of the bytes. Throws YamlError with go-yaml's words at the first that is no character. */
 function decode(bytes: Uint8Array): string {
   const data = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  const mark = bytes.length < 2 ? 0 : data.getUint16(0);
-  const isUtf16 = mark === 0xfeff || mark === 0xfffe;
+  const byteOrderMark = bytes.length < 2 ? 0 : data.getUint16(0);
+  const isUtf16 = byteOrderMark === 0xfeff || byteOrderMark === 0xfffe;
   const characters: string[] = [];
   for (let at = isUtf16 ? 2 : 0; at < bytes.length;) {
-    const [codePoint, width] = isUtf16 ? utf16At(data, at, mark === 0xfffe) : utf8At(bytes, at);
+    const [codePoint, width] = isUtf16 ? utf16At(data, at, byteOrderMark === 0xfffe) : utf8At(bytes, at);
     const character = String.fromCodePoint(codePoint);
     if (!/[\t\n\r\x20-\x7e\x85\xa0-\ufffd\u{10000}-\u{10ffff}]/u.test(character))
       throw new YamlError("control characters are not allowed");
@@ -101,7 +101,7 @@ function utf16At(data: DataView, at: number, isLittleEndian: boolean): Decoded {
 }
 
 /** The first code point that needs so many bytes. */
-const firstOfWidth = [0, 0, 0x80, 0x800, 0x10000] as const;
+const codePointMinByWidth = [0, 0, 0x80, 0x800, 0x10000] as const;
 
 function utf8At(bytes: Uint8Array, at: number): Decoded {
   const lead = bytes[at]!;
@@ -114,7 +114,7 @@ function utf8At(bytes: Uint8Array, at: number): Decoded {
     if (octet >> 6 !== 0b10) throw new YamlError("invalid trailing UTF-8 octet");
     codePoint = (codePoint << 6) | (octet & 0x3f);
   }
-  if (codePoint < firstOfWidth[width]!) throw new YamlError("invalid length of a UTF-8 sequence");
+  if (codePoint < codePointMinByWidth[width]!) throw new YamlError("invalid length of a UTF-8 sequence");
   if (codePoint >> 11 === 0x1b || codePoint > 0x10ffff) throw new YamlError("invalid Unicode character");
   return [codePoint, width];
 }

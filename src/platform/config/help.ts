@@ -41,16 +41,16 @@ export function extensionFlagNames(): string[] {
   return Object.entries(options).flatMap(([name, { help }]) => (help.endsWith(extensionMark) ? [name] : []));
 }
 
-function standing({ noEffect }: Option<unknown>): string {
+function noEffectNote({ noEffect }: Option<unknown>): string {
   return noEffect === undefined ? "" : ` Has no effect in etcd-ts: ${noEffect}.`;
 }
 
 function describe(name: string, option: Option<unknown>): string {
-  const shown = option.print(option.default);
-  const head = option.isBoolean && shown === "false" ? `  --${name}` : `  --${name} '${shown}'`;
-  const agree = option.scope === "cluster" ? " Must be the same on all members." : "";
+  const defaultText = option.print(option.default);
+  const head = option.isBoolean && defaultText === "false" ? `  --${name}` : `  --${name} '${defaultText}'`;
+  const scopeNote = option.scope === "cluster" ? " Must be the same on all members." : "";
   const lines = (option.lines ?? []).map((line) => `\n    ${line}`).join("");
-  return `${head}\n    ${option.help.replace(extensionMark, "")}${agree}${standing(option)}${lines}`;
+  return `${head}\n    ${option.help.replace(extensionMark, "")}${scopeNote}${noEffectNote(option)}${lines}`;
 }
 
 /** The whole help: usage, then etcd's options by section, then the extensions. */

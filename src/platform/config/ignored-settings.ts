@@ -6,21 +6,21 @@ import type { EtcdUrl } from "./go-url.js";
 export function ignoredSettings(config: Config): ConfigWarning[] {
   const isPlain = ({ scheme }: EtcdUrl): boolean => scheme === "http" || scheme === "unix";
   const peers = config.listenPeerUrls.filter(isPlain).flatMap(({ text }) => [
-    ...lineIf(config.peerCertFile + config.peerKeyFile !== "" || config.peerAutoTls, {
+    ...warningIf(config.peerCertFile + config.peerKeyFile !== "" || config.peerAutoTls, {
       message: "scheme is HTTP while key and cert files are present; ignoring key and cert files",
       fields: { "peer-url": text },
     }),
-    ...lineIf(config.peerClientCertAuth, {
+    ...warningIf(config.peerClientCertAuth, {
       message: "scheme is HTTP while --peer-client-cert-auth is enabled; ignoring client cert auth for this URL",
       fields: { "peer-url": text },
     }),
   ]);
   const clients = [...config.listenClientUrls, ...config.listenClientHttpUrls].filter(isPlain).flatMap(({ text }) => [
-    ...lineIf(config.certFile + config.keyFile !== "" || config.autoTls, {
+    ...warningIf(config.certFile + config.keyFile !== "" || config.autoTls, {
       message: "scheme is http or unix while key and cert files are present; ignoring key and cert files",
       fields: { "client-url": text },
     }),
-    ...lineIf(config.clientCertAuth, {
+    ...warningIf(config.clientCertAuth, {
       message: "scheme is http or unix while --client-cert-auth is enabled; ignoring client cert auth for this URL",
       fields: { "client-url": text },
     }),
@@ -28,8 +28,8 @@ export function ignoredSettings(config: Config): ConfigWarning[] {
   return [...peers, ...clients];
 }
 
-function lineIf(isDue: boolean, line: ConfigWarning): ConfigWarning[] {
-  return isDue ? [line] : [];
+function warningIf(condition: boolean, warning: ConfigWarning): ConfigWarning[] {
+  return condition ? [warning] : [];
 }
 
 /** A line to log once logging is set up. */

@@ -13,7 +13,7 @@
 export { autoCompactionRule, type AutoCompactionRule } from "./auto-compaction.js";
 export {
   cipherSuiteIds,
-  cipherSuitesFault,
+  cipherSuitesError,
   unsupportedCipherSuites,
   unsupportedCipherSuitesMessage,
 } from "./cipher-suites.js";

@@ -19,7 +19,7 @@ export type Section =
   | "unsafe";
 
 /** What every option says of itself. */
-interface About<T> {
+interface OptionSpec<T> {
   readonly section: Section;
   readonly default: T;
   readonly help: string;
@@ -36,7 +36,7 @@ interface About<T> {
 }
 
 /** One option: how its value is read and shown. */
-export interface Option<T> extends About<T> {
+export interface Option<T> extends OptionSpec<T> {
   readonly isBoolean: boolean;
   /** From a flag or an environment variable. Throws OptionValueError. */
   readonly parse: (text: string) => T;
@@ -50,13 +50,13 @@ export interface Option<T> extends About<T> {
 }
 
 function option<T>(
-  about: About<T>,
+  spec: OptionSpec<T>,
   parse: (text: string) => T,
   print: (value: T) => string,
   parseInFile = parse,
 ): Option<T> {
   const fromYaml = (value: unknown): T => parseInFile(asType("string", value));
-  return { ...about, isBoolean: false, parse, fromYaml, print, logged: print };
+  return { ...spec, isBoolean: false, parse, fromYaml, print, logged: print };
 }
 
 interface YamlTypes {
@@ -66,21 +66,21 @@ interface YamlTypes {
 
 function asType<K extends keyof YamlTypes>(type: K, value: unknown): YamlTypes[K] {
   if (typeof value === type) return value as YamlTypes[K];
-  throw notA(`a ${type}`, value);
+  throw typeMismatch(`a ${type}`, value);
 }
 
-function notA(wanted: string, value: unknown): OptionValueError {
+function typeMismatch(expected: string, value: unknown): OptionValueError {
   const shown = JSON.stringify(value, (_, each: unknown) => (typeof each === "bigint" ? Number(each) : each));
-  return new OptionValueError(`cannot use ${shown} as ${wanted}`);
+  return new OptionValueError(`cannot use ${shown} as ${expected}`);
 }
 
-export function text(about: About<string>): Option<string> {
-  return option(about, (value) => value, String);
+export function text(spec: OptionSpec<string>): Option<string> {
+  return option(spec, (value) => value, String);
 }
 
-export function boolean(about: About<boolean>): Option<boolean> {
-  const made = option(about, parseBoolean, String);
-  return { ...made, isBoolean: true, fromYaml: (value) => asType("boolean", value), logged: (value) => value };
+export function boolean(spec: OptionSpec<boolean>): Option<boolean> {
+  const base = option(spec, parseBoolean, String);
+  return { ...base, isBoolean: true, fromYaml: (value) => asType("boolean", value), logged: (value) => value };
 }
 
 /** Reads what Go's strconv.ParseBool reads. Throws OptionValueError. */
@@ -108,8 +108,8 @@ function saturated(value: bigint): number {
 }
 
 /** A whole number, unsigned unless `go` says otherwise. */
-export function integer(about: About<number> & { go?: GoInteger }): Option<number> {
-  const go = about.go ?? "uint64";
+export function integer(spec: OptionSpec<number> & { go?: GoInteger }): Option<number> {
+  const go = spec.go ?? "uint64";
   const [min, max] = goRanges[go];
   const inRange = (value: bigint): number => {
     if (value < min || value > max) throw new OptionValueError("value out of range");
@@ -122,14 +122,14 @@ export function integer(about: About<number> & { go?: GoInteger }): Option<numbe
   };
   const fromYaml = (value: unknown): number => {
     if (typeof value === "bigint") return inRange(value);
-    throw notA("an integer", value);
+    throw typeMismatch("an integer", value);
   };
-  return { ...option(about, parse, String), fromYaml, logged: (value) => value };
+  return { ...option(spec, parse, String), fromYaml, logged: (value) => value };
 }
 
 /** Whole milliseconds, which flag and file give as a bare number. */
-export function milliseconds(about: About<number>): Option<number> {
-  return { ...integer(about), logged: printDuration };
+export function milliseconds(spec: OptionSpec<number>): Option<number> {
+  return { ...integer(spec), logged: printDuration };
 }
 
 /** Reads a Go duration ("1h15m30.5s") as milliseconds. Throws OptionValueError. */
@@ -154,12 +154,12 @@ export function printDuration(ms: number): string {
 }
 
 /** A Go duration on the command line, whole nanoseconds in the file; the value is in milliseconds. */
-export function duration(about: About<number>): Option<number> {
+export function duration(spec: OptionSpec<number>): Option<number> {
   const fromYaml = (value: unknown): number => {
     if (typeof value === "bigint") return Number(value) / 1e6;
     throw new OptionValueError("a duration in the file is a whole number of nanoseconds");
   };
-  return { ...option(about, parseDurationMs, printDuration), fromYaml };
+  return { ...option(spec, parseDurationMs, printDuration), fromYaml };
 }
 
 const periodMsMin = 1000;
@@ -170,7 +170,7 @@ const hoursPer: Readonly<Record<string, number>> = { d: 24, w: 7 * 24 };
  * A period of at least a second, in milliseconds: a Go duration, which may also have days and weeks. The file accepts
  * the same strings, and whole nanoseconds as for etcd's durations.
  */
-export function period(about: About<number>): Option<number> {
+export function period(spec: OptionSpec<number>): Option<number> {
   const parse = (value: string): number => {
     const compact = value.trim().replaceAll(/(?<=\d) +(?=[a-z])|(?<=[a-z]) +(?=\d)/g, "");
     if (/^[\d.]+$/.test(compact)) throw new OptionValueError(`${compact} has no unit; ${periodHint}`);
@@ -185,32 +185,32 @@ export function period(about: About<number>): Option<number> {
     if (value >= periodMsMin * 1e6) return Number(value) / 1e6;
     throw new OptionValueError(`${value} has no unit and would mean ${value} nanoseconds; ${periodHint}`);
   };
-  return { ...option(about, parse, printDuration), fromYaml };
+  return { ...option(spec, parse, printDuration), fromYaml };
 }
 
 /** One of `values`; anything else is refused while flags are parsed. */
 export function choice<const T extends string>(
-  about: About<NoInfer<T>> & { values: readonly T[]; refusal?: (value: string) => string },
+  spec: OptionSpec<NoInfer<T>> & { values: readonly T[]; invalidMessage?: (value: string) => string },
 ): Option<T> {
   const parse = (value: string): T => {
-    const found = about.values.find((known) => known === value);
-    if (found === undefined) throw new OptionValueError(about.refusal?.(value) ?? "invalid value");
+    const found = spec.values.find((known) => known === value);
+    if (found === undefined) throw new OptionValueError(spec.invalidMessage?.(value) ?? "invalid value");
     return found;
   };
-  return option(about, parse, String, unlessEmpty(about, parse));
+  return option(spec, parse, String, defaultIfEmpty(spec, parse));
 }
 
 /** Levels as zap reads them, in any case; other words are kept, for the logger to refuse. */
-export function logLevel(about: About<string>): Option<string> {
+export function logLevel(spec: OptionSpec<string>): Option<string> {
   const aliases: Readonly<Record<string, string>> = { "": "info", warning: "warn", dpanic: "panic" };
   const parse = (value: string): string => aliases[value.toLowerCase()] ?? value.toLowerCase();
-  return option(about, parse, String);
+  return option(spec, parse, String);
 }
 
 /** Strings between commas, as they are; in the file a YAML list. */
-export function list(about: About<readonly string[]>): Option<readonly string[]> {
+export function list(spec: OptionSpec<readonly string[]>): Option<readonly string[]> {
   const parse = (value: string): readonly string[] => (value === "" ? [] : value.split(","));
-  return { ...listOption(about, parse), fromYaml: stringsFromYaml };
+  return { ...listOption(spec, parse), fromYaml: stringsFromYaml };
 }
 
 /**
@@ -218,56 +218,56 @@ export function list(about: About<readonly string[]>): Option<readonly string[]>
  * repeated flag adds to the list. The file can have such a string or a YAML list. An item of a YAML list is split only
  * at a comma followed by a space, so that a key prefix can contain a comma.
  */
-export function extensionList(about: About<readonly string[]>): Option<readonly string[]> {
+export function extensionList(spec: OptionSpec<readonly string[]>): Option<readonly string[]> {
   const nonEmpty = (items: readonly string[]): readonly string[] => items.filter((item) => item !== "");
   const parse = (value: string): readonly string[] => nonEmpty(value.split(",").map((item) => item.trim()));
   const fromYaml = (value: unknown): readonly string[] =>
     typeof value === "string"
       ? parse(value)
       : nonEmpty(stringsFromYaml(value).flatMap((item) => item.split(/\s*,\s+/)));
-  return { ...listOption(about, parse), fromYaml, merge: (earlier, later) => [...earlier, ...later] };
+  return { ...listOption(spec, parse), fromYaml, merge: (earlier, later) => [...earlier, ...later] };
 }
 
 /** Strings between commas, sorted and each once; in the file a YAML list as it is, and an empty one the default. */
-export function yamlSet(about: About<readonly string[]>): Option<readonly string[]> {
+export function yamlSet(spec: OptionSpec<readonly string[]>): Option<readonly string[]> {
   const fromYaml = (value: unknown): readonly string[] => {
     const items = stringsFromYaml(value);
-    return items.length === 0 ? about.default : items;
+    return items.length === 0 ? spec.default : items;
   };
-  return { ...set(about), fromYaml };
+  return { ...set(spec), fromYaml };
 }
 
 /** Strings between commas, sorted and each once, in the file as well. */
-export function set(about: About<readonly string[]>): Option<readonly string[]> {
-  return listOption(about, (value) => [...new Set(value.split(","))].toSorted());
+export function set(spec: OptionSpec<readonly string[]>): Option<readonly string[]> {
+  return listOption(spec, (value) => [...new Set(value.split(","))].toSorted());
 }
 
 /** Origins that --cors takes: "*", or URLs. */
-export function origins(about: About<readonly string[]>): Option<readonly string[]> {
-  return listOption(about, (value) => (value === "*" ? [value] : parseUrls(value).map((url) => url.text)));
+export function origins(spec: OptionSpec<readonly string[]>): Option<readonly string[]> {
+  return listOption(spec, (value) => (value === "*" ? [value] : parseUrls(value).map((url) => url.text)));
 }
 
 /** Listen or advertise URLs; an empty text is the default. */
-export function urls(about: About<readonly EtcdUrl[]>): Option<readonly EtcdUrl[]> {
-  const parse = (value: string): readonly EtcdUrl[] => (value === "" ? about.default : parseUrls(value));
-  const made = option(about, parse, (value) => value.map((url) => url.text).join(","));
-  return { ...made, logged: (value) => value.map((url) => url.text) };
+export function urls(spec: OptionSpec<readonly EtcdUrl[]>): Option<readonly EtcdUrl[]> {
+  const parse = (value: string): readonly EtcdUrl[] => (value === "" ? spec.default : parseUrls(value));
+  const base = option(spec, parse, (value) => value.map((url) => url.text).join(","));
+  return { ...base, logged: (value) => value.map((url) => url.text) };
 }
 
 function listOption(
-  about: About<readonly string[]>,
+  spec: OptionSpec<readonly string[]>,
   parse: (value: string) => readonly string[],
 ): Option<readonly string[]> {
-  const made = option(about, parse, (value) => value.join(","), unlessEmpty(about, parse));
-  return { ...made, logged: (value) => value };
+  const base = option(spec, parse, (value) => value.join(","), defaultIfEmpty(spec, parse));
+  return { ...base, logged: (value) => value };
 }
 
 function stringsFromYaml(value: unknown): readonly string[] {
   if (Array.isArray(value) && value.every((item) => typeof item === "string")) return value;
-  throw notA("a list of strings", value);
+  throw typeMismatch("a list of strings", value);
 }
 
 /** In the file an empty text stands for the default. */
-function unlessEmpty<T>(about: About<T>, parse: (text: string) => T): (text: string) => T {
-  return (value) => (value === "" ? about.default : parse(value));
+function defaultIfEmpty<T>(spec: OptionSpec<T>, parse: (text: string) => T): (text: string) => T {
+  return (value) => (value === "" ? spec.default : parse(value));
 }

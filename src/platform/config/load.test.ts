@@ -6,7 +6,7 @@ import { loadConfig, LoadError } from "./load.js";
 import { config, failure, load, type Env } from "./load.test-support.js";
 import { logRotation } from "./log-rotation.js";
 import { memberAddress } from "./member-address.js";
-import { refused } from "./refused.test-support.js";
+import { invalidArguments } from "./refused.test-support.js";
 
 describe("flag syntax", () => {
   test("accepts -f and --f, with the value after = or as the next argument; the last value wins", () => {
@@ -41,12 +41,12 @@ describe("flag syntax", () => {
   });
 
   test("parses durations as Go does", () => {
-    const took = (text: string): number => config(`--warning-apply-duration=${text}`).warningApplyDuration;
-    assert.equal(took("1h15m30.5s"), 4_530_500);
-    assert.equal(took("100us"), 0.1);
-    assert.equal(took("1.5ms"), 1.5);
-    assert.equal(took("0"), 0);
-    assert.equal(took("-1s"), -1000);
+    const parseMs = (text: string): number => config(`--warning-apply-duration=${text}`).warningApplyDuration;
+    assert.equal(parseMs("1h15m30.5s"), 4_530_500);
+    assert.equal(parseMs("100us"), 0.1);
+    assert.equal(parseMs("1.5ms"), 1.5);
+    assert.equal(parseMs("0"), 0);
+    assert.equal(parseMs("-1s"), -1000);
   });
 
   test("parses zap's log levels case-insensitively", () => {
@@ -69,7 +69,7 @@ describe("flag syntax", () => {
 });
 
 describe("validation, with etcd's messages and exit codes", () => {
-  for (const [args, code, text] of refused) {
+  for (const [args, code, text] of invalidArguments) {
     test(args.join(" "), () => assert.deepEqual(failure(args), [code, text]));
   }
 
@@ -140,9 +140,9 @@ describe("validation, with etcd's messages and exit codes", () => {
   test("log rotation settings follow lumberjack", () => {
     const rotation = (json: string): unknown =>
       logRotation(config("--enable-log-rotation", "--log-outputs=/x", `--log-rotation-config-json=${json}`));
-    const usual = { bytesMax: 100 << 20, daysMax: 0, backupsMax: 0, isLocalTime: false, isCompressed: false };
-    assert.deepEqual(rotation("{}"), usual);
-    assert.deepEqual(rotation('{"maxsize":0,"maxage":null,"filename":"y"}'), usual);
+    const defaults = { bytesMax: 100 << 20, daysMax: 0, backupsMax: 0, isLocalTime: false, isCompressed: false };
+    assert.deepEqual(rotation("{}"), defaults);
+    assert.deepEqual(rotation('{"maxsize":0,"maxage":null,"filename":"y"}'), defaults);
     assert.deepEqual(rotation('{"MaxSize":5,"maxage":2,"maxbackups":3,"localtime":true,"compress":true}'), {
       bytesMax: 5 << 20,
       daysMax: 2,

@@ -17,7 +17,7 @@ import { OptionValueError } from "./option-value-error.js";
 import { ignoredFlags, options, type OptionName } from "./options.js";
 import type { ConfigWarning } from "./ignored-settings.js";
 
-type Loaded =
+type LoadResult =
   | { readonly kind: "config"; readonly config: Config; readonly warnings: readonly ConfigWarning[] }
   | { readonly kind: "version" }
   | { readonly kind: "help" };
@@ -44,7 +44,7 @@ function variableOf(name: string): string {
  * Reads the arguments (without node and the script) and the environment.
  * Throws UsageError (exit 2), LoadError and ConfigError (exit 1).
  */
-export function loadConfig(args: readonly string[], env: Environment): Loaded {
+export function loadConfig(args: readonly string[], env: Environment): LoadResult {
   const warnings: ConfigWarning[] = [];
   const line = readCommandLine(args, flagKind, extensionFlagNames());
   const { given, special } = readFlags(line, warnings);
@@ -56,12 +56,12 @@ export function loadConfig(args: readonly string[], env: Environment): Loaded {
     warnings.push(otherFlagsIgnored(file, [...given.keys()]));
     const { given: values, keys, nullKeys } = readConfigFile(file);
     warnings.push(...unknownKeyWarnings(file, keys));
-    return loaded(values, warnings, (name) => nullKeys.includes(name));
+    return finishLoading(values, warnings, (name) => nullKeys.includes(name));
   }
   readEnvironment(env, given, warnings);
   // In a file they may be left out.
   if (given.has("listen-client-urls") && !given.has("advertise-client-urls")) given.set("advertise-client-urls", []);
-  return loaded(given, warnings, (name) => env[variableOf(name)] === "");
+  return finishLoading(given, warnings, (name) => env[variableOf(name)] === "");
 }
 
 /** etcd's line, which here also names the flags: whoever gives one beside a file expects something of it. */
@@ -79,11 +79,11 @@ const deprecated: Partial<Record<OptionName, string>> = {
     "--v2-deprecation is deprecated and scheduled for removal in v3.8. The default value is enforced, ignoring user input.",
 };
 
-function loaded(
+function finishLoading(
   given: Map<OptionName, unknown>,
   warnings: ConfigWarning[],
   isBlank: (name: OptionName) => boolean,
-): Loaded {
+): LoadResult {
   const host = advertiseDefaultHost(given);
   if (host !== undefined)
     warnings.push({ level: "info", message: "detected default host for advertise", fields: { host } });

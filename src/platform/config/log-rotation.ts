@@ -31,13 +31,15 @@ export function logRotation({ enableLogRotation, logRotationConfigJson, logOutpu
 /** Parses rotation settings. Throws OptionValueError. */
 export function readRotation(json: string): Rotation {
   const fields: Fields = { maxsize: 0, maxage: 0, maxbackups: 0, localtime: false, compress: false };
-  for (const [given, value] of Object.entries(objectOf(json)) as [string, unknown][]) {
-    const name = given.toLowerCase();
+  for (const [key, value] of Object.entries(parseJsonObject(json)) as [string, unknown][]) {
+    const name = key.toLowerCase();
     if (!Object.hasOwn(types, name) || value === null) continue;
     const type = types[name as keyof Fields];
-    const isRight = type === "int" ? Number.isInteger(value) : typeof value === "boolean";
-    if (!isRight)
-      throw misfit(`${goName(value, type)} into Go struct field logRotationConfig.Logger.${name} of type ${type}`);
+    const hasValidType = type === "int" ? Number.isInteger(value) : typeof value === "boolean";
+    if (!hasValidType)
+      throw unmarshalError(
+        `${goValueDescription(value, type)} into Go struct field logRotationConfig.Logger.${name} of type ${type}`,
+      );
     Object.assign(fields, { [name]: value });
   }
   return {
@@ -49,27 +51,27 @@ export function readRotation(json: string): Rotation {
   };
 }
 
-function objectOf(json: string): object {
+function parseJsonObject(json: string): object {
   let value: unknown;
   try {
     value = JSON.parse(json);
   } catch (error) {
     const { message } = error as Error;
-    const why = message === "Unexpected end of JSON input" ? "unexpected end of JSON input" : message;
-    throw new OptionValueError(`improperly formatted log rotation config: ${why}`);
+    const reason = message === "Unexpected end of JSON input" ? "unexpected end of JSON input" : message;
+    throw new OptionValueError(`improperly formatted log rotation config: ${reason}`);
   }
   if (value === null) return {};
   if (typeof value !== "object" || Array.isArray(value))
-    throw misfit(`${goName(value, "")} into Go value of type embed.logRotationConfig`);
+    throw unmarshalError(`${goValueDescription(value, "")} into Go value of type embed.logRotationConfig`);
   return value;
 }
 
-function misfit(what: string): OptionValueError {
+function unmarshalError(what: string): OptionValueError {
   return new OptionValueError(`invalid log rotation config: json: cannot unmarshal ${what}`);
 }
 
 /** What Go calls a JSON value; of a number that is no int it says which. */
-function goName(value: unknown, wanted: string): string {
-  if (typeof value === "number") return wanted === "int" ? `number ${value}` : "number";
+function goValueDescription(value: unknown, expectedType: string): string {
+  if (typeof value === "number") return expectedType === "int" ? `number ${value}` : "number";
   return typeof value === "boolean" ? "bool" : Array.isArray(value) ? "array" : typeof value;
 }

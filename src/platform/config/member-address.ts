@@ -17,7 +17,9 @@ export function memberAddress(config: Config): {
     message: "searching for a suitable member local address in AdvertisePeerURLs",
     fields: urls,
   };
-  const address = config.initialAdvertisePeerUrls.map(plainHost).find((host) => isIP(host) !== 0 && !isNobodys(host));
+  const address = config.initialAdvertisePeerUrls
+    .map(plainHost)
+    .find((host) => isIP(host) !== 0 && !isLoopbackOrWildcard(host));
   const found: ConfigWarning =
     address === undefined
       ? { message: "unable to set a member local address due to lack of suitable local addresses", fields: urls }
@@ -28,4 +30,4 @@ export function memberAddress(config: Config): {
 const plainHost = ({ hostname }: EtcdUrl): string => hostname.replace(/^\[|\]$/g, "");
 
 /** Loopback, or an address that stands for all. */
-const isNobodys = (host: string): boolean => /^(127\.|0\.0\.0\.0$|::1?$)/.test(host);
+const isLoopbackOrWildcard = (host: string): boolean => /^(127\.|0\.0\.0\.0$|::1?$)/.test(host);

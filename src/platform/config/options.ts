@@ -378,7 +378,7 @@ export const options = {
     noEffect: "etcd also ignores it",
     default: "write-only",
     values: ["write-only", "write-only-skip-check", "write-only-drop-data", "gone"],
-    refusal: (value) => `invalid value ${JSON.stringify(value)}`,
+    invalidMessage: (value) => `invalid value ${JSON.stringify(value)}`,
     help: "Deprecation phase of the v2 store.",
   }),
 
@@ -682,7 +682,7 @@ export const options = {
     section: "backup",
     default: "",
     values: ["", "AES256", "aws:kms", "aws:kms:dsse"],
-    refusal: () => "must be AES256, aws:kms or aws:kms:dsse",
+    invalidMessage: () => "must be AES256, aws:kms or aws:kms:dsse",
     help: "Server-side encryption to request from S3: AES256, aws:kms or aws:kms:dsse. Default: the bucket's setting. (etcd-ts extension)",
   }),
   "backup-s3-sse-kms-key-id": text({

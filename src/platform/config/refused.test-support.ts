@@ -1,15 +1,15 @@
 /** What etcd 3.7.5 refuses, and how: unit tests hold ours against it, and test/e2e a real etcd. */
 
-const misfit = "invalid log rotation config: json: cannot unmarshal";
+const unmarshalError = "invalid log rotation config: json: cannot unmarshal";
 
 /** Values of --log-rotation-config-json with what etcd says. */
-function rotations(texts: readonly (readonly [json: string, text: string])[]): [string[], 1, string][] {
+function rotationCases(texts: readonly (readonly [json: string, text: string])[]): [string[], 1, string][] {
   const flags = ["--enable-log-rotation", "--log-outputs=/dev/null"];
   return texts.map(([json, text]) => [[...flags, `--log-rotation-config-json=${json}`], 1, text]);
 }
 
 /** Arguments with what etcd 3.7.5 says, and its exit status. */
-export const refused: readonly (readonly [readonly string[], 1 | 2, string])[] = [
+export const invalidArguments: readonly (readonly [readonly string[], 1 | 2, string])[] = [
   [["--nope"], 2, "flag provided but not defined: -nope"],
   [["--nope", "-h"], 2, "flag provided but not defined: -nope"],
   [["--version", "--nope"], 2, "flag provided but not defined: -nope"],
@@ -165,12 +165,12 @@ export const refused: readonly (readonly [readonly string[], 1 | 2, string])[] =
     1,
     "--log-outputs requires a single file path when --log-rotate-config-json is defined",
   ],
-  ...rotations([
+  ...rotationCases([
     ["", "improperly formatted log rotation config: unexpected end of JSON input"],
-    ["[]", `${misfit} array into Go value of type embed.logRotationConfig`],
-    ['{"maxsize":true}', `${misfit} bool into Go struct field logRotationConfig.Logger.maxsize of type int`],
-    ['{"MaxAge":1.5}', `${misfit} number 1.5 into Go struct field logRotationConfig.Logger.maxage of type int`],
-    ['{"compress":1}', `${misfit} number into Go struct field logRotationConfig.Logger.compress of type bool`],
+    ["[]", `${unmarshalError} array into Go value of type embed.logRotationConfig`],
+    ['{"maxsize":true}', `${unmarshalError} bool into Go struct field logRotationConfig.Logger.maxsize of type int`],
+    ['{"MaxAge":1.5}', `${unmarshalError} number 1.5 into Go struct field logRotationConfig.Logger.maxage of type int`],
+    ['{"compress":1}', `${unmarshalError} number into Go struct field logRotationConfig.Logger.compress of type bool`],
   ]),
   [["--tls-min-version=x"], 1, 'unexpected TLS version "x" (must be one of: TLS1.2, TLS1.3)'],
   [
@@ -182,37 +182,37 @@ export const refused: readonly (readonly [readonly string[], 1 | 2, string])[] =
 ];
 
 /** Understood, such a file is refused with the values that were read. */
-const told = "heartbeat-interval: 101\nelection-timeout: 7\n";
-const toldBack = "--election-timeout[7ms] should be at least as 5 times as --heartbeat-interval[101ms]";
-const inUtf16 = Buffer.from(`\ufeff${told}`, "utf16le");
+const probe = "heartbeat-interval: 101\nelection-timeout: 7\n";
+const probeError = "--election-timeout[7ms] should be at least as 5 times as --heartbeat-interval[101ms]";
+const inUtf16 = Buffer.from(`\ufeff${probe}`, "utf16le");
 
-const notYaml = (words: string): string => `error converting YAML to JSON: yaml: ${words}`;
+const yamlError = (message: string): string => `error converting YAML to JSON: yaml: ${message}`;
 const withOctets = (...octets: readonly number[]): Buffer =>
   Buffer.concat([Buffer.from("name: a"), Buffer.from(octets)]);
 const utf16Of = (...units: readonly number[]): Buffer => Buffer.from(Uint16Array.of(0xfeff, ...units).buffer);
 
 /** Configuration files by what is special about them, with etcd's text; the exit status is 1. */
-export const refusedFiles: Readonly<Record<string, readonly [content: string | Uint8Array, text: string]>> = {
-  "UTF-8": [told, toldBack],
-  "UTF-8 with a BOM": [`\ufeff${told}`, toldBack],
-  "UTF-16 LE": [inUtf16, toldBack],
-  "UTF-16 BE": [Buffer.from(inUtf16).swap16(), toldBack],
-  CRLF: [told.replaceAll("\n", "\r\n"), toldBack],
-  "bare CR": [told.replaceAll("\n", "\r"), toldBack],
-  "next line": [told.replaceAll("\n", "\x85"), toldBack],
-  "line separator": [told.replaceAll("\n", "\u2028"), toldBack],
-  JSON: ['{"heartbeat-interval": 101, "election-timeout": 7}', toldBack],
-  "a second document": [`${told}---\nelection-timeout: 1000\n`, toldBack],
-  "mixed-case and duplicate keys": ["Heartbeat-Interval: 101\nelection-timeout: 9\nelection-timeout: 7\n", toldBack],
-  "hexadecimal and octal numbers": ["heartbeat-interval: 0x65\nelection-timeout: 0_7\n", toldBack],
-  "UTF-16 without a BOM": [inUtf16.subarray(2), notYaml("control characters are not allowed")],
-  "an invalid leading octet": [withOctets(0xff), notYaml("invalid leading UTF-8 octet")],
-  "Latin-1": [withOctets(0xe9, 0x0a, 0x0a), notYaml("invalid trailing UTF-8 octet")],
-  "truncated UTF-8": [withOctets(0xe9), notYaml("incomplete UTF-8 octet sequence")],
-  "overlong UTF-8": [withOctets(0xc0, 0x80), notYaml("invalid length of a UTF-8 sequence")],
-  "a surrogate in UTF-8": [withOctets(0xed, 0xa0, 0x80), notYaml("invalid Unicode character")],
-  "truncated UTF-16": [Buffer.of(0xff, 0xfe, 0x61), notYaml("incomplete UTF-16 character")],
-  "UTF-16, unpaired low surrogate": [utf16Of(0xdc00), notYaml("unexpected low surrogate area")],
-  "UTF-16, high surrogate at the end": [utf16Of(0xd800), notYaml("incomplete UTF-16 surrogate pair")],
-  "UTF-16, unpaired high surrogate": [utf16Of(0xd800, 0x61), notYaml("expected low surrogate area")],
+export const invalidFiles: Readonly<Record<string, readonly [content: string | Uint8Array, text: string]>> = {
+  "UTF-8": [probe, probeError],
+  "UTF-8 with a BOM": [`\ufeff${probe}`, probeError],
+  "UTF-16 LE": [inUtf16, probeError],
+  "UTF-16 BE": [Buffer.from(inUtf16).swap16(), probeError],
+  CRLF: [probe.replaceAll("\n", "\r\n"), probeError],
+  "bare CR": [probe.replaceAll("\n", "\r"), probeError],
+  "next line": [probe.replaceAll("\n", "\x85"), probeError],
+  "line separator": [probe.replaceAll("\n", "\u2028"), probeError],
+  JSON: ['{"heartbeat-interval": 101, "election-timeout": 7}', probeError],
+  "a second document": [`${probe}---\nelection-timeout: 1000\n`, probeError],
+  "mixed-case and duplicate keys": ["Heartbeat-Interval: 101\nelection-timeout: 9\nelection-timeout: 7\n", probeError],
+  "hexadecimal and octal numbers": ["heartbeat-interval: 0x65\nelection-timeout: 0_7\n", probeError],
+  "UTF-16 without a BOM": [inUtf16.subarray(2), yamlError("control characters are not allowed")],
+  "an invalid leading octet": [withOctets(0xff), yamlError("invalid leading UTF-8 octet")],
+  "Latin-1": [withOctets(0xe9, 0x0a, 0x0a), yamlError("invalid trailing UTF-8 octet")],
+  "truncated UTF-8": [withOctets(0xe9), yamlError("incomplete UTF-8 octet sequence")],
+  "overlong UTF-8": [withOctets(0xc0, 0x80), yamlError("invalid length of a UTF-8 sequence")],
+  "a surrogate in UTF-8": [withOctets(0xed, 0xa0, 0x80), yamlError("invalid Unicode character")],
+  "truncated UTF-16": [Buffer.of(0xff, 0xfe, 0x61), yamlError("incomplete UTF-16 character")],
+  "UTF-16, unpaired low surrogate": [utf16Of(0xdc00), yamlError("unexpected low surrogate area")],
+  "UTF-16, high surrogate at the end": [utf16Of(0xd800), yamlError("incomplete UTF-16 surrogate pair")],
+  "UTF-16, unpaired high surrogate": [utf16Of(0xd800, 0x61), yamlError("expected low surrogate area")],
 };

@@ -14,10 +14,10 @@ export function requestRates(options: {
   readonly userRates: readonly string[];
 }): readonly RequestRate[] {
   const { prefixRates, userRates } = options;
-  return [...prefixRates.map((text) => rateOf("prefix", text)), ...userRates.map((text) => rateOf("user", text))];
+  return [...prefixRates.map((text) => parseRate("prefix", text)), ...userRates.map((text) => parseRate("user", text))];
 }
 
-function rateOf(of: RequestRate["of"], text: string): RequestRate {
+function parseRate(of: RequestRate["of"], text: string): RequestRate {
   const [, name, perSecond] = /^(.+?)\s*=\s*([1-9]\d{0,8})$/s.exec(text) ?? [];
   if (name !== undefined) return { of, name: Buffer.from(name), perSecond: Number(perSecond) };
   const example = of === "prefix" ? "/shop/=100" : "alice=100";

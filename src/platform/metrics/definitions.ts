@@ -14,13 +14,13 @@ export interface MetricDefinition {
 }
 
 /** `count` bounds from `first` on, each twice the one before. */
-function doubling(first: number, count: number): readonly number[] {
+function exponentialBuckets(first: number, count: number): readonly number[] {
   return Array.from({ length: count }, (_, i) => Number((first * 2 ** i).toPrecision(15)));
 }
 
-const B14 = doubling(0.001, 14);
-const A20 = doubling(0.0001, 20);
-const P16 = doubling(0.0001, 16);
+const B14 = exponentialBuckets(0.001, 14);
+const A20 = exponentialBuckets(0.0001, 20);
+const P16 = exponentialBuckets(0.0001, 16);
 
 /** The bucket sets that several metrics share, in seconds: 1 ms to 8 s, 0.1 ms to 52 s, 0.1 ms to 3.3 s. */
 export const bucketSets = { B14, A20, P16 } as const;
@@ -75,7 +75,7 @@ export const definitions = {
   etcd_debugging_lease_ttl_total: {
     kind: "histogram",
     help: "Bucketed histogram of lease TTLs.",
-    buckets: doubling(1, 24),
+    buckets: exponentialBuckets(1, 24),
   },
   etcd_debugging_mvcc_compact_revision: { kind: "gauge", help: "The revision of the last compaction in store." },
   etcd_debugging_mvcc_current_revision: { kind: "gauge", help: "The current revision of store." },
@@ -87,18 +87,18 @@ export const definitions = {
   etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds: {
     kind: "histogram",
     help: "Bucketed histogram of db compaction pause duration.",
-    buckets: doubling(1, 13),
+    buckets: exponentialBuckets(1, 13),
   },
   etcd_debugging_mvcc_db_compaction_total_duration_milliseconds: {
     kind: "histogram",
     help: "Bucketed histogram of db compaction total duration.",
-    buckets: doubling(100, 14),
+    buckets: exponentialBuckets(100, 14),
   },
   etcd_debugging_mvcc_events_total: { kind: "counter", help: "Total number of events sent by this member." },
   etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds: {
     kind: "histogram",
     help: "Bucketed histogram of index compaction pause duration.",
-    buckets: doubling(0.5, 14),
+    buckets: exponentialBuckets(0.5, 14),
   },
   etcd_debugging_mvcc_keys_total: { kind: "gauge", help: "Total number of keys." },
   etcd_debugging_mvcc_pending_events_total: { kind: "gauge", help: "Total number of pending events to be sent." },
@@ -179,12 +179,12 @@ export const definitions = {
   etcd_disk_backend_defrag_duration_seconds: {
     kind: "histogram",
     help: "The latency distribution of backend defragmentation.",
-    buckets: doubling(0.1, 13),
+    buckets: exponentialBuckets(0.1, 13),
   },
   etcd_disk_backend_snapshot_duration_seconds: {
     kind: "histogram",
     help: "The latency distribution of backend snapshots.",
-    buckets: doubling(0.01, 17),
+    buckets: exponentialBuckets(0.01, 17),
   },
   etcd_disk_defrag_inflight: {
     kind: "gauge",
@@ -219,12 +219,12 @@ export const definitions = {
   etcd_mvcc_hash_duration_seconds: {
     kind: "histogram",
     help: "The latency distribution of storage hash operation.",
-    buckets: doubling(0.01, 15),
+    buckets: exponentialBuckets(0.01, 15),
   },
   etcd_mvcc_hash_rev_duration_seconds: {
     kind: "histogram",
     help: "The latency distribution of storage hash by revision operation.",
-    buckets: doubling(0.01, 15),
+    buckets: exponentialBuckets(0.01, 15),
   },
   etcd_mvcc_put_total: { kind: "counter", help: "Total number of puts seen by this member." },
   etcd_mvcc_range_total: { kind: "counter", help: "Total number of ranges seen by this member." },
@@ -298,7 +298,7 @@ export const definitions = {
     kind: "histogram",
     help: "Total latency distributions of v3 snapshot receives",
     labels: ["From"],
-    buckets: doubling(0.1, 10),
+    buckets: exponentialBuckets(0.1, 10),
   },
   etcd_network_snapshot_send_failures: {
     kind: "counter",
@@ -319,7 +319,7 @@ export const definitions = {
     kind: "histogram",
     help: "Total latency distributions of v3 snapshot sends",
     labels: ["To"],
-    buckets: doubling(0.1, 10),
+    buckets: exponentialBuckets(0.1, 10),
   },
   etcd_prefix_quota: {
     kind: "gauge",
@@ -447,7 +447,7 @@ export const definitions = {
   etcd_snap_db_save_total_duration_seconds: {
     kind: "histogram",
     help: "The total latency distributions of v3 snapshot save",
-    buckets: doubling(0.1, 10),
+    buckets: exponentialBuckets(0.1, 10),
   },
   etcd_snap_fsync_duration_seconds: {
     kind: "histogram",

@@ -13,7 +13,7 @@ interface GrpcMethod {
 }
 
 /** Where each method's counts stand, from the method's place on; see `edgeCounters` in src/platform/native/. */
-interface GrpcCounts {
+interface GrpcCounterLayout {
   readonly perMethod: number;
   readonly started: number;
   readonly messagesReceived: number;
@@ -26,7 +26,7 @@ interface GrpcCounts {
 
 interface GrpcSeriesOptions {
   readonly methods: readonly GrpcMethod[];
-  readonly layout: GrpcCounts;
+  readonly layout: GrpcCounterLayout;
   /** Of the status codes, in the order of their numbers. */
   readonly codeNames: readonly string[];
   /** Upper bounds of the times; null: how long calls took is not shown. */
@@ -44,7 +44,7 @@ export class GrpcSeries {
   readonly #handled;
   readonly #received;
   readonly #sent;
-  readonly #times;
+  readonly #latency;
 
   constructor(registry: Registry, options: GrpcSeriesOptions) {
     this.#options = options;
@@ -52,7 +52,7 @@ export class GrpcSeries {
     this.#handled = registry.counterVector("grpc_server_handled_total");
     this.#received = registry.counterVector("grpc_server_msg_received_total");
     this.#sent = registry.counterVector("grpc_server_msg_sent_total");
-    this.#times = options.bounds === null ? null : registry.histogramVector("grpc_server_handling_seconds");
+    this.#latency = options.bounds === null ? null : registry.histogramVector("grpc_server_handling_seconds");
   }
 
   /** `counts` has those of each method, in the order of the options. */
@@ -70,7 +70,7 @@ export class GrpcSeries {
       if (bounds === null) return;
       const from = at + layout.handling;
       const buckets = counts.subarray(from, from + bounds.length + 1);
-      this.#times!.with(labels).load(buckets, counts[at + layout.handlingMicroseconds]! / 1e6);
+      this.#latency!.with(labels).load(buckets, counts[at + layout.handlingMicroseconds]! / 1e6);
     });
   }
 }

@@ -6,7 +6,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import type { Registry as PromRegistry } from "prom-client";
 import type { Registry } from "./registry.js";
 
-function read(path: string): string | undefined {
+function tryReadFile(path: string): string | undefined {
   try {
     return readFileSync(path, "utf8");
   } catch {
@@ -16,7 +16,7 @@ function read(path: string): string | undefined {
 
 /** Received and sent bytes of all network interfaces, as the process' network namespace sees them. */
 function networkBytes(): { received: number; sent: number } | undefined {
-  const table = read("/proc/self/net/dev");
+  const table = tryReadFile("/proc/self/net/dev");
   if (table === undefined) return undefined;
   let received = 0;
   let sent = 0;
@@ -33,12 +33,12 @@ function networkBytes(): { received: number; sent: number } | undefined {
 
 /** The soft limit of open files; Infinity when there is none, undefined when the system does not say. */
 export function openFilesMax(): number | undefined {
-  const match = /^Max open files\s+(\S+)/m.exec(read("/proc/self/limits") ?? "");
+  const match = /^Max open files\s+(\S+)/m.exec(tryReadFile("/proc/self/limits") ?? "");
   if (!match) return undefined;
   return match[1] === "unlimited" ? Infinity : Number(match[1]);
 }
 
-function openFiles(): number | undefined {
+function countOpenFiles(): number | undefined {
   try {
     return readdirSync("/proc/self/fd").length;
   } catch {
@@ -51,9 +51,9 @@ export function addProcessMetrics(registry: Registry): void {
   const limit = openFilesMax();
   const network = networkBytes();
   if (limit !== undefined) registry.gauge("os_fd_limit").set(limit);
-  if (openFiles() !== undefined) {
+  if (countOpenFiles() !== undefined) {
     const used = registry.gauge("os_fd_used");
-    registry.onCollect(() => used.set(openFiles() ?? 0));
+    registry.onCollect(() => used.set(countOpenFiles() ?? 0));
   }
   if (network) {
     const received = registry.counter("process_network_receive_bytes_total");
@@ -65,21 +65,21 @@ export function addProcessMetrics(registry: Registry): void {
     });
   }
   const virtual = registry.gauge("process_virtual_memory_max_bytes");
-  const match = /^Max address space\s+(\S+)/m.exec(read("/proc/self/limits") ?? "");
+  const match = /^Max address space\s+(\S+)/m.exec(tryReadFile("/proc/self/limits") ?? "");
   virtual.set(match && match[1] !== "unlimited" ? Number(match[1]) : 2 ** 64);
 }
 
 /** prom-client's metrics of the process, as a source of text for `mergeTexts`; counted from when this is made. */
 export class ProcessMetrics {
   /** The package is loaded beside what else a start waits for: nobody waits for it but a scrape. */
-  readonly #registry = collect();
+  readonly #registry = createDefaultRegistry();
 
   async text(): Promise<string> {
     return (await this.#registry).metrics();
   }
 }
 
-async function collect(): Promise<PromRegistry> {
+async function createDefaultRegistry(): Promise<PromRegistry> {
   const { collectDefaultMetrics, Registry } = await import("prom-client");
   const register = new Registry();
   collectDefaultMetrics({ register });

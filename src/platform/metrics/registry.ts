@@ -77,19 +77,19 @@ export class Metric<Series> {
   readonly name: MetricName;
   readonly definition: MetricDefinition;
   readonly series = new Map<string, Series>();
-  readonly #make: () => Series;
+  readonly #createSeries: () => Series;
 
-  constructor(name: MetricName, make: () => Series) {
+  constructor(name: MetricName, createSeries: () => Series) {
     this.name = name;
     this.definition = definitions[name];
-    this.#make = make;
+    this.#createSeries = createSeries;
   }
 
   /** The series with these labels, made at the first call. Keep it where it is used often. */
   with(labels: Labels): Series {
     const key = this.#key(labels);
     let series = this.series.get(key);
-    if (series === undefined) this.series.set(key, (series = this.#make()));
+    if (series === undefined) this.series.set(key, (series = this.#createSeries()));
     return series;
   }
 
@@ -112,7 +112,7 @@ export class Metric<Series> {
     }
     return names
       .toSorted()
-      .map((name) => `${name}="${escape(labels[name] ?? "")}"`)
+      .map((name) => `${name}="${escapeLabelValue(labels[name] ?? "")}"`)
       .join(",");
   }
 }
@@ -179,7 +179,7 @@ function metricText(metric: Metric<Value> | Metric<Histogram>): string {
     text +=
       series instanceof Histogram
         ? histogramText(metric.name, labels, series)
-        : line(metric.name, labels, series.value);
+        : sampleLine(metric.name, labels, series.value);
   }
   return text;
 }
@@ -187,21 +187,23 @@ function metricText(metric: Metric<Value> | Metric<Histogram>): string {
 function histogramText(name: string, labels: string, histogram: Histogram): string {
   const prefix = labels === "" ? "" : `${labels},`;
   const buckets = histogram.cumulative();
-  const lines = buckets.map(([bound, count]) => line(`${name}_bucket`, `${prefix}le="${number(bound)}"`, count));
+  const lines = buckets.map(([bound, count]) =>
+    sampleLine(`${name}_bucket`, `${prefix}le="${formatNumber(bound)}"`, count),
+  );
   const count = buckets.at(-1)![1];
-  return `${lines.join("")}${line(`${name}_sum`, labels, histogram.sum)}${line(`${name}_count`, labels, count)}`;
+  return `${lines.join("")}${sampleLine(`${name}_sum`, labels, histogram.sum)}${sampleLine(`${name}_count`, labels, count)}`;
 }
 
-function line(name: string, labels: string, value: number): string {
-  return labels === "" ? `${name} ${number(value)}\n` : `${name}{${labels}} ${number(value)}\n`;
+function sampleLine(name: string, labels: string, value: number): string {
+  return labels === "" ? `${name} ${formatNumber(value)}\n` : `${name}{${labels}} ${formatNumber(value)}\n`;
 }
 
-function escape(value: string): string {
+function escapeLabelValue(value: string): string {
   return value.replaceAll("\\", "\\\\").replaceAll('"', '\\"').replaceAll("\n", "\\n");
 }
 
 /** A number as Go's client prints it: the shortest form, with an exponent below 1e-4 and from 1e21 or 1e6 on. */
-function number(value: number): string {
+function formatNumber(value: number): string {
   if (!Number.isFinite(value)) return Number.isNaN(value) ? "NaN" : value > 0 ? "+Inf" : "-Inf";
   const [mantissa, exponent] = value.toExponential().split("e") as [string, string];
   const power = Number(exponent);

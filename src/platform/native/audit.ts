@@ -9,7 +9,7 @@ export const AuditKind = { Text: 0, Number: 1, Id: 2, Message: 3, Texts: 4, Mess
 export type AuditKind = (typeof AuditKind)[keyof typeof AuditKind];
 
 /** A logged field of a request. */
-export interface AuditPart {
+export interface AuditField {
   readonly number: number;
   readonly name: string;
   readonly kind: AuditKind;
@@ -24,7 +24,7 @@ export interface EdgeAudit {
   readonly bytesMax: number;
   /** By method index; null if the method is not audited. */
   readonly methods: readonly ({ readonly name: string; readonly shape: number } | null)[];
-  readonly shapes: readonly (readonly AuditPart[])[];
+  readonly shapes: readonly (readonly AuditField[])[];
   /** If not empty, a request with keys is audited only if it touches one of these prefixes. */
   readonly prefixes: readonly Uint8Array[];
 }

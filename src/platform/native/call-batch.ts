@@ -191,8 +191,8 @@ export class CallBatchReader {
   get tokenNumber(): number {
     // It comes before all other metadata.
     const at = this.#start + callHeaderBytes;
-    const isThere = at < this.messageStart && this.#bytes[at] === MetadataTag.TokenNumber;
-    return isThere ? this.#view.getUint32(at + 4, true) : 0;
+    const isPresent = at < this.messageStart && this.#bytes[at] === MetadataTag.TokenNumber;
+    return isPresent ? this.#view.getUint32(at + 4, true) : 0;
   }
 
   /** The metadata value under `tag`, copied; undefined when it was not sent. */

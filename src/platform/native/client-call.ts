@@ -5,7 +5,7 @@
 import { addon } from "./addon.js";
 
 /** What the server said; without a status, the connection ended before it came. */
-interface ClientAnswer {
+interface ClientResponse {
   readonly status: string | null;
   readonly statusText: string;
   /** Each message behind its prefix. */
@@ -16,12 +16,12 @@ interface ClientAnswer {
 type ClientCall = (
   address: string,
   /** Names and values in turn. */
-  head: readonly string[],
+  headers: readonly string[],
   message: Uint8Array,
   connectMs: number,
   /** Null: for as long as the server takes. When it is over, the status is DEADLINE_EXCEEDED. */
   waitMs: number | null,
-) => ClientAnswer | null;
+) => ClientResponse | null;
 
 // The addon is built from this tree, or published with this version.
 export const { clientCall } = addon as { readonly clientCall: ClientCall };

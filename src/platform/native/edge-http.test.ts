@@ -6,33 +6,35 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { CallKind } from "./call-batch.js";
-import { echo, EdgeRig, framed, putPath } from "./edge-rig.test-support.js";
+import { echo, EdgeHarness, framed, putPath } from "./edge-rig.test-support.js";
 
 const message = Buffer.from("hello");
 const put = framed(message);
 
 describe("HTTP/1.1 on the same port", () => {
-  const folder = mkdtempSync(join(tmpdir(), "EDGE-"));
-  const httpSocketPath = join(folder, "http");
+  const dir = mkdtempSync(join(tmpdir(), "EDGE-"));
+  const httpSocketPath = join(dir, "http");
   const server = http.createServer((request, response) => {
     const chunks: Buffer[] = [];
     request.on("data", (chunk: Buffer) => chunks.push(chunk));
     request.on("end", () => response.end(`${request.method} ${request.url} ${Buffer.concat(chunks).length}`));
   });
-  let rig: EdgeRig;
+  let harness: EdgeHarness;
   before(() => {
-    rig = new EdgeRig(echo, { listeners: [{ address: { host: "127.0.0.1", port: 0 }, grpc: true, httpSocketPath }] });
+    harness = new EdgeHarness(echo, {
+      listeners: [{ address: { host: "127.0.0.1", port: 0 }, grpc: true, httpSocketPath }],
+    });
   });
   after(async () => {
     server.closeAllConnections();
     server.close();
-    await rig.close();
-    rmSync(folder, { recursive: true });
+    await harness.close();
+    rmSync(dir, { recursive: true });
   });
 
   const get = async (agent: http.Agent, method: string, path: string, body: Buffer): Promise<string> =>
     await new Promise((resolve, reject) => {
-      const request = http.request({ port: rig.port, host: "127.0.0.1", method, path, agent }, (response) => {
+      const request = http.request({ port: harness.port, host: "127.0.0.1", method, path, agent }, (response) => {
         let text = "";
         response.on("data", (chunk: Buffer) => (text += chunk.toString()));
         response.on("end", () => resolve(text));
@@ -43,11 +45,11 @@ describe("HTTP/1.1 on the same port", () => {
 
   test("requests the HTTP server once, and holds clients until it listens", async () => {
     const agent = new http.Agent();
-    const answers = ["/a", "/b"].map((path) => get(agent, "GET", path, Buffer.alloc(0)));
-    await rig.until(({ kind }) => kind === CallKind.HttpWanted);
+    const responses = ["/a", "/b"].map((path) => get(agent, "GET", path, Buffer.alloc(0)));
+    await harness.until(({ kind }) => kind === CallKind.HttpWanted);
     await new Promise<void>((resolve) => server.listen(httpSocketPath, resolve));
-    assert.deepEqual(await Promise.all(answers), ["GET /a 0", "GET /b 0"]);
-    assert.equal(rig.seen.filter(({ kind }) => kind === CallKind.HttpWanted).length, 1);
+    assert.deepEqual(await Promise.all(responses), ["GET /a 0", "GET /b 0"]);
+    assert.equal(harness.records.filter(({ kind }) => kind === CallKind.HttpWanted).length, 1);
   });
 
   test("proxies requests and large bodies, also on keep-alive connections", async () => {
@@ -59,19 +61,19 @@ describe("HTTP/1.1 on the same port", () => {
   });
 
   test("handles a request that arrives one byte at a time", async () => {
-    const raw = net.connect(rig.port, "127.0.0.1");
-    const answer = new Promise<string>((resolve) => raw.once("data", (chunk) => resolve(chunk.toString())));
+    const raw = net.connect(harness.port, "127.0.0.1");
+    const response = new Promise<string>((resolve) => raw.once("data", (chunk) => resolve(chunk.toString())));
     for (const character of "PRX /a HTTP/1.1\r\nhost: x\r\n\r\n") {
       raw.write(character);
       await new Promise((resolve) => setImmediate(resolve));
     }
     // "PR" could have begun the preface of HTTP/2. A method that the HTTP server does not know comes to it as PUT.
-    assert.match(await answer, /^HTTP\/1\.1 200 OK/);
+    assert.match(await response, /^HTTP\/1\.1 200 OK/);
     raw.destroy();
   });
 
   test("serves gRPC on the same port", async () => {
-    const client = rig.connect();
+    const client = harness.connect();
     assert.equal((await client.call(putPath, [put])).code, 0);
     client.destroy();
   });

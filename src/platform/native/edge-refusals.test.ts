@@ -3,7 +3,7 @@ import net from "node:net";
 import { after, before, describe, test } from "node:test";
 import {
   echo,
-  EdgeRig,
+  EdgeHarness,
   framed,
   putPath,
   receiveBytesMax,
@@ -17,15 +17,15 @@ const message = Buffer.from("hello");
 const put = framed(message);
 
 describe("calls that the edge rejects as etcd 3.7.5 does", () => {
-  let rig: EdgeRig;
+  let harness: EdgeHarness;
   let client: Client;
   before(() => {
-    rig = new EdgeRig(echo);
-    client = rig.connect();
+    harness = new EdgeHarness(echo);
+    client = harness.connect();
   });
   after(async () => {
     client.destroy();
-    await rig.close();
+    await harness.close();
   });
 
   type Case = [
@@ -153,7 +153,7 @@ describe("calls that the edge rejects as etcd 3.7.5 does", () => {
   });
 
   test("resets a stream over the concurrency limit with REFUSED_STREAM", async () => {
-    const limited = new EdgeRig(() => {}, { maxConcurrentStreams: 1 });
+    const limited = new EdgeHarness(() => {}, { maxConcurrentStreams: 1 });
     const raw = net.connect(limited.port, "127.0.0.1");
     raw.write("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
     const literal = (text: string): Buffer => Buffer.concat([Buffer.from([text.length]), Buffer.from(text)]);
@@ -161,11 +161,11 @@ describe("calls that the edge rejects as etcd 3.7.5 does", () => {
     const post = Buffer.of(0x83, 0x86);
     const headers = Buffer.concat([post, field(":path", putPath), field("content-type", "application/grpc")]);
     raw.write(Buffer.concat([frame(4, 0, 0), frame(1, 4, 1, headers), frame(1, 4, 3, headers)]));
-    const refused = Buffer.concat([frame(3, 0, 3, Buffer.of(0, 0, 0, 7))]);
+    const resetFrame = Buffer.concat([frame(3, 0, 3, Buffer.of(0, 0, 0, 7))]);
     let received = Buffer.alloc(0);
     for await (const chunk of raw) {
       received = Buffer.concat([received, chunk as Buffer]);
-      if (received.includes(refused)) break;
+      if (received.includes(resetFrame)) break;
     }
     assert.deepEqual([...received.subarray(15, 21)], [0, 3, 0, 0, 0, 1], "SETTINGS advertises the limit");
     await limited.close();

@@ -22,7 +22,7 @@ export const watchPath = "/etcdserverpb.Watch/Watch";
 export const snapshotPath = "/etcdserverpb.Maintenance/Snapshot";
 
 /** One call record, copied out of its batch. */
-interface Seen {
+interface CallRecord {
   kind: CallKind;
   callId: number;
   method: number;
@@ -33,9 +33,9 @@ interface Seen {
 }
 
 /** An edge whose calls go to `handle`, one record at a time; what it writes is sent after each drain. */
-export class EdgeRig {
+export class EdgeHarness {
   readonly writer = new ReplyBatchWriter();
-  readonly seen: Seen[] = [];
+  readonly records: CallRecord[] = [];
   readonly edge: Edge;
   readonly port: number;
   wakes = 0;
@@ -43,10 +43,10 @@ export class EdgeRig {
   paused = false;
   readonly #reader = new CallBatchReader();
   readonly #inbox = new InboxBuffer();
-  readonly #handle: (seen: Seen, rig: EdgeRig) => void;
+  readonly #handle: (record: CallRecord, harness: EdgeHarness) => void;
   #waiting: (() => void)[] = [];
 
-  constructor(handle: (seen: Seen, rig: EdgeRig) => void, options: Partial<EdgeOptions> = {}) {
+  constructor(handle: (record: CallRecord, harness: EdgeHarness) => void, options: Partial<EdgeOptions> = {}) {
     this.#handle = handle;
     this.edge = startEdge(
       {
@@ -70,20 +70,20 @@ export class EdgeRig {
       if (length === 0) break;
       const reader = this.#reader;
       reader.reset(this.#inbox.bytes, length);
-      while (reader.next()) this.#take(reader);
+      while (reader.next()) this.#handleRecord(reader);
       this.#inbox.done(length);
       this.flush();
     }
     for (const wake of this.#waiting.splice(0)) wake();
   }
 
-  #take(reader: CallBatchReader): void {
+  #handleRecord(reader: CallBatchReader): void {
     const metadata = new Map<number, string>();
     for (const tag of Object.values(MetadataTag)) {
       const value = reader.metadata(tag);
       if (value !== undefined) metadata.set(tag, Buffer.from(value).toString("latin1"));
     }
-    const seen: Seen = {
+    const record: CallRecord = {
       kind: reader.kind,
       callId: reader.callId,
       method: reader.method,
@@ -92,8 +92,8 @@ export class EdgeRig {
       message: Buffer.from(reader.bytes.subarray(reader.messageStart, reader.messageEnd)),
       metadata: (tag) => metadata.get(tag),
     };
-    this.seen.push(seen);
-    this.#handle(seen, this);
+    this.records.push(record);
+    this.#handle(record, this);
   }
 
   flush(): void {
@@ -103,9 +103,9 @@ export class EdgeRig {
   }
 
   /** Resolves once a record fits; those seen before count too. */
-  async until(fits: (seen: Seen) => boolean): Promise<Seen> {
+  async until(matches: (record: CallRecord) => boolean): Promise<CallRecord> {
     for (;;) {
-      const found = this.seen.find(fits);
+      const found = this.records.find(matches);
       if (found !== undefined) return found;
       await new Promise<void>((resolve) => this.#waiting.push(resolve));
     }
@@ -121,9 +121,9 @@ export class EdgeRig {
 }
 
 /** Answers every unary call with its own message. */
-export function echo(seen: Seen, rig: EdgeRig): void {
-  if (seen.kind !== CallKind.Call) return;
-  rig.writer.message(seen.callId, ReplyKind.MessageAndEnd, seen.message);
+export function echo(record: CallRecord, harness: EdgeHarness): void {
+  if (record.kind !== CallKind.Call) return;
+  harness.writer.message(record.callId, ReplyKind.MessageAndEnd, record.message);
 }
 
 /** `message` with gRPC's prefix. */

@@ -42,7 +42,7 @@ export interface EdgeListener {
 }
 
 /** Certificates of all listeners with TLS, or of connections that are dialled, and whom they take. */
-export interface TlsRules {
+export interface NativeTlsConfig {
   /** PEM: a chain, and its key. Empty: servers that are dialled are shown none. */
   readonly certificate: Uint8Array;
   readonly key: Uint8Array;
@@ -59,18 +59,18 @@ export interface TlsRules {
   /** IANA's numbers of suites of TLS 1.2; empty: all. */
   readonly cipherSuites: readonly number[];
   /** The common name of a client's certificate may stand for a user: Connect records have it. */
-  readonly namesUsers: boolean;
+  readonly identifiesUsers: boolean;
 }
 
 export interface EdgeOptions {
   readonly listeners: readonly EdgeListener[];
   /** There must be some if a listener has TLS. */
-  readonly tls?: TlsRules;
+  readonly tls?: NativeTlsConfig;
   /**
    * Paths of HTTP/1.1 whose calls may wait for ever. They end as soon as their client ends its side of the connection;
    * all others are still answered then.
    */
-  readonly endlessHttpPaths?: readonly string[];
+  readonly longPollHttpPaths?: readonly string[];
   /** Other processes may listen on the same TCP ports (SO_REUSEPORT). False. */
   readonly reusePort?: boolean;
   /** Their order gives each its number in call records. */
@@ -123,13 +123,13 @@ export interface ClientVersionCount {
 }
 
 /** As declared in native/addon/src/edge.rs. */
-interface EdgeDoor {
+interface EdgeHandle {
   readonly addresses: string[];
   drain(into: Uint8Array): number;
   counters(into: Float64Array): void;
   clientVersions(): ClientVersionCount[];
   setSlowAfter(milliseconds: number): void;
-  setTls(tls: TlsRules): void;
+  setTls(tls: NativeTlsConfig): void;
   close(graceMs: number): Promise<void>;
 }
 interface EdgeSettings {
@@ -143,8 +143,8 @@ interface EdgeSettings {
     httpSocketPath: string | null;
     checksHosts: boolean;
   }[];
-  tls: TlsRules | null;
-  endlessPaths: string[];
+  tls: NativeTlsConfig | null;
+  longRunningPaths: string[];
   methods: { path: string; kind: number; blocking: boolean }[];
   receiveBytesMax: number;
   maxConcurrentStreams: number;
@@ -156,7 +156,7 @@ interface EdgeSettings {
   clockOffset: number;
 }
 interface Native {
-  EdgeDoor: { start(settings: EdgeSettings, onWake: () => void): EdgeDoor };
+  EdgeHandle: { start(settings: EdgeSettings, onWake: () => void): EdgeHandle };
   replyBatch(bytes: Uint8Array, length: number, isBulk: boolean): void;
   pendingReplyBytes(): number;
   gatewaySubmit(bytes: Uint8Array, length: number): boolean;
@@ -190,17 +190,17 @@ export const edgeHandlingBounds = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 
 
 /** A running edge. */
 export class Edge {
-  readonly #door: EdgeDoor;
-  readonly #methods: number;
+  readonly #native: EdgeHandle;
+  readonly #methodCount: number;
 
-  constructor(door: EdgeDoor, methods: number) {
-    this.#door = door;
-    this.#methods = methods;
+  constructor(nativeEdge: EdgeHandle, methodCount: number) {
+    this.#native = nativeEdge;
+    this.#methodCount = methodCount;
   }
 
   /** What the listeners are bound to, "127.0.0.1:2379", in the order of the options. */
   get addresses(): string[] {
-    return this.#door.addresses;
+    return this.#native.addresses;
   }
 
   /**
@@ -208,32 +208,32 @@ export class Edge {
    * again; so call it until 0. Negative: nothing was copied, since the first record has so many bytes.
    */
   drain(into: Uint8Array): number {
-    return this.#door.drain(into);
+    return this.#native.drain(into);
   }
 
   /** A buffer for `counters`. */
   counterBuffer(): Float64Array {
-    return new Float64Array(this.#methods * perMethod + totals);
+    return new Float64Array(this.#methodCount * perMethod + totals);
   }
 
   /** Fills `into` with all counts since the start; see `edgeCounters`. */
   counters(into: Float64Array): void {
-    this.#door.counters(into);
+    this.#native.counters(into);
   }
 
   /** Calls by the client's API version, in the order in which they were first seen; at most 33. */
   clientVersions(): ClientVersionCount[] {
-    return this.#door.clientVersions();
+    return this.#native.clientVersions();
   }
 
   /** Unary calls that take so many milliseconds, or more, are told of from now on. */
   setSlowAfter(milliseconds: number): void {
-    this.#door.setSlowAfter(milliseconds);
+    this.#native.setSlowAfter(milliseconds);
   }
 
   /** For handshakes from now on. Throws when they cannot be used, and then the former ones stay. */
-  setTls(tls: TlsRules): void {
-    this.#door.setTls(tls);
+  setTls(tls: NativeTlsConfig): void {
+    this.#native.setTls(tls);
   }
 
   /**
@@ -241,7 +241,7 @@ export class Edge {
    * what is left then is cut off. Calls are still to be drained and answered until this resolves.
    */
   close(graceMs: number): Promise<void> {
-    return this.#door.close(graceMs);
+    return this.#native.close(graceMs);
   }
 }
 
@@ -251,7 +251,7 @@ export class Edge {
  */
 export function startEdge(options: EdgeOptions, onWake: () => void): Edge {
   try {
-    return new Edge(native.EdgeDoor.start(settingsOf(options), onWake), options.methods.length);
+    return new Edge(native.EdgeHandle.start(toNativeSettings(options), onWake), options.methods.length);
   } catch (error) {
     throw listenError(error);
   }
@@ -279,21 +279,21 @@ export const gatewaySubmit: (bytes: Uint8Array, length: number) => boolean = nat
 /** Replies to the gateway's calls come into this mailbox, a batch a message; null ends that. */
 export const setGatewayMailbox: (handle: number | null) => void = native.setGatewayMailbox;
 
-function doorOf(address: EdgeAddress): { host: string; port: number; path: string | null } {
+function toNativeAddress(address: EdgeAddress): { host: string; port: number; path: string | null } {
   return "path" in address ? { host: "", port: 0, path: address.path } : { ...address, path: null };
 }
 
-function settingsOf(options: EdgeOptions): EdgeSettings {
+function toNativeSettings(options: EdgeOptions): EdgeSettings {
   const keepalive = options.keepalive ?? {};
   const { intervalMs = 0, timeoutMs = 0 } = keepalive;
   return {
     listeners: options.listeners.map(({ address, grpc, httpSocketPath = null, tls, checksHosts = false }) => {
       const security = tls === undefined ? 0 : tls === "both" ? 1 : 2;
       const shared = options.reusePort ?? false;
-      return { ...doorOf(address), shared, tls: security, grpc, httpSocketPath, checksHosts };
+      return { ...toNativeAddress(address), shared, tls: security, grpc, httpSocketPath, checksHosts };
     }),
     tls: options.tls ?? null,
-    endlessPaths: [...(options.endlessHttpPaths ?? [])],
+    longRunningPaths: [...(options.longPollHttpPaths ?? [])],
     methods: options.methods.map(({ path, kind, blocking }) => ({ path, kind, blocking: blocking ?? false })),
     receiveBytesMax: options.receiveBytesMax,
     maxConcurrentStreams: options.maxConcurrentStreams,
@@ -315,7 +315,7 @@ function settingsOf(options: EdgeOptions): EdgeSettings {
 
 /** The addon says "code|what|why". */
 export function listenError(error: unknown): unknown {
-  const [code, what, why] = error instanceof Error ? error.message.split("|") : [];
-  if (code === undefined || what === undefined || why === undefined) return error;
-  return new EdgeListenError(code, `${what}: ${systemReason(code, why)}`);
+  const [code, operation, reason] = error instanceof Error ? error.message.split("|") : [];
+  if (code === undefined || operation === undefined || reason === undefined) return error;
+  return new EdgeListenError(code, `${operation}: ${systemReason(code, reason)}`);
 }

@@ -6,27 +6,27 @@ import { addon } from "./addon.js";
 
 // The addon is built from this tree, or published with this version.
 const native = addon as {
-  beginEnvironmentCheck(path: string): void;
-  environmentFault(path: string): string | null;
-  environmentPosition(path: string): EnvironmentPosition;
-  environmentStamp(keys: Uint8Array, values: Uint8Array, table: Uint32Array): number;
-  environmentChecksum(key: Uint8Array, stored: Uint8Array, length: number): number;
-  RecordLoad: new (source: RecordSource, into: string | null) => RecordLoad;
-  environmentPlainLength(stored: Uint8Array): number;
-  environmentExpand(key: Uint8Array, stored: Uint8Array, length: number, room: Uint8Array): boolean;
-  environmentLearnDictionary(bytes: Uint8Array): boolean;
-  RecordPacker: new () => RecordPacker;
+  startLmdbCheck(path: string): void;
+  findLmdbError(path: string): string | null;
+  readLmdbPosition(path: string): LmdbPosition;
+  lmdbWriteChecksums(keys: Uint8Array, values: Uint8Array, table: Uint32Array): number;
+  lmdbEntryChecksum(key: Uint8Array, stored: Uint8Array, length: number): number;
+  RecordLoader: new (source: RecordSource, into: string | null) => RecordLoader;
+  lmdbUncompressedLength(stored: Uint8Array): number;
+  lmdbDecompress(key: Uint8Array, stored: Uint8Array, length: number, into: Uint8Array): boolean;
+  lmdbRegisterDictionary(bytes: Uint8Array): boolean;
+  RecordCompressor: new () => RecordCompressor;
 };
 
 /** Compresses records before LMDB gets them, and makes dictionaries of what goes by. */
-interface RecordPacker {
+interface RecordCompressor {
   /**
    * Compresses with this dictionary from now on, the `number`th of the environment. With number 0 there is none, and
    * records stay plain. False: it is no dictionary.
    */
   setDictionary(bytes: Uint8Array, number: number): boolean;
   /** A dictionary made since the last call, or null. It is to be stored, then set. */
-  takeMade(): Uint8Array | null;
+  takeTrainedDictionary(): Uint8Array | null;
   /**
    * Compresses the records that the instructions at `address` put into a database, on another thread. They may then be
    * given to LMDB, and must be left alone until it has done its work; so must this.
@@ -34,11 +34,11 @@ interface RecordPacker {
   pack(address: number, database: number): Promise<void>;
 }
 
-export const newRecordPacker = (): RecordPacker => new native.RecordPacker();
+export const newRecordPacker = (): RecordCompressor => new native.RecordCompressor();
 
 /** Begins on a thread of its own what `environmentFault` will be asked for; nobody may write the file before. */
-export function beginEnvironmentCheck(path: string): void {
-  native.beginEnvironmentCheck(path);
+export function startLmdbCheck(path: string): void {
+  native.startLmdbCheck(path);
 }
 
 /** Where the records of a file of etcd's are, as its meta page and the bucket `key` tell. */
@@ -61,7 +61,7 @@ export interface LoadedRecords {
 }
 
 /** Records on their way from a file of etcd's into the file of a new environment, which nobody has open. */
-export interface RecordLoad {
+export interface RecordLoader {
   /** Goes on for about a millisecond; returns the bytes read, 0 at the end. Throws what is wrong with the file. */
   read(): number;
   /** All records have been read: they are the environment's, and on the disk with LMDB's next flush. */
@@ -71,24 +71,24 @@ export interface RecordLoad {
 }
 
 /** Each record is checked, and written to the LMDB file at `into`; null: only checked. */
-export function loadRecords(source: RecordSource, into: string | null): RecordLoad {
-  return new native.RecordLoad(source, into);
+export function loadRecords(source: RecordSource, into: string | null): RecordLoader {
+  return new native.RecordLoader(source, into);
 }
 
 /** What is wrong with the LMDB file at `path`, which nobody writes meanwhile; null: nothing. Reads all of it. */
-export function environmentFault(path: string): string | null {
-  return native.environmentFault(path);
+export function findLmdbError(path: string): string | null {
+  return native.findLmdbError(path);
 }
 
 /** The last entry of Raft's log that an environment holds. */
-interface EnvironmentPosition {
+interface LmdbPosition {
   readonly index: number;
   readonly term: number;
 }
 
 /** Reads all of the LMDB file at `path`, as `environmentFault` does. Throws what is wrong with it. */
-export function environmentPosition(path: string): EnvironmentPosition {
-  return native.environmentPosition(path);
+export function readLmdbPosition(path: string): LmdbPosition {
+  return native.readLmdbPosition(path);
 }
 
 /**
@@ -96,7 +96,7 @@ export function environmentPosition(path: string): EnvironmentPosition {
  * an entry: start of its key in `keys`, length of the key (top bit: a record), start and end of its value in `values`.
  */
 export function stampEntries(keys: Uint8Array, values: Uint8Array, table: Uint32Array): number {
-  return native.environmentStamp(keys, values, table);
+  return native.lmdbWriteChecksums(keys, values, table);
 }
 
 /**
@@ -104,20 +104,20 @@ export function stampEntries(keys: Uint8Array, values: Uint8Array, table: Uint32
  * compressed. −1: it is not what was written.
  */
 export function entryChecksum(key: Uint8Array, stored: Uint8Array, length: number): number {
-  return native.environmentChecksum(key, stored, length);
+  return native.lmdbEntryChecksum(key, stored, length);
 }
 
 /** The plain length of a compressed record; −1: it cannot be one. */
-export function plainLength(stored: Uint8Array): number {
-  return native.environmentPlainLength(stored);
+export function uncompressedLength(stored: Uint8Array): number {
+  return native.lmdbUncompressedLength(stored);
 }
 
 /** Expands the compressed record `stored[0, length)` into `room`, which has its plain length. False: it is damaged. */
-export function expandRecord(key: Uint8Array, stored: Uint8Array, length: number, room: Uint8Array): boolean {
-  return native.environmentExpand(key, stored, length, room);
+export function decompressRecord(key: Uint8Array, stored: Uint8Array, length: number, into: Uint8Array): boolean {
+  return native.lmdbDecompress(key, stored, length, into);
 }
 
 /** Lets all threads expand what was compressed with a dictionary; false: it is none. */
-export function learnDictionary(bytes: Uint8Array): boolean {
-  return native.environmentLearnDictionary(bytes);
+export function registerDictionary(bytes: Uint8Array): boolean {
+  return native.lmdbRegisterDictionary(bytes);
 }

@@ -5,10 +5,10 @@
 import { addon } from "./addon.js";
 
 // The addon is built from this tree, or published with this version.
-const native = addon as { holdSocket(path: string, descriptor: number): void };
+const native = addon as { pinSocketToFd(path: string, descriptor: number): void };
 
 /**
  * Has `/proc/self/fd/<descriptor>` lead to the socket at `path`, and removes its file. The descriptor is one that was
  * opened for this. Linux only.
  */
-export const holdSocket: (path: string, descriptor: number) => void = native.holdSocket;
+export const pinSocketToFd: (path: string, descriptor: number) => void = native.pinSocketToFd;

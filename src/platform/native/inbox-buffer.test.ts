@@ -12,7 +12,7 @@ const record =
   };
 
 /** Receives a record; how large the buffer is then, and once it is done with. */
-function take(inbox: InboxBuffer, length: number): [number, number] {
+function receiveRecord(inbox: InboxBuffer, length: number): [number, number] {
   assert.equal(inbox.receive(record(length)), length);
   assert.equal(inbox.view.buffer, inbox.bytes.buffer);
   const size = inbox.bytes.length;
@@ -22,19 +22,19 @@ function take(inbox: InboxBuffer, length: number): [number, number] {
 
 test("stays small under light load, and grows to the usual size when it fills up", () => {
   const inbox = new InboxBuffer();
-  const least = inbox.bytes.length;
-  assert.deepEqual(take(inbox, 100), [least, least]);
-  for (let i = 0; i < 20; i++) take(inbox, Math.min(inbox.bytes.length, inboxBytesUsual));
+  const initial = inbox.bytes.length;
+  assert.deepEqual(receiveRecord(inbox, 100), [initial, initial]);
+  for (let i = 0; i < 20; i++) receiveRecord(inbox, Math.min(inbox.bytes.length, inboxBytesUsual));
   assert.equal(inbox.bytes.length, inboxBytesUsual);
 });
 
 test("grows for an oversized record, and shrinks afterward", () => {
   const inbox = new InboxBuffer();
   const length = 3 * inboxBytesUsual;
-  const [size, after] = take(inbox, length);
+  const [size, after] = receiveRecord(inbox, length);
   assert.ok(size >= length);
   assert.equal(after, size, "the buffer is kept in case more large records follow");
-  assert.deepEqual(take(inbox, 0), [size, inboxBytesUsual]);
+  assert.deepEqual(receiveRecord(inbox, 0), [size, inboxBytesUsual]);
 });
 
 test("renew replaces a buffer that is still being read", () => {

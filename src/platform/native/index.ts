@@ -18,7 +18,7 @@ export {
   auditUser,
   closeAudit,
   type AuditedCall,
-  type AuditPart,
+  type AuditField,
   type EdgeAudit,
 } from "./audit.js";
 export {
@@ -51,47 +51,47 @@ export {
   type EdgeAddress,
   type EdgeListener,
   type EdgeOptions,
-  type TlsRules,
+  type NativeTlsConfig,
 } from "./edge.js";
 export {
-  beginEnvironmentCheck,
+  startLmdbCheck,
   entryChecksum,
-  environmentFault,
-  environmentPosition,
-  expandRecord,
-  learnDictionary,
+  findLmdbError,
+  readLmdbPosition,
+  decompressRecord,
+  registerDictionary,
   loadRecords,
   newRecordPacker,
-  plainLength,
+  uncompressedLength,
   stampEntries,
   type LoadedRecords,
-  type RecordLoad,
+  type RecordLoader,
 } from "./environment.js";
 export { exitNow } from "./exit-now.js";
-export { endByNameOnFaults } from "./fault-end.js";
-export { holdSocket } from "./held-socket.js";
+export { installCrashHandler } from "./fault-end.js";
+export { pinSocketToFd } from "./held-socket.js";
 export { InboxBuffer, inboxBytesUsual } from "./inbox-buffer.js";
-export { emptyMaps, leavingFile, removeLargeFile, writeThrough } from "./large-files.js";
+export { dropMappedPages, holdForRemoval, removeLargeFile, writeThrough } from "./large-files.js";
 export { Mailbox, mailboxPrefixBytes } from "./mailbox.js";
 export { collectGarbage, releaseMemory } from "./memory.js";
 export { memoryLockOf, type MemoryLock } from "./memory-lock.js";
-export { writeWhatFits } from "./patient-write.js";
-export { fitsPassword, hashPassword } from "./password.js";
+export { writeBounded } from "./patient-write.js";
+export { verifyPassword, hashPassword } from "./password.js";
 export { RecordBuffer } from "./record-buffer.js";
 export {
   newFramedRecords,
   newListAnswer,
   noRecords,
   openRecordFile,
-  pageWaits,
+  majorPageFaults,
   RecordList,
   RecordReads,
   type FramedRecords,
-  type ListAnswer,
+  type LargeRangeResponse,
   type ListOrder,
   type ReadReport,
   type RecordFile,
-  type RecordState,
+  type RecordSnapshot,
 } from "./record-reads.js";
 export { ReplyBatchWriter, ReplyKind } from "./reply-batch.js";
 export {
@@ -109,7 +109,7 @@ export {
   walBuckets,
   walStatsNumbers,
   withWalErrors,
-  type WalDoor,
+  type WalHandle,
   type WalDoorOptions,
   type WalRecovered,
 } from "./wal.js";

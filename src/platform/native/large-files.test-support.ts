@@ -8,7 +8,7 @@ const pathOnly = 0o10_000_000;
  * To be called while the file has its name. What it returns resolves when the file has been shrunk to nothing, and never
  * for one that was only removed.
  */
-export function shrinkingOf(path: string): () => Promise<void> {
+export function watchTruncation(path: string): () => Promise<void> {
   const fd = openSync(path, pathOnly);
   return async () => {
     while (fstatSync(fd).size > 0) await delay(10);

@@ -12,7 +12,7 @@ function worker(body: string, handle: number): Worker {
   return new Worker(code, { eval: true, workerData: handle });
 }
 
-function ended(thread: Worker): Promise<number> {
+function exitCode(thread: Worker): Promise<number> {
   return new Promise((resolve, reject) => {
     thread.on("exit", resolve);
     thread.on("error", reject);
@@ -49,7 +49,7 @@ describe("a mailbox", () => {
        for (let i = 0; i < 5000; i++) { const text = Buffer.from("message " + i); mailbox.send(text, text.length); }`,
       mailbox.handle,
     );
-    await Promise.all([all, ended(thread)]);
+    await Promise.all([all, exitCode(thread)]);
     assert.deepEqual(
       received,
       Array.from({ length: 5000 }, (_, i) => `message ${i}`),
@@ -90,7 +90,7 @@ describe("a mailbox", () => {
        parentPort.postMessage("ready");`,
       mailbox.handle,
     );
-    const end = ended(thread);
+    const end = exitCode(thread);
     await new Promise((resolve) => thread.once("message", resolve));
     const got = new Promise((resolve) => thread.once("message", resolve));
     mailbox.send(new Uint8Array(8), 8);
@@ -110,7 +110,7 @@ describe("a mailbox", () => {
          ${round % 2 === 0 ? "setImmediate(() => process.exit(0));" : ""}`,
         mailbox.handle,
       );
-      const end = ended(thread);
+      const end = exitCode(thread);
       await new Promise((resolve) => thread.once("message", resolve));
       if (round % 2 === 1) void thread.terminate();
       const into = new Uint8Array(1 << 17);

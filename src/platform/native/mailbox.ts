@@ -9,7 +9,7 @@
 import { addon } from "./addon.js";
 
 /** As declared in native/addon/src/mailbox.rs. */
-interface MailboxDoor {
+interface MailboxHandle {
   readonly handle: number;
   send(bytes: Uint8Array, length: number): boolean;
   receive(into: Uint8Array): number;
@@ -18,22 +18,25 @@ interface MailboxDoor {
   close(): void;
 }
 interface MailboxDoorClass {
-  new (capacityBytes: number): MailboxDoor;
-  attach(handle: number): MailboxDoor;
+  new (capacityBytes: number): MailboxHandle;
+  attach(handle: number): MailboxHandle;
 }
 
 // The addon is built from this tree, or published with this version.
-const { MailboxDoor: Door } = addon as { MailboxDoor: MailboxDoorClass };
+const { MailboxHandle: NativeMailboxClass } = addon as { MailboxHandle: MailboxDoorClass };
 
 /** Bytes before each received message: `{u32 length, u32 0}`. */
 export const mailboxPrefixBytes = 8;
 
 export class Mailbox {
-  readonly #door: MailboxDoor;
+  readonly #native: MailboxHandle;
 
   /** A number opens a new mailbox of that many bytes. */
   constructor(capacityBytes: number | { attachTo: number }) {
-    this.#door = typeof capacityBytes === "number" ? new Door(capacityBytes) : Door.attach(capacityBytes.attachTo);
+    this.#native =
+      typeof capacityBytes === "number"
+        ? new NativeMailboxClass(capacityBytes)
+        : NativeMailboxClass.attach(capacityBytes.attachTo);
   }
 
   /** The mailbox that another thread opened. Throws when it has been closed. */
@@ -43,12 +46,12 @@ export class Mailbox {
 
   /** Names this mailbox in every thread of the process. */
   get handle(): number {
-    return this.#door.handle;
+    return this.#native.handle;
   }
 
   /** Sends a copy of `bytes[0, length)`; false when the mailbox is full, or closed. An empty one takes any size. */
   send(bytes: Uint8Array, length: number): boolean {
-    return this.#door.send(bytes, length);
+    return this.#native.send(bytes, length);
   }
 
   /**
@@ -57,21 +60,21 @@ export class Mailbox {
    * Negative: nothing was copied, since the first message takes so many bytes (`InboxBuffer` gives them).
    */
   receive(into: Uint8Array): number {
-    return this.#door.receive(into);
+    return this.#native.receive(into);
   }
 
   /** `callback` runs on this thread when messages have come. Keeps the thread alive until `close` or `clearWake`. */
   onWake(callback: () => void): void {
-    this.#door.onWake(callback);
+    this.#native.onWake(callback);
   }
 
   /** Ends the wake-ups. */
   clearWake(): void {
-    this.#door.clearWake();
+    this.#native.clearWake();
   }
 
   /** Refuses further messages, in every thread, and ends the wake-ups. */
   close(): void {
-    this.#door.close();
+    this.#native.close();
   }
 }

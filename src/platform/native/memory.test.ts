@@ -18,30 +18,30 @@ const code = `
   parentPort.postMessage("ready");
 `;
 
-async function startThread(): Promise<{ worker: Worker; heard: (what: string) => Promise<void> }> {
+async function startThread(): Promise<{ worker: Worker; waitForMessage: (what: string) => Promise<void> }> {
   const worker = new Worker(new URL(`data:text/javascript,${encodeURIComponent(code)}`));
-  const heard = async (what: string): Promise<void> => {
+  const waitForMessage = async (what: string): Promise<void> => {
     for (;;) if (((await once(worker, "message")) as [string])[0] === what) return;
   };
-  await heard("ready");
-  return { worker, heard };
+  await waitForMessage("ready");
+  return { worker, waitForMessage };
 }
 
 test(
   "collectGarbage collects the heaps of all running threads, and skips exited ones",
   { timeout: 600_000 },
   async () => {
-    const [idle, asking] = [await startThread(), await startThread()];
-    const collected = idle.heard("collected");
-    asking.worker.postMessage("collect");
+    const [idle, requester] = [await startThread(), await startThread()];
+    const collected = idle.waitForMessage("collected");
+    requester.worker.postMessage("collect");
     await collected;
     idle.worker.postMessage("end");
     await once(idle.worker, "exit");
-    const again = asking.heard("collected");
-    asking.worker.postMessage("collect");
+    const again = requester.waitForMessage("collected");
+    requester.worker.postMessage("collect");
     await again;
-    asking.worker.postMessage("end");
-    await once(asking.worker, "exit");
+    requester.worker.postMessage("end");
+    await once(requester.worker, "exit");
   },
 );
 

@@ -7,7 +7,7 @@ import { addon } from "./addon.js";
 // The addon is built from this tree, or published with this version.
 const native = addon as {
   hashPassword(password: Uint8Array, cost: number): string;
-  fitsPassword(password: Uint8Array, hash: Uint8Array): boolean;
+  verifyPassword(password: Uint8Array, hash: Uint8Array): boolean;
 };
 
 /** A hash with a salt of its own; the cost is 4 to 31. */
@@ -16,6 +16,6 @@ export function hashPassword(password: Uint8Array, cost: number): string {
 }
 
 /** Whether the password has that hash. */
-export function fitsPassword(password: Uint8Array, hash: Uint8Array): boolean {
-  return native.fitsPassword(password, hash);
+export function verifyPassword(password: Uint8Array, hash: Uint8Array): boolean {
+  return native.verifyPassword(password, hash);
 }

@@ -5,7 +5,7 @@
 import { addon } from "./addon.js";
 
 // The addon is built from this tree, or published with this version.
-const native = addon as { writeWhatFits(file: number, bytes: Uint8Array, waitMs: number): number };
+const native = addon as { writeBounded(file: number, bytes: Uint8Array, waitMs: number): number };
 
 /** Writes what the open file takes, waiting up to `waitMs` (-1: without end) for each 4 KiB; returns how many bytes that were. */
-export const writeWhatFits: (file: number, bytes: Uint8Array, waitMs: number) => number = native.writeWhatFits;
+export const writeBounded: (file: number, bytes: Uint8Array, waitMs: number) => number = native.writeBounded;

@@ -21,7 +21,7 @@ interface HashBounds {
 }
 
 /** What the records' tree takes in a file of etcd's. */
-interface EtcdTreeSize {
+interface BboltTreeSize {
   readonly entries: number;
   readonly pages: number;
   /** Of the root, which comes last. */
@@ -31,9 +31,9 @@ interface EtcdTreeSize {
 }
 
 /** The pages of that tree, counted or made. Throws when something stored is damaged. */
-interface EtcdTree {
+interface BboltTree {
   /** Goes on counting for about a millisecond; null: there is more. */
-  count(): EtcdTreeSize | null;
+  count(): BboltTreeSize | null;
   /** Fills `into` with the next pages; with less, or nothing, only at the end. Returns the bytes written. */
   read(into: Uint8Array): number;
   /** Lets go of the LMDB file. */
@@ -41,13 +41,13 @@ interface EtcdTree {
 }
 
 /** All records as one transaction left them. */
-export interface RecordState {
+export interface RecordSnapshot {
   /** The digests of all buckets as the transaction has stored them; null: they cannot be read. */
   digests(): Uint8Array | null;
   /** Has the disk begin to read what follows that record, for a scan that has come to it. */
   readAhead(main: number, sub: number): void;
   /** The tree of a pass that makes its pages, the first with this number, or only counts them. */
-  etcdTree(firstPage: number | null): EtcdTree;
+  bboltTree(firstPage: number | null): BboltTree;
   /** Reads that have begun go on. */
   release(): void;
   /** See `RecordReads.hash`. */
@@ -57,7 +57,7 @@ export interface RecordState {
 /** LMDB's file, open beside LMDB. */
 export interface RecordFile {
   /** The records as of the last transaction; none may be on its way to the file. Null: they cannot be read. */
-  newest(): RecordState | null;
+  newest(): RecordSnapshot | null;
   /** See `RecordReads.fetch`. */
   fetch(main: number, sub: number, number: number, mailbox: number): void;
   close(): void;
@@ -78,10 +78,10 @@ export interface ListOrder {
 }
 
 /** The answer to a range of many keys. */
-export interface ListAnswer {
+export interface LargeRangeResponse {
   /** See `RecordReads.slice`. */
   read(
-    state: RecordState,
+    state: RecordSnapshot,
     table: Uint32Array,
     bytes: Uint8Array,
     isLast: boolean,
@@ -91,14 +91,14 @@ export interface ListAnswer {
   /** Sends replies to its call, `bytes[0, length)`, behind the parts that have left. */
   reply(bytes: Uint8Array, length: number): void;
   /** Nobody waits for it any more. Its slices end all the same. */
-  forsake(): void;
+  cancel(): void;
 }
 
 /** Records as fields of a RangeResponse, which a thread has read for the caller. */
 export interface FramedRecords {
   /** See `RecordReads.frame`. */
   read(
-    state: RecordState,
+    state: RecordSnapshot,
     table: Uint32Array,
     bytes: Uint8Array,
     bytesMax: number,
@@ -114,31 +114,31 @@ export interface FramedRecords {
 // The addon is built from this tree, or published with this version.
 const native = addon as {
   RecordFile: { open(path: string): RecordFile };
-  RecordState: new () => RecordState;
+  RecordSnapshot: new () => RecordSnapshot;
   KeptRevisions: new () => KeptRevisions;
-  ListAnswer: new (callId: number, order: ListOrder | null) => ListAnswer;
+  LargeRangeResponse: new (callId: number, order: ListOrder | null) => LargeRangeResponse;
   FramedRecords: new () => FramedRecords;
-  pageWaits(): number;
+  majorPageFaults(): number;
 };
 
 export const openRecordFile = (path: string): RecordFile => native.RecordFile.open(path);
 /** Without an order records leave as they are named. */
-export const newListAnswer = (callId: number, order: ListOrder | null): ListAnswer =>
-  new native.ListAnswer(callId, order);
+export const newListAnswer = (callId: number, order: ListOrder | null): LargeRangeResponse =>
+  new native.LargeRangeResponse(callId, order);
 export const newFramedRecords = (): FramedRecords => new native.FramedRecords();
 /** How often this thread has waited for a page of a mapped file. */
-export const pageWaits = (): number => native.pageWaits();
+export const majorPageFaults = (): number => native.majorPageFaults();
 /** For slices of which no record is read from the file. */
-export const noRecords: RecordState = new native.RecordState();
+export const noRecords: RecordSnapshot = new native.RecordSnapshot();
 
-const wordsEach = 3;
+const wordsPerItem = 3;
 /** In place of a revision's upper half: `RECORD` and `FIELDS` of native/core/src/lmdb/reads/record_refs.rs. */
 const recordMark = 0xffff_ffff;
 const fieldsMark = 0xffff_fffe;
 
 /** What a slice of an answer is made of. */
 export class RecordList {
-  #table = new Uint32Array(wordsEach * 256);
+  #table = new Uint32Array(wordsPerItem * 256);
   #bytes = new Uint8Array(1024);
   #words = 0;
   #length = 0;
@@ -158,18 +158,18 @@ export class RecordList {
   }
 
   /** The record of a put that is in the file. */
-  named(main: number, sub: number): void {
+  addRef(main: number, sub: number): void {
     // The table keeps the lower 32 bits of each.
     this.#add(main, main / 0x1_0000_0000, sub);
   }
 
   /** A marshalled KeyValue, copied. */
-  record(bytes: Uint8Array, start: number, end: number): void {
+  addRecord(bytes: Uint8Array, start: number, end: number): void {
     this.#copy(recordMark, bytes, start, end);
   }
 
   /** Fields of the response as they are, copied. */
-  fields(bytes: Uint8Array, start: number, end: number): void {
+  addFields(bytes: Uint8Array, start: number, end: number): void {
     this.#copy(fieldsMark, bytes, start, end);
   }
 
@@ -195,7 +195,7 @@ export class RecordList {
     this.#table[at] = low;
     this.#table[at + 1] = high;
     this.#table[at + 2] = sub;
-    this.#words = at + wordsEach;
+    this.#words = at + wordsPerItem;
   }
 }
 
@@ -203,8 +203,8 @@ export class RecordList {
 export interface ReadReport {
   readonly result: number;
   /** Of a record that is damaged, or not there; 0: none is. */
-  readonly damagedMain: number;
-  readonly damagedSub: number;
+  readonly corruptMain: number;
+  readonly corruptSub: number;
 }
 
 const mailboxBytes = 1 << 16;
@@ -220,32 +220,32 @@ export class RecordReads {
 
   /** Has the next slice read. The result is its length in bytes, Infinity when the answer has become too long. */
   slice(
-    answer: ListAnswer,
-    state: RecordState,
+    response: LargeRangeResponse,
+    state: RecordSnapshot,
     { table, bytes }: RecordList,
     isLast: boolean,
     onRead: (report: ReadReport) => void,
   ): void {
     const mailbox = this.#openMailbox().handle;
-    answer.read(state, table, bytes, isLast, this.#expect(onRead), mailbox);
+    response.read(state, table, bytes, isLast, this.#registerCallback(onRead), mailbox);
   }
 
   /** Has the records read into `framed`, none begun beyond `bytesMax`. The result is how many were. */
   frame(
     framed: FramedRecords,
-    state: RecordState,
+    state: RecordSnapshot,
     { table, bytes }: RecordList,
     bytesMax: number,
     onRead: (report: ReadReport) => void,
   ): void {
     const mailbox = this.#openMailbox().handle;
-    framed.read(state, table, bytes, bytesMax, this.#expect(onRead), mailbox);
+    framed.read(state, table, bytes, bytesMax, this.#registerCallback(onRead), mailbox);
   }
 
   /** Has the pages of a put's record brought into the system's cache. The result is 1 if they were not all there. */
   fetch(file: RecordFile, main: number, sub: number, onRead: (report: ReadReport) => void): void {
     const mailbox = this.#openMailbox().handle;
-    file.fetch(main, sub, this.#expect(onRead), mailbox);
+    file.fetch(main, sub, this.#registerCallback(onRead), mailbox);
   }
 
   /** For a hash, which takes what is in it. */
@@ -257,9 +257,9 @@ export class RecordReads {
    * Goes on from `crc` over key and value of the records below `endRevision`. Up to the compact revision they count only
    * if they are kept, and not as tombstones exactly there. The result is the CRC.
    */
-  hash(state: RecordState, bounds: HashBounds, kept: KeptRevisions, onRead: (report: ReadReport) => void): void {
+  hash(state: RecordSnapshot, bounds: HashBounds, kept: KeptRevisions, onRead: (report: ReadReport) => void): void {
     const mailbox = this.#openMailbox().handle;
-    state.hash(bounds, kept, this.#expect(onRead), mailbox);
+    state.hash(bounds, kept, this.#registerCallback(onRead), mailbox);
   }
 
   /** Nobody hears of reads any more. */
@@ -267,7 +267,7 @@ export class RecordReads {
     this.#mailbox?.close();
   }
 
-  #expect(onRead: (report: ReadReport) => void): number {
+  #registerCallback(onRead: (report: ReadReport) => void): number {
     const number = this.#next;
     this.#next = number === 0xffff_ffff ? 1 : number + 1;
     if (this.#waiting.size === 0) this.#mailbox!.onWake(this.#receive);
@@ -297,8 +297,8 @@ export class RecordReads {
     if (this.#waiting.size === 0) this.#mailbox!.clearWake();
     onRead({
       result: view.getFloat64(at + 8, true),
-      damagedMain: view.getFloat64(at + 16, true),
-      damagedSub: view.getFloat64(at + 24, true),
+      corruptMain: view.getFloat64(at + 16, true),
+      corruptSub: view.getFloat64(at + 24, true),
     });
   }
 }

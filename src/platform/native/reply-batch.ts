@@ -88,10 +88,10 @@ export class ReplyBatchWriter {
    * Ends the record begun last; its message ends at `messageEnd`. With `askWritable`, which a stream's whole message
    * may have, a Writable record comes once the client has taken so much that little is left to send.
    */
-  finish(messageEnd: number, askWritable = false): void {
+  finish(messageEnd: number, requestWritable = false): void {
     assert(this.#start !== -1, "reply batch: finish without a record");
     const messageLength = messageEnd - this.#start - headerBytes;
-    this.#view.setUint32(this.#start + 8, this.#kind | (askWritable ? 0x100 : 0), true);
+    this.#view.setUint32(this.#start + 8, this.#kind | (requestWritable ? 0x100 : 0), true);
     this.#view.setUint32(this.#start + 12, messageLength, true);
     this.#close(messageEnd);
   }
@@ -111,10 +111,10 @@ export class ReplyBatchWriter {
   }
 
   /** Appends a record with a message that exists already; `askWritable` as in `finish`. */
-  message(callId: number, kind: ReplyKind, message: Uint8Array, askWritable = false): void {
+  message(callId: number, kind: ReplyKind, message: Uint8Array, requestWritable = false): void {
     const at = this.begin(callId, kind, message.length);
     this.bytes.set(message, at);
-    this.finish(at + message.length, askWritable);
+    this.finish(at + message.length, requestWritable);
   }
 
   /** Takes back the parts of a message that is not whole. */

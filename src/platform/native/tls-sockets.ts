@@ -4,7 +4,7 @@
  */
 import { getSystemErrorName } from "node:util";
 import { addon } from "./addon.js";
-import { listenError, type TlsRules } from "./edge.js";
+import { listenError, type NativeTlsConfig } from "./edge.js";
 
 /** A client that has been let in. */
 interface TlsAccepted {
@@ -28,7 +28,7 @@ export interface TlsRejected {
 }
 
 /** What has happened since the last time. */
-interface TlsNews {
+interface SocketEvents {
   readonly accepted: readonly TlsAccepted[];
   readonly rejected: readonly TlsRejected[];
   /** Connections that were dialled, and could not be made or have broken: end them at once, or they seem to end by themselves. */
@@ -51,7 +51,7 @@ export interface TlsDialConfig {
 }
 
 /** As declared in native/addon/src/tls_sockets.rs. */
-interface TlsSocketsDoor {
+interface TlsSocketsHandle {
   listen(host: string, port: number, checksHosts: boolean): string;
   dial(destination: TlsDestination, config: TlsDialConfig): { dial: number; fd: number };
   take(): {
@@ -59,19 +59,19 @@ interface TlsSocketsDoor {
     rejected: TlsRejected[];
     failed: { dial: number; errno: number; error: string }[];
   };
-  setTls(listening: TlsRules): void;
+  setTls(listening: NativeTlsConfig): void;
   close(): void;
 }
 
 // The addon is built from this tree, or published with this version.
 const native = addon as {
-  TlsSocketsDoor: { start(listening: TlsRules | null, onWake: () => void): TlsSocketsDoor };
-  TlsDialConfig: new (rules: TlsRules, protocols: readonly string[]) => TlsDialConfig;
+  TlsSocketsHandle: { start(listening: NativeTlsConfig | null, onWake: () => void): TlsSocketsHandle };
+  TlsDialConfig: new (rules: NativeTlsConfig, protocols: readonly string[]) => TlsDialConfig;
   systemRoots(): Buffer;
 };
 
 /** `protocols` are offered by ALPN. Throws if the certificate, the key or the CAs are unusable. */
-export function tlsDialConfig(rules: TlsRules, protocols: readonly string[] = []): TlsDialConfig {
+export function tlsDialConfig(rules: NativeTlsConfig, protocols: readonly string[] = []): TlsDialConfig {
   return new native.TlsDialConfig(rules, protocols);
 }
 
@@ -81,11 +81,11 @@ export function systemRoots(): Buffer {
 }
 
 export class TlsSockets {
-  readonly #door: TlsSocketsDoor;
+  readonly #native: TlsSocketsHandle;
 
   /** `listening` is for clients, if any may come. `onNews` runs when there is something to `take`. */
-  constructor(listening: TlsRules | null, onNews: () => void) {
-    this.#door = native.TlsSocketsDoor.start(listening, onNews);
+  constructor(listening: NativeTlsConfig | null, onEvents: () => void) {
+    this.#native = native.TlsSocketsHandle.start(listening, onEvents);
   }
 
   /**
@@ -94,7 +94,7 @@ export class TlsSockets {
    */
   listen(host: string, port: number, checksHosts: boolean): string {
     try {
-      return this.#door.listen(host, port, checksHosts);
+      return this.#native.listen(host, port, checksHosts);
     } catch (error) {
       throw listenError(error);
     }
@@ -102,22 +102,22 @@ export class TlsSockets {
 
   /** A connection's number, and its socket, which takes bytes at once. */
   dial(destination: TlsDestination, config: TlsDialConfig): { readonly dial: number; readonly fd: number } {
-    return this.#door.dial(destination, config);
+    return this.#native.dial(destination, config);
   }
 
-  take(): TlsNews {
-    const { accepted, rejected, failed } = this.#door.take();
-    return { accepted, rejected, failed: failed.map(({ dial, ...why }) => ({ dial, error: errorOf(why) })) };
+  takeEvents(): SocketEvents {
+    const { accepted, rejected, failed } = this.#native.take();
+    return { accepted, rejected, failed: failed.map(({ dial, ...cause }) => ({ dial, error: errorOf(cause) })) };
   }
 
   /** For handshakes from now on. Throws when they cannot be used, and then the former ones stay. */
-  setTls(listening: TlsRules): void {
-    this.#door.setTls(listening);
+  setTls(listening: NativeTlsConfig): void {
+    this.#native.setTls(listening);
   }
 
   /** Ends all connections. */
   close(): void {
-    this.#door.close();
+    this.#native.close();
   }
 }
 

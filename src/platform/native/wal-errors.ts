@@ -55,7 +55,7 @@ export class WalInvalidError extends WalError {
   override readonly name = "WalInvalidError";
 }
 
-interface Described {
+interface SerializedWalError {
   readonly name: string;
   readonly message: string;
   readonly segment: string;
@@ -67,21 +67,21 @@ interface Described {
 /** The error that Rust describes in `text`. */
 export function walErrorOf(text: string): WalError {
   if (!text.startsWith("{")) return new WalError(text);
-  const described = JSON.parse(text) as Described;
-  switch (described.name) {
+  const parsed = JSON.parse(text) as SerializedWalError;
+  switch (parsed.name) {
     case "WalIoError":
-      return new WalIoError(described.message, described.noSpace);
+      return new WalIoError(parsed.message, parsed.noSpace);
     case "WalCorruptError":
-      return new WalCorruptError(described.message, described);
+      return new WalCorruptError(parsed.message, parsed);
     case "WalLockedError":
-      return new WalLockedError(described.message);
+      return new WalLockedError(parsed.message);
     case "WalAbsentError":
-      return new WalAbsentError(described.message);
+      return new WalAbsentError(parsed.message);
     case "WalExistsError":
-      return new WalExistsError(described.message);
+      return new WalExistsError(parsed.message);
     case "WalInvalidError":
-      return new WalInvalidError(described.message);
+      return new WalInvalidError(parsed.message);
     default:
-      return new WalError(described.message);
+      return new WalError(parsed.message);
   }
 }

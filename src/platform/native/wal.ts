@@ -30,14 +30,14 @@ export interface WalRecovered {
 }
 
 /** An open log. */
-export interface WalDoor {
+export interface WalHandle {
   takeRecovered(): WalRecovered | null;
   /** Entries records, the next piece; empty at the end. Rejects with text for `walErrorOf`. */
   nextChunk(): Promise<Uint8Array>;
   /** Queues whole records; returns the bytes that wait to be written. */
   append(records: Uint8Array, length: number, token: number): number;
   /** Likewise, but where the log rests and its disk is quick this thread writes and syncs: true, they are durable. */
-  appendHere(records: Uint8Array, length: number, token: number): boolean;
+  appendInline(records: Uint8Array, length: number, token: number): boolean;
   release(index: number): void;
   /** Fills in the newest durable token (-1: none) and `WalFlag` bits; what comes later wakes again. */
   poll(into: Float64Array): void;
@@ -56,17 +56,17 @@ export const walBuckets: readonly number[] = Array.from({ length: 14 }, (_, i) =
 
 // The addon is built from this tree, or published with this version.
 const native = addon as {
-  walCreate(options: WalDoorOptions, metadata: Uint8Array, onWake: () => void): Promise<WalDoor>;
-  walOpen(options: WalDoorOptions, onWake: () => void): Promise<WalDoor>;
+  walCreate(options: WalDoorOptions, metadata: Uint8Array, onWake: () => void): Promise<WalHandle>;
+  walOpen(options: WalDoorOptions, onWake: () => void): Promise<WalHandle>;
 };
 
 /** Makes a log. `onWake` says that `poll` has news, at times before the promise is fulfilled. Throws WalError. */
-export function createWalDoor(options: WalDoorOptions, metadata: Uint8Array, onWake: () => void): Promise<WalDoor> {
+export function createWalDoor(options: WalDoorOptions, metadata: Uint8Array, onWake: () => void): Promise<WalHandle> {
   return withWalErrors(native.walCreate(options, metadata, onWake));
 }
 
 /** Opens a log: checks all of it, and cuts a torn batch. Throws WalError. */
-export function openWalDoor(options: WalDoorOptions, onWake: () => void): Promise<WalDoor> {
+export function openWalDoor(options: WalDoorOptions, onWake: () => void): Promise<WalHandle> {
   return withWalErrors(native.walOpen(options, onWake));
 }
 

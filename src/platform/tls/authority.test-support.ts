@@ -5,14 +5,14 @@ import { join } from "node:path";
 import * as x509 from "./x509.js";
 
 /** A certificate and its key, as PEM and as files. */
-export interface Pair {
+export interface KeyPair {
   readonly certificate: string;
   readonly key: string;
   readonly certFile: string;
   readonly keyFile: string;
 }
 
-interface PairOptions {
+interface KeyPairOptions {
   readonly commonName?: string;
   readonly hosts?: readonly string[];
   readonly from?: Date;
@@ -25,28 +25,28 @@ interface PairOptions {
 
 const localHosts = ["localhost", "127.0.0.1", "::1"];
 
-export class Authority {
+export class CertificateAuthority {
   readonly certificate: string;
   readonly certFile: string;
-  readonly #folder: string;
+  readonly #dir: string;
   readonly #name: string;
   readonly #key: KeyObject;
 
   /** Its files, and those of all that it makes, go into `folder`. */
-  constructor(folder: string, name = "authority") {
+  constructor(dir: string, name = "authority") {
     const { publicKey, privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
-    mkdirSync(folder, { recursive: true });
-    this.#folder = folder;
+    mkdirSync(dir, { recursive: true });
+    this.#dir = dir;
     this.#name = name;
     this.#key = privateKey;
-    const about = { publicKey, issuerKey: privateKey, commonName: name, isCa: true, days: 30 };
-    this.certificate = x509.makeCertificate({ ...about, from: new Date(Date.now() - 3_600_000) });
-    this.certFile = join(folder, `${name}.crt`);
+    const options = { publicKey, issuerKey: privateKey, commonName: name, isCa: true, days: 30 };
+    this.certificate = x509.makeCertificate({ ...options, from: new Date(Date.now() - 3_600_000) });
+    this.certFile = join(dir, `${name}.crt`);
     writeFileSync(this.certFile, this.certificate);
   }
 
   /** Made anew under the same name, it takes the place of the former one. */
-  issue(name: string, options: PairOptions = {}): Pair {
+  issue(name: string, options: KeyPairOptions = {}): KeyPair {
     const { hosts = localHosts, from = new Date(Date.now() - 3_600_000), days = 30, commonName = name } = options;
     const { curve: namedCurve = "P-256", isCa = false } = options;
     const { publicKey, privateKey } = generateKeyPairSync("ec", { namedCurve });
@@ -61,19 +61,19 @@ export class Authority {
       issuerKey: this.#key,
     });
     const key = privateKey.export({ type: "pkcs8", format: "pem" }).toString();
-    const [certFile, keyFile] = [join(this.#folder, `${name}.crt`), join(this.#folder, `${name}.key`)];
+    const [certFile, keyFile] = [join(this.#dir, `${name}.crt`), join(this.#dir, `${name}.key`)];
     writeFileSync(certFile, certificate);
     writeFileSync(keyFile, key);
     return { certificate, key, certFile, keyFile };
   }
 
   /** A list in DER, as etcd reads it. */
-  revoke(...pairs: readonly Pair[]): Buffer {
+  revoke(...pairs: readonly KeyPair[]): Buffer {
     return this.revokeUntil(new Date(Date.now() + 30 * 24 * 3_600_000), ...pairs);
   }
 
   /** The same; another one is promised for `end`. */
-  revokeUntil(end: Date, ...pairs: readonly Pair[]): Buffer {
+  revokeUntil(end: Date, ...pairs: readonly KeyPair[]): Buffer {
     const { der, tag } = x509;
     const now = x509.time(new Date());
     const entries = pairs.map(({ certificate }) => {

@@ -22,8 +22,8 @@ export function autoTls({ dataDir, side, hosts, years, logger }: AutoTlsOptions)
   keyFile: string;
 } {
   if (years === 0) throw new TlsError("selfSignedCertValidity is invalid,it should be greater than 0");
-  const folder = resolve(dataDir, "fixtures", side);
-  const [certFile, keyFile] = [join(folder, "cert.pem"), join(folder, "key.pem")];
+  const dir = resolve(dataDir, "fixtures", side);
+  const [certFile, keyFile] = [join(dir, "cert.pem"), join(dir, "key.pem")];
   if (existsSync(certFile) && existsSync(keyFile)) return { certFile, keyFile };
   const { publicKey, privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
   const days = years * 365;
@@ -36,7 +36,7 @@ export function autoTls({ dataDir, side, hosts, years, logger }: AutoTlsOptions)
   logger.warn("automatically generate certificates", {
     "certificate-validity-bound-not-after": new Date(Date.now() + days * 24 * 3_600_000).toISOString(),
   });
-  mkdirSync(folder, { recursive: true, mode: 0o700 });
+  mkdirSync(dir, { recursive: true, mode: 0o700 });
   writeFileSync(certFile, certificate);
   logger.info("created cert file", { path: certFile });
   writeFileSync(keyFile, privateKey.export({ type: "pkcs8", format: "pem" }), { mode: 0o600 });

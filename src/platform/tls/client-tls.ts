@@ -29,9 +29,9 @@ export function readTlsFile(path: string): Buffer {
 }
 
 function optionsOf({ cert, key, cas, skipVerify }: ClientFiles): ClientTls {
-  const given = cas.filter((path) => path !== "").map(readTlsFile);
+  const caContents = cas.filter((path) => path !== "").map(readTlsFile);
   return {
-    ...(given.length > 0 && { ca: given.join("\n") }),
+    ...(caContents.length > 0 && { ca: caContents.join("\n") }),
     ...(cert !== "" && key !== "" && { cert: readTlsFile(cert), key: readTlsFile(key) }),
     skipVerify,
   };

@@ -15,43 +15,49 @@ import { TlsFiles, type CertificateExpiry } from "./tls-files.js";
 export { autoTls } from "./auto-tls.js";
 export { discoveryClientOptions, memberClientOptions } from "./client-tls.js";
 export { logRejected } from "./rejected.js";
-export { anonymousDialRules, dialRules, listenRules } from "./rules.js";
+export { anonymousDialConfig, peerDialConfig, listenConfig } from "./rules.js";
 export type { TlsSettings } from "./settings.js";
 export { TlsError } from "./tls-error.js";
 export { CertificateExpiry, TlsFiles } from "./tls-files.js";
 
-interface TlsSurroundings {
+interface TlsDependencies {
   readonly logger: Logger;
   readonly expiry: CertificateExpiry;
 }
 
 /** What listeners for clients show and ask for; null without a certificate. Throws TlsError. */
-export function openClientTls(config: Config, surroundings: TlsSurroundings): TlsFiles | null {
+export function openClientTls(config: Config, dependencies: TlsDependencies): TlsFiles | null {
   const urls = [...config.listenClientUrls, ...config.listenClientHttpUrls];
-  return open(clientSettings(config), { config, urls, isAuto: config.autoTls }, surroundings);
+  return open(clientSettings(config), { config, urls, isAuto: config.autoTls }, dependencies);
 }
 
 /** Likewise of connections between members, both ways. */
-export function openPeerTls(config: Config, surroundings: TlsSurroundings): TlsFiles | null {
+export function openPeerTls(config: Config, dependencies: TlsDependencies): TlsFiles | null {
   const { listenPeerUrls: urls, peerAutoTls: isAuto } = config;
-  return open(peerSettings(config), { config, urls, isAuto }, surroundings);
+  return open(peerSettings(config), { config, urls, isAuto }, dependencies);
 }
 
 function open(
   settings: TlsSettings,
   { config, urls, isAuto }: { readonly config: Config; readonly urls: readonly EtcdUrl[]; readonly isAuto: boolean },
-  surroundings: TlsSurroundings,
+  dependencies: TlsDependencies,
 ): TlsFiles | null {
-  const { logger } = surroundings;
+  const { logger } = dependencies;
   const { side, certFile, keyFile } = settings;
   const hasFiles = certFile + keyFile !== "";
   if (isAuto && hasFiles) logger.warn(`ignoring ${side} auto TLS since certs given`);
-  if (hasFiles) return new TlsFiles(settings, surroundings);
+  if (hasFiles) return new TlsFiles(settings, dependencies);
   if (!isAuto) return null;
   const { dataDir, selfSignedCertValidity: years } = config;
   // As in etcd, with such a certificate all else that was said of this side counts for nothing.
-  const left = { trustedCaFile: "", clientCertAuth: false, crlFile: "", allowedCommonNames: [], allowedHostnames: [] };
+  const noVerification = {
+    trustedCaFile: "",
+    clientCertAuth: false,
+    crlFile: "",
+    allowedCommonNames: [],
+    allowedHostnames: [],
+  };
   const hosts = urls.map(({ hostname }) => hostname.replace(/^\[|\]$/g, ""));
-  const made = autoTls({ dataDir, side, hosts, years, logger });
-  return new TlsFiles({ ...settings, ...left, ...made, isSelfMade: true }, surroundings);
+  const generated = autoTls({ dataDir, side, hosts, years, logger });
+  return new TlsFiles({ ...settings, ...noVerification, ...generated, isSelfSigned: true }, dependencies);
 }

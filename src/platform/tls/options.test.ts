@@ -8,46 +8,46 @@ import { after, test } from "node:test";
 import { silentLogger as logger } from "../base/index.js";
 import { loadConfig, type Config } from "../config/index.js";
 import { Registry } from "../metrics/index.js";
-import { Authority } from "./authority.test-support.js";
+import { CertificateAuthority } from "./authority.test-support.js";
 import {
   CertificateExpiry,
-  dialRules,
-  listenRules,
+  peerDialConfig,
+  listenConfig,
   memberClientOptions,
   openClientTls,
   openPeerTls,
   type TlsFiles,
 } from "./index.js";
 
-const folder = mkdtempSync(join(tmpdir(), "etcd-tls-options-"));
-after(() => rmSync(folder, { recursive: true }));
-const authority = new Authority(folder);
+const dir = mkdtempSync(join(tmpdir(), "etcd-tls-options-"));
+after(() => rmSync(dir, { recursive: true }));
+const authority = new CertificateAuthority(dir);
 const own = authority.issue("own");
-const shown = authority.issue("shown", { hosts: ["shown.test"] });
+const presented = authority.issue("shown", { hosts: ["shown.test"] });
 const config = (...flags: string[]): Config => (loadConfig(flags, {}) as { config: Config }).config;
-const surroundings = { logger, expiry: new CertificateExpiry(new Registry()) };
+const dependencies = { logger, expiry: new CertificateExpiry(new Registry()) };
 const peers = (...flags: string[]): TlsFiles =>
-  openPeerTls(config(`--peer-cert-file=${own.certFile}`, `--peer-key-file=${own.keyFile}`, ...flags), surroundings)!;
+  openPeerTls(config(`--peer-cert-file=${own.certFile}`, `--peer-key-file=${own.keyFile}`, ...flags), dependencies)!;
 
 test("outgoing peer connections present --peer-client-cert-file", () => {
   const { settings, material } = peers(
-    `--peer-client-cert-file=${shown.certFile}`,
-    `--peer-client-key-file=${shown.keyFile}`,
+    `--peer-client-cert-file=${presented.certFile}`,
+    `--peer-client-key-file=${presented.keyFile}`,
   );
-  assert.equal(String(dialRules(settings, material).certificate), shown.certificate);
-  assert.equal(String(dialRules(settings, material).key), shown.key);
+  assert.equal(String(peerDialConfig(settings, material).certificate), presented.certificate);
+  assert.equal(String(peerDialConfig(settings, material).key), presented.key);
 });
 
 test("connections to other members' client URLs present --client-cert-file", () => {
   const options = memberClientOptions(
-    config(`--client-cert-file=${shown.certFile}`, `--client-key-file=${shown.keyFile}`),
+    config(`--client-cert-file=${presented.certFile}`, `--client-key-file=${presented.keyFile}`),
   );
-  assert.deepEqual([String(options.cert), String(options.key)], [shown.certificate, shown.key]);
+  assert.deepEqual([String(options.cert), String(options.key)], [presented.certificate, presented.key]);
 });
 
 test("--peer-auto-tls generates a self-signed certificate and does not verify peers", () => {
-  const files = openPeerTls(config("--peer-auto-tls", `--data-dir=${folder}`), surroundings)!;
-  assert.equal(dialRules(files.settings, files.material).trustedCas, null);
+  const files = openPeerTls(config("--peer-auto-tls", `--data-dir=${dir}`), dependencies)!;
+  assert.equal(peerDialConfig(files.settings, files.material).trustedCas, null);
   assert.ok(new X509Certificate(files.material.certificate).validTo !== "");
 });
 
@@ -56,16 +56,16 @@ test("--peer-cert-allowed-hostname and --peer-skip-client-san-verification", () 
     "--peer-cert-allowed-hostname=other.test,shown.test",
     "--peer-skip-client-san-verification",
   );
-  for (const rules of [listenRules(settings, material), dialRules(settings, material)])
+  for (const rules of [listenConfig(settings, material), peerDialConfig(settings, material)])
     assert.deepEqual(rules.allowedHostnames, ["other.test", "shown.test"]);
-  assert.deepEqual([settings.skipsHosts, peers().settings.skipsHosts], [true, false]);
+  assert.deepEqual([settings.skipsSanVerification, peers().settings.skipsSanVerification], [true, false]);
 });
 
 test("--client-cert-allowed-hostname, --client-cert-allowed-cn, versions and suites", () => {
-  const edge = (...flags: string[]): ReturnType<typeof listenRules> => {
+  const edge = (...flags: string[]): ReturnType<typeof listenConfig> => {
     const files = config(`--cert-file=${own.certFile}`, `--key-file=${own.keyFile}`, ...flags);
-    const { settings, material } = openClientTls(files, surroundings)!;
-    return listenRules(settings, material);
+    const { settings, material } = openClientTls(files, dependencies)!;
+    return listenConfig(settings, material);
   };
   assert.deepEqual(edge("--client-cert-allowed-hostname=a.test,b.test").allowedHostnames, ["a.test", "b.test"]);
   assert.deepEqual(edge("--client-cert-allowed-cn=a,b").allowedCommonNames, ["a", "b"]);

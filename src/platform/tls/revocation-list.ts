@@ -1,32 +1,32 @@
 /** When lists of revoked certificates run out. Whom they name is read in `native/core/src/tls/`. */
 import { tag } from "./x509.js";
 
-const pemLists = /-----BEGIN X509 CRL-----([^-]*)-----END X509 CRL-----/g;
+const pemCrlPattern = /-----BEGIN X509 CRL-----([^-]*)-----END X509 CRL-----/g;
 
 /**
  * When the first list of a file in DER or PEM runs out, in milliseconds: by then its authority wants to have made the next
  * one. Infinity if none says so, or if the file is malformed.
  */
-export function listEndMs(file: Buffer): number {
+export function crlExpiryMs(file: Buffer): number {
   const isDer = file[0] === tag.sequence;
-  const lists = isDer ? [file] : [...file.toString("latin1").matchAll(pemLists)].map(([, text]) => bytesOf(text!));
-  return Math.min(...lists.map(endMsOf));
+  const lists = isDer ? [file] : [...file.toString("latin1").matchAll(pemCrlPattern)].map(([, text]) => bytesOf(text!));
+  return Math.min(...lists.map(nextUpdateMs));
 }
 
 const bytesOf = (base64: string): Buffer => Buffer.from(base64, "base64");
 
-function endMsOf(list: Buffer): number {
-  const [whole] = valuesIn(list);
-  const [signed] = valuesIn(whole?.content);
+function nextUpdateMs(list: Buffer): number {
+  const [whole] = parseDerValues(list);
+  const [signed] = parseDerValues(whole?.content);
   // After the version, if it has one: the signature's algorithm, the issuer, the time when it was made, and when it ends.
-  const values = valuesIn(signed?.content);
+  const values = parseDerValues(signed?.content);
   const end = values[values[0]?.tag === tag.integer ? 4 : 3];
   const isTime = end?.tag === tag.utcTime || end?.tag === tag.generalizedTime;
   return isTime ? timeMs(end.content.toString("latin1")) : Infinity;
 }
 
 /** The values of DER that stand one after the other, as far as they are whole. */
-function valuesIn(bytes: Buffer | undefined): { readonly tag: number; readonly content: Buffer }[] {
+function parseDerValues(bytes: Buffer | undefined): { readonly tag: number; readonly content: Buffer }[] {
   const values = [];
   for (let rest = bytes ?? Buffer.alloc(0); rest.length >= 2;) {
     const first = rest[1]!;

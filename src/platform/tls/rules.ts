@@ -1,34 +1,34 @@
 /** What the addon is told of TLS. */
-import { systemRoots, type TlsRules } from "../native/index.js";
+import { systemRoots, type NativeTlsConfig } from "../native/index.js";
 import type { TlsSettings } from "./settings.js";
 import type { TlsMaterial } from "./tls-files.js";
 
 /** For listeners. */
-export function listenRules(settings: TlsSettings, material: TlsMaterial): TlsRules {
+export function listenConfig(settings: TlsSettings, material: TlsMaterial): NativeTlsConfig {
   return {
-    ...commonRules(settings),
+    ...commonConfig(settings),
     certificate: material.certificate,
     key: material.key,
     trustedCas: material.trustedCas,
     revocationList: material.revocationList,
-    namesUsers: settings.clientCertAuth,
+    identifiesUsers: settings.clientCertAuth,
   };
 }
 
 /** For connections with other members that this one makes. */
-export function dialRules(settings: TlsSettings, material: TlsMaterial): TlsRules {
+export function peerDialConfig(settings: TlsSettings, material: TlsMaterial): NativeTlsConfig {
   return {
-    ...commonRules(settings),
+    ...commonConfig(settings),
     certificate: material.clientCertificate,
     key: material.clientKey,
-    trustedCas: settings.isSelfMade ? null : (material.trustedCas ?? systemRoots()),
+    trustedCas: settings.isSelfSigned ? null : (material.trustedCas ?? systemRoots()),
     revocationList: null,
-    namesUsers: false,
+    identifiesUsers: false,
   };
 }
 
 /** The same for a member without a certificate. */
-export function anonymousDialRules(): TlsRules {
+export function anonymousDialConfig(): NativeTlsConfig {
   return {
     certificate: new Uint8Array(),
     key: new Uint8Array(),
@@ -39,18 +39,18 @@ export function anonymousDialRules(): TlsRules {
     allowsTls12: true,
     allowsTls13: true,
     cipherSuites: [],
-    namesUsers: false,
+    identifiesUsers: false,
   };
 }
 
-function commonRules({
+function commonConfig({
   allowedHostnames,
   allowedCommonNames,
   allowsTls12,
   allowsTls13,
   cipherSuites,
 }: TlsSettings): Pick<
-  TlsRules,
+  NativeTlsConfig,
   "allowedHostnames" | "allowedCommonNames" | "allowsTls12" | "allowsTls13" | "cipherSuites"
 > {
   return { allowedHostnames, allowedCommonNames, allowsTls12, allowsTls13, cipherSuites };

@@ -15,9 +15,9 @@ export interface TlsSettings {
   readonly allowedCommonNames: readonly string[];
   readonly allowedHostnames: readonly string[];
   /** The certificate is one that the member has made for itself, which others cannot check. */
-  readonly isSelfMade: boolean;
+  readonly isSelfSigned: boolean;
   /** A certificate need not be of the host from which it comes. */
-  readonly skipsHosts: boolean;
+  readonly skipsSanVerification: boolean;
   readonly allowsTls12: boolean;
   readonly allowsTls13: boolean;
   /** IANA's numbers; empty: all. */
@@ -45,8 +45,8 @@ export function clientSettings(config: Config): TlsSettings {
     crlFile: config.clientCrlFile,
     allowedCommonNames: config.clientCertAllowedCn,
     allowedHostnames: config.clientCertAllowedHostname,
-    isSelfMade: false,
-    skipsHosts: config.clientSkipClientSanVerification,
+    isSelfSigned: false,
+    skipsSanVerification: config.clientSkipClientSanVerification,
   };
 }
 
@@ -63,7 +63,7 @@ export function peerSettings(config: Config): TlsSettings {
     crlFile: config.peerCrlFile,
     allowedCommonNames: config.peerCertAllowedCn,
     allowedHostnames: config.peerCertAllowedHostname,
-    isSelfMade: false,
-    skipsHosts: config.peerSkipClientSanVerification,
+    isSelfSigned: false,
+    skipsSanVerification: config.peerSkipClientSanVerification,
   };
 }

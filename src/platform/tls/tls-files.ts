@@ -10,12 +10,12 @@ import type { Logger } from "../base/index.js";
 import type { Registry } from "../metrics/index.js";
 import { systemRoots } from "../native/index.js";
 import { readTlsFile } from "./client-tls.js";
-import { listEndMs } from "./revocation-list.js";
+import { crlExpiryMs } from "./revocation-list.js";
 import type { TlsSettings } from "./settings.js";
 import { TlsError } from "./tls-error.js";
 
 /** Between two looks at the files. */
-const lookMs = 1000;
+const pollIntervalMs = 1000;
 
 /** The contents of the files. */
 export interface TlsMaterial {
@@ -33,10 +33,10 @@ export class TlsFiles {
   readonly settings: TlsSettings;
   readonly #logger: Logger;
   readonly #expiry;
-  readonly #users: ((material: TlsMaterial) => void)[] = [];
+  readonly #subscribers: ((material: TlsMaterial) => void)[] = [];
   readonly #paths: readonly string[];
   #timer: NodeJS.Timeout | undefined;
-  #seen = "";
+  #lastStamps = "";
   #material: TlsMaterial;
 
   /** Reads them. Throws TlsError. */
@@ -55,7 +55,7 @@ export class TlsFiles {
     const paths = [certFile, keyFile, clientCertFile, clientKeyFile, trustedCaFile, crlFile];
     this.#paths = [...new Set(paths.filter((path) => path !== ""))];
     this.#material = this.#read();
-    this.#tellExpiry();
+    this.#reportExpiry();
   }
 
   get material(): TlsMaterial {
@@ -63,9 +63,9 @@ export class TlsFiles {
   }
 
   /** `use` gets what the files hold from their next change on; it throws when that cannot be used. */
-  onChange(use: (material: TlsMaterial) => void): void {
-    this.#users.push(use);
-    this.#timer ??= setInterval(() => void this.#look(), lookMs).unref();
+  onChange(subscriber: (material: TlsMaterial) => void): void {
+    this.#subscribers.push(subscriber);
+    this.#timer ??= setInterval(() => void this.#poll(), pollIntervalMs).unref();
   }
 
   close(): void {
@@ -81,17 +81,17 @@ export class TlsFiles {
       key,
       clientCertificate: clientCertFile === "" ? certificate : readTlsFile(clientCertFile),
       clientKey: clientKeyFile === "" ? key : readTlsFile(clientKeyFile),
-      trustedCas: trustedCaFile !== "" ? authoritiesOf(trustedCaFile) : clientCertAuth ? systemRoots() : null,
+      trustedCas: trustedCaFile !== "" ? readCaFile(trustedCaFile) : clientCertAuth ? systemRoots() : null,
       revocationList: crlFile === "" ? null : readTlsFile(crlFile),
     };
   }
 
-  async #look(): Promise<void> {
+  async #poll(): Promise<void> {
     const found = await Promise.all(this.#paths.map(stampOf));
-    const seen = found.join();
-    if (seen === this.#seen) return;
-    const isFirst = this.#seen === "";
-    this.#seen = seen;
+    const stamps = found.join();
+    if (stamps === this.#lastStamps) return;
+    const isFirst = this.#lastStamps === "";
+    this.#lastStamps = stamps;
     // They may have changed between the start's reading and the first look.
     if (!isFirst || !isSame(this.#material, this.#tryRead())) this.#reload();
   }
@@ -106,37 +106,37 @@ export class TlsFiles {
 
   #reload(): void {
     const { side, certFile, keyFile } = this.settings;
-    const about = { side, "cert-file": certFile, "key-file": keyFile };
+    const fields = { side, "cert-file": certFile, "key-file": keyFile };
     try {
       const material = this.#read();
       if (isSame(this.#material, material)) return;
-      for (const use of this.#users) use(material);
+      for (const subscriber of this.#subscribers) subscriber(material);
       this.#material = material;
-      this.#tellExpiry();
-      this.#logger.info("reloaded TLS files", about);
+      this.#reportExpiry();
+      this.#logger.info("reloaded TLS files", fields);
     } catch (error) {
       this.#logger.warn("failed to reload TLS files; keeping the previous ones", {
-        ...about,
+        ...fields,
         error: (error as Error).message,
       });
     }
   }
 
-  #tellExpiry(): void {
+  #reportExpiry(): void {
     const { certFile, clientCertFile, trustedCaFile, crlFile } = this.settings;
     const { certificate, clientCertificate, trustedCas, revocationList } = this.#material;
-    const ends = new Map([
-      [certFile, certificatesEndMs(certificate)],
-      [clientCertFile, certificatesEndMs(clientCertificate)],
-      [trustedCaFile, trustedCas === null ? Infinity : certificatesEndMs(trustedCas)],
-      [crlFile, revocationList === null ? Infinity : listEndMs(revocationList)],
+    const expiries = new Map([
+      [certFile, earliestExpiryMs(certificate)],
+      [clientCertFile, earliestExpiryMs(clientCertificate)],
+      [trustedCaFile, trustedCas === null ? Infinity : earliestExpiryMs(trustedCas)],
+      [crlFile, revocationList === null ? Infinity : crlExpiryMs(revocationList)],
     ]);
-    for (const [file, endMs] of ends) {
+    for (const [file, endMs] of expiries) {
       if (file === "" || endMs === Infinity) continue;
-      this.#expiry.tell(file, endMs);
+      this.#expiry.set(file, endMs);
       if (endMs > Date.now()) continue;
-      const what = file === crlFile ? "a revocation list is out of date" : "a certificate has expired";
-      this.#logger.warn(what, { file, "not-after": new Date(endMs).toISOString() });
+      const message = file === crlFile ? "a revocation list is out of date" : "a certificate has expired";
+      this.#logger.warn(message, { file, "not-after": new Date(endMs).toISOString() });
     }
   }
 }
@@ -149,18 +149,18 @@ export class CertificateExpiry {
     this.#gauge = registry.gaugeVector("etcd_tls_certificate_expiration_timestamp_seconds");
   }
 
-  tell(file: string, endMs: number): void {
+  set(file: string, endMs: number): void {
     this.#gauge.with({ file }).set(endMs / 1000);
   }
 }
 
 /** When the first certificate of a file does, in milliseconds; Infinity if there is none. */
-function certificatesEndMs(pem: Buffer): number {
+function earliestExpiryMs(pem: Buffer): number {
   const found = pem.toString("latin1").match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? [];
-  return Math.min(...found.map(certificateEndMs));
+  return Math.min(...found.map(certificateExpiryMs));
 }
 
-function certificateEndMs(pem: string): number {
+function certificateExpiryMs(pem: string): number {
   try {
     return Date.parse(new X509Certificate(pem).validTo);
   } catch {
@@ -174,7 +174,7 @@ function isSame(one: TlsMaterial, other: TlsMaterial | null): boolean {
   return other !== null && names.every((name) => (one[name] ?? "").toString() === (other[name] ?? "").toString());
 }
 
-function authoritiesOf(path: string): Buffer {
+function readCaFile(path: string): Buffer {
   const content = readTlsFile(path);
   if (!content.includes("-----BEGIN CERTIFICATE-----")) throw new TlsError(`${path} has no certificate`);
   return content;

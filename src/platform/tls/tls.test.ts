@@ -7,53 +7,53 @@ import { after, test } from "node:test";
 import { silentLogger as logger } from "../base/index.js";
 import { makeConfig, parseUrls, type OptionName } from "../config/index.js";
 import { Registry } from "../metrics/index.js";
-import { Authority } from "./authority.test-support.js";
+import { CertificateAuthority } from "./authority.test-support.js";
 import { CertificateExpiry, openClientTls, openPeerTls, TlsError } from "./index.js";
 import { pem } from "./x509.js";
 
-const folder = mkdtempSync(join(tmpdir(), "etcd-tls-"));
-after(() => rmSync(folder, { recursive: true }));
+const dir = mkdtempSync(join(tmpdir(), "etcd-tls-"));
+after(() => rmSync(dir, { recursive: true }));
 const config = (values: Partial<Record<OptionName, unknown>>) =>
-  makeConfig(new Map(Object.entries({ "data-dir": join(folder, "data"), ...values }) as [OptionName, unknown][]));
-const surroundings = () => ({ logger, expiry: new CertificateExpiry(new Registry()) });
+  makeConfig(new Map(Object.entries({ "data-dir": join(dir, "data"), ...values }) as [OptionName, unknown][]));
+const dependencies = () => ({ logger, expiry: new CertificateExpiry(new Registry()) });
 
 test("auto TLS generates a certificate for the listen URLs and a matching key, only once", () => {
   const urls = parseUrls("https://127.0.0.1:1,https://[fd00::1]:1,https://localhost:1");
   const auto = config({ "auto-tls": true, "listen-client-urls": urls, "self-signed-cert-validity": 3 });
-  const { certificate, key } = openClientTls(auto, surroundings())!.material;
-  const made = new X509Certificate(certificate);
-  assert.ok(made.checkPrivateKey(createPrivateKey(key)));
-  assert.ok(made.checkIP("127.0.0.1") && made.checkIP("fd00::1") && made.checkHost("localhost"));
-  assert.equal(Math.round((Date.parse(made.validTo) - Date.parse(made.validFrom)) / 86_400_000), 3 * 365);
-  assert.deepEqual(openClientTls(auto, surroundings())!.material.certificate, certificate);
-  const keyFile = join(folder, "data", "fixtures", "client", "key.pem");
+  const { certificate, key } = openClientTls(auto, dependencies())!.material;
+  const generated = new X509Certificate(certificate);
+  assert.ok(generated.checkPrivateKey(createPrivateKey(key)));
+  assert.ok(generated.checkIP("127.0.0.1") && generated.checkIP("fd00::1") && generated.checkHost("localhost"));
+  assert.equal(Math.round((Date.parse(generated.validTo) - Date.parse(generated.validFrom)) / 86_400_000), 3 * 365);
+  assert.deepEqual(openClientTls(auto, dependencies())!.material.certificate, certificate);
+  const keyFile = join(dir, "data", "fixtures", "client", "key.pem");
   assert.equal(statSync(keyFile).mode & 0o777, 0o600);
 });
 
 test("reports missing files with etcd's messages", () => {
-  const fault = (values: Partial<Record<OptionName, unknown>>): string => {
+  const errorMessage = (values: Partial<Record<OptionName, unknown>>): string => {
     try {
-      openPeerTls(config(values), surroundings());
+      openPeerTls(config(values), dependencies());
     } catch (error) {
       assert.ok(error instanceof TlsError);
       return error.message;
     }
     throw new Error("expected a TlsError");
   };
-  assert.equal(fault({ "peer-cert-file": "/a", "peer-key-file": "/b" }), "open /a: no such file or directory");
-  assert.match(fault({ "peer-cert-file": "/a" }), /^KeyFile and CertFile must both be present/);
-  assert.equal(openPeerTls(config({}), surroundings()), null);
+  assert.equal(errorMessage({ "peer-cert-file": "/a", "peer-key-file": "/b" }), "open /a: no such file or directory");
+  assert.match(errorMessage({ "peer-cert-file": "/a" }), /^KeyFile and CertFile must both be present/);
+  assert.equal(openPeerTls(config({}), dependencies()), null);
 });
 
 test("warns about an expired certificate, and rejects a CA file without certificates", () => {
-  const authority = new Authority(join(folder, "authority"));
+  const authority = new CertificateAuthority(join(dir, "authority"));
   const { certFile, keyFile } = authority.issue("old", { from: new Date(0), days: 1 });
   const warned: unknown[] = [];
   const open = (trustedCaFile: string): unknown =>
     openPeerTls(
       config({ "peer-cert-file": certFile, "peer-key-file": keyFile, "peer-trusted-ca-file": trustedCaFile }),
       {
-        ...surroundings(),
+        ...dependencies(),
         logger: { ...logger, warn: (message, fields) => void warned.push([message, fields]) },
       },
     );
@@ -65,10 +65,10 @@ test("warns about an expired certificate, and rejects a CA file without certific
 });
 
 test("warns about an outdated revocation list, in DER and in PEM", () => {
-  const authority = new Authority(join(folder, "revoking"));
+  const authority = new CertificateAuthority(join(dir, "revoking"));
   const { certFile, keyFile } = authority.issue("server");
-  const crlFile = join(folder, "revoked.crl");
-  const ends = (list: Buffer | string): [seconds: number, warned: unknown[]] => {
+  const crlFile = join(dir, "revoked.crl");
+  const loadCrl = (list: Buffer | string): [seconds: number, warned: unknown[]] => {
     writeFileSync(crlFile, list);
     const registry = new Registry();
     const warned: unknown[] = [];
@@ -78,13 +78,13 @@ test("warns about an outdated revocation list, in DER and in PEM", () => {
     return [Number(new RegExp(`{file="${crlFile}"} (.*)`).exec(registry.text())?.[1]), warned];
   };
   const [old, later] = [new Date("2001-02-03T04:05:06Z"), new Date("2051-02-03T04:05:06Z")];
-  const told = ["a revocation list is out of date", { file: crlFile, "not-after": old.toISOString() }];
+  const warning = ["a revocation list is out of date", { file: crlFile, "not-after": old.toISOString() }];
   const list = authority.revokeUntil(old, authority.issue("gone"));
-  assert.deepEqual(ends(list), [old.getTime() / 1000, [told]]);
-  assert.deepEqual(ends(authority.revokeUntil(later)), [later.getTime() / 1000, []]);
+  assert.deepEqual(loadCrl(list), [old.getTime() / 1000, [warning]]);
+  assert.deepEqual(loadCrl(authority.revokeUntil(later)), [later.getTime() / 1000, []]);
   const both = pem("X509 CRL", authority.revokeUntil(later)) + pem("X509 CRL", list);
-  assert.deepEqual(ends(both), [old.getTime() / 1000, [told]]);
-  for (let length = 0; length < list.length; length += 7) assert.deepEqual(ends(list.subarray(0, length))[1], []);
+  assert.deepEqual(loadCrl(both), [old.getTime() / 1000, [warning]]);
+  for (let length = 0; length < list.length; length += 7) assert.deepEqual(loadCrl(list.subarray(0, length))[1], []);
 });
 
-mkdirSync(join(folder, "data"), { recursive: true });
+mkdirSync(join(dir, "data"), { recursive: true });

@@ -16,7 +16,7 @@ export const tag = {
 } as const;
 
 const dayMs = 24 * 3_600_000;
-const isTrue = Buffer.from([0x01, 0x01, 0xff]);
+const derTrue = Buffer.from([0x01, 0x01, 0xff]);
 const ecdsaWithSha256 = "2a8648ce3d040302";
 
 export interface CertificateOptions {
@@ -75,7 +75,7 @@ export function signed(content: Buffer, key: KeyObject): Buffer {
 export const signatureAlgorithm = der(tag.sequence, objectId(ecdsaWithSha256));
 
 function extension(id: string, isCritical: boolean, value: Buffer): Buffer {
-  return der(tag.sequence, objectId(id), ...(isCritical ? [isTrue] : []), der(tag.octetString, value));
+  return der(tag.sequence, objectId(id), ...(isCritical ? [derTrue] : []), der(tag.octetString, value));
 }
 
 function addressBytes(ip: string): Buffer {
@@ -98,7 +98,7 @@ function extensionsOf({ isCa = false, hosts = [] }: CertificateOptions): Buffer 
   return der(
     tag.sequence,
     extension("551d0f", true, der(tag.bitString, usage)),
-    extension("551d13", true, der(tag.sequence, ...(isCa ? [isTrue] : []))),
+    extension("551d13", true, der(tag.sequence, ...(isCa ? [derTrue] : []))),
     ...(isCa ? [] : [extension("551d25", false, der(tag.sequence, serverAuth!, clientAuth!))]),
     ...(hosts.length > 0 ? [extension("551d11", false, der(tag.sequence, ...hosts.map(generalName)))] : []),
   );

@@ -358,7 +358,7 @@ export const ErrMembersChanged = defineError(
 );
 
 /** `member` is one of etcd, or cannot be asked now. */
-export function memberWithoutTenants(member: string): EtcdError {
+export function tenantsUnsupportedError(member: string): EtcdError {
   const text = `etcdserver: all members must support tenant settings, but member ${member} has not confirmed support`;
   return new EtcdError(GrpcCode.FailedPrecondition, text);
 }

@@ -43,9 +43,9 @@ export function isErrorText(text: string): boolean {
 
 /** Makes the class of one client-visible error. */
 export function defineError(name: string, code: GrpcCode, message: string): EtcdErrorClass {
-  const made = errorClass(name, code, message);
-  classes.set(message, made);
-  return made;
+  const created = errorClass(name, code, message);
+  classes.set(message, created);
+  return created;
 }
 
 /**

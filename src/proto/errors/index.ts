@@ -93,7 +93,7 @@ export {
   ErrVerifyOnlyKey,
   ErrWatchCanceled,
   ErrWrongDowngradeVersionFormat,
-  memberWithoutTenants,
+  tenantsUnsupportedError,
   messageTooLargeError,
   prefixQuotaExceeded,
   unknownMethodError,

@@ -58,7 +58,7 @@ export class BackupStateBuilder implements StateBuilder {
   /** Returns the path of a bbolt file with the state. */
   async finish(): Promise<string> {
     if (this.#replay === null) return this.#snapshotPath;
-    await this.#replay.end();
+    await this.#replay.close();
     const path = join(this.#directory, "state.db");
     await writeBoltFile(this.#dbPath, path, () => {});
     return path;
@@ -147,9 +147,9 @@ class Replay {
     while (this.#lastIndex < batch.lastIndex) {
       // An entry raises the revision by at most one.
       if (this.#revision >= revisionMax) await this.settle();
-      const room = revisionMax - this.#revision;
-      if (room <= 0) break;
-      await this.#send(batch.slice(this.#lastIndex + 1, Math.min(batch.lastIndex, this.#lastIndex + room)));
+      const revisionsLeft = revisionMax - this.#revision;
+      if (revisionsLeft <= 0) break;
+      await this.#send(batch.slice(this.#lastIndex + 1, Math.min(batch.lastIndex, this.#lastIndex + revisionsLeft)));
     }
     return this.#lastIndex;
   }
@@ -175,7 +175,7 @@ class Replay {
   }
 
   /** Closes the database. */
-  async end(): Promise<void> {
+  async close(): Promise<void> {
     await this.settle();
     await Promise.race([this.#thread.handle({ type: "stop" }), this.#failed]);
     this.#toApply.close();

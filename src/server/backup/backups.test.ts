@@ -18,7 +18,7 @@ const noon = Date.UTC(2026, 11, 20, 12);
 
 test("reports a lagging backup as late, and logs that only once", async (t) => {
   t.mock.timers.enable({ apis: ["Date", "setInterval"], now: noon });
-  const pass = (seconds: number): void => {
+  const advanceSeconds = (seconds: number): void => {
     for (let i = 0; i < seconds; i++) t.mock.timers.tick(1000);
   };
   const lines: string[] = [];
@@ -30,11 +30,11 @@ test("reports a lagging backup as late, and logs that only once", async (t) => {
   const registry = new Registry();
   const started: MessagePort[] = [];
   t.after(() => started[0]?.close());
-  let end: () => void = () => {};
+  let exitJob: () => void = () => {};
   const jobs = {
     backup: (_: BackupInit, port: MessagePort): Promise<void> => {
       started.push(port);
-      return new Promise((resolve) => (end = resolve));
+      return new Promise((resolve) => (exitJob = resolve));
     },
   };
   const directory = mkdtempSync(join(tmpdir(), "backups-"));
@@ -60,31 +60,31 @@ test("reports a lagging backup as late, and logs that only once", async (t) => {
       ready: { consistentIndex: 0, revision: 1 },
     } as never,
   );
-  backups.begin(raft as unknown as RaftLoop, (id, done) => done(id !== 7n));
+  backups.start(raft as unknown as RaftLoop, (id, done) => done(id !== 7n));
   const late = (): string => /^etcd_backup_late (\d)$/m.exec(registry.text())![1]!;
-  const told = async (state: BackupState): Promise<void> => {
+  const reportState = async (state: BackupState): Promise<void> => {
     started[0]!.postMessage({ type: "state", state });
     // It is heard of before the answer to what comes behind it.
     started[0]!.postMessage({ type: "question", id: 1, question: { type: "entries", index: 1 } });
     await once(started[0]!, "message");
   };
-  pass(120);
+  advanceSeconds(120);
   assert.deepEqual([started.length, late()], [0, "0"]);
   raft.leader = 7n;
-  pass(120);
+  advanceSeconds(120);
   assert.equal(late(), "1");
   raft.leader = 6n;
   raft.isLeader = true;
-  pass(60);
+  advanceSeconds(60);
   assert.deepEqual([started.length, late()], [1, "0"]);
-  await told({ restorableMs: null, snapshotMs: null, failure: "no space", conflict: null });
-  pass(5);
+  await reportState({ restorableMs: null, snapshotMs: null, failure: "no space", conflict: null });
+  advanceSeconds(5);
   assert.equal(late(), "1");
-  await told({ restorableMs: Date.now(), snapshotMs: Date.now(), failure: null, conflict: null });
-  pass(1);
+  await reportState({ restorableMs: Date.now(), snapshotMs: Date.now(), failure: null, conflict: null });
+  advanceSeconds(1);
   assert.equal(late(), "0");
   assert.match(registry.text(), /^etcd_backup_restorable_timestamp_seconds 1\.797768305e\+09$/m);
-  pass(70);
+  advanceSeconds(70);
   assert.equal(late(), "1");
   assert.deepEqual(lines, [
     "continuous backup is enabled",
@@ -96,8 +96,8 @@ test("reports a lagging backup as late, and logs that only once", async (t) => {
     "the backup is late",
   ]);
   raft.isLeader = false;
-  pass(1);
+  advanceSeconds(1);
   assert.equal(late(), "0");
-  end();
+  exitJob();
   await backups.stop();
 });

@@ -9,13 +9,13 @@ import {
   openBackupStore,
   timeText,
   type BackupConflict,
-  type BackupDamage,
+  type BackupFileProblem,
   type BackupState,
   type Point,
 } from "../../backup/index.js";
 import type { EntryBatch, Logger, Environment } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
-import type { BackupQuestion, FromBackup, JobPool, SnapshotClient, ToBackup } from "../../jobs/index.js";
+import type { BackupRequest, FromBackup, JobPool, SnapshotClient, ToBackup } from "../../jobs/index.js";
 import { memberIdText } from "../../state/membership/index.js";
 import type { Registry, Value } from "../../platform/metrics/index.js";
 import type { OpenedStorage } from "../bootstrap/storage.js";
@@ -60,13 +60,13 @@ export class Backups {
   readonly #conflict: Value;
   readonly #late: Value;
   readonly #restorable: Value;
-  readonly #snapshotted: Value;
+  readonly #snapshotTimestamp: Value;
   /** Port to the backup job; null if none is running. */
   #port: MessagePort | null = null;
-  #ended: Promise<void> = Promise.resolve();
-  #pieces: AsyncGenerator<Uint8Array, void> | null = null;
+  #jobExited: Promise<void> = Promise.resolve();
+  #snapshotChunks: AsyncGenerator<Uint8Array, void> | null = null;
   #state = idle;
-  #sinceMs = 0;
+  #jobStartedMs = 0;
   #isLate = false;
   #raft: RaftLoop | null = null;
   #leaderCheck: LeaderCheck | null = null;
@@ -74,7 +74,7 @@ export class Backups {
   #isSnapshotChecked = false;
   #timer: NodeJS.Timeout | undefined;
   /** Called when apply has progressed. */
-  #progressed: () => void = () => {};
+  #onProgress: () => void = () => {};
 
   /** Throws BackupError if the location is invalid. */
   constructor(options: BackupsOptions, storage: Pick<OpenedStorage, "dataDir" | "wal" | "log" | "ready">) {
@@ -84,14 +84,14 @@ export class Backups {
     this.#conflict = registry.gauge("etcd_backup_conflict");
     this.#late = registry.gauge("etcd_backup_late");
     this.#restorable = registry.gauge("etcd_backup_restorable_timestamp_seconds");
-    this.#snapshotted = registry.gauge("etcd_backup_snapshot_timestamp_seconds");
+    this.#snapshotTimestamp = registry.gauge("etcd_backup_snapshot_timestamp_seconds");
     const { dataDir, wal, log, ready } = storage;
     this.#lineage = new LineageFile({ path: dataDir.paths.backupLineage, walMetadata: wal.metadata, logger });
     this.#lineage.load(log, ready.consistentIndex);
-    this.#addPrevious(storage);
+    this.#bufferPreviousEntries(storage);
   }
 
-  begin(raft: RaftLoop, query: BackupQuery): void {
+  start(raft: RaftLoop, query: BackupQuery): void {
     const { config, destination, logger } = this.#options;
     logger.info("continuous backup is enabled", {
       "backup-to": config.backupTo,
@@ -103,7 +103,7 @@ export class Backups {
   }
 
   /** Buffers the newest entries that were applied before this start. */
-  #addPrevious({ log, ready: { consistentIndex, revision } }: Pick<OpenedStorage, "log" | "ready">): void {
+  #bufferPreviousEntries({ log, ready: { consistentIndex, revision } }: Pick<OpenedStorage, "log" | "ready">): void {
     const applied = log.batches.filter(({ firstIndex }) => firstIndex <= consistentIndex);
     let bytes = 0;
     const first = applied.findLastIndex((batch) => (bytes += batch.bytes.length) > previousBytesMax);
@@ -121,33 +121,33 @@ export class Backups {
   /** Called when apply reports progress. */
   applied(): void {
     this.#entries.applied(this.#options.progress, performance.now());
-    this.#progressed();
+    this.#onProgress();
   }
 
   /** Whether this member is the leader and has applied everything from earlier terms. */
-  get #leads(): boolean {
+  get #isCaughtUpLeader(): boolean {
     const raft = this.#raft!;
     return raft.isLeader && raft.node.termOf(this.#options.progress.appliedIndex) === raft.term;
   }
 
   #tick(): void {
-    const leads = this.#leads;
-    if (leads && this.#port === null) this.#start();
-    if (!leads) this.#post({ type: "stop" });
+    const isLeader = this.#isCaughtUpLeader;
+    if (isLeader && this.#port === null) this.#startJob();
+    if (!isLeader) this.#post({ type: "stop" });
     this.#leaderCheck!.tick(this.#raft!.isLeader ? 0n : this.#raft!.leader);
-    this.#report(leads);
+    this.#report(isLeader);
     void this.#lineage.saveIfChanged();
   }
 
-  #start(): void {
+  #startJob(): void {
     const { config, environment, memberId, clusterId, jobs, logger } = this.#options;
     const { port1, port2 } = new MessageChannel();
     this.#port = port1;
     this.#state = idle;
-    this.#sinceMs = Date.now();
+    this.#jobStartedMs = Date.now();
     port1.on("message", (message: FromBackup) => this.#onMessage(message));
     const init = {
-      place: config.backupTo,
+      location: config.backupTo,
       environment: { ...environment },
       destination: this.#options.destination,
       member: memberIdText(memberId),
@@ -156,13 +156,13 @@ export class Backups {
       retentionMs: config.backupRetention,
       checksSnapshot: !this.#isSnapshotChecked,
     };
-    this.#ended = jobs
+    this.#jobExited = jobs
       .backup(init, port2)
       .catch((error: Error) => logger.warn("backup thread failed", { error: error.message }))
       .then(() => {
         port1.close();
         this.#port = null;
-        void this.#pieces?.return();
+        void this.#snapshotChunks?.return();
       });
   }
 
@@ -172,34 +172,34 @@ export class Backups {
 
   #onMessage(message: FromBackup): void {
     if (message.type === "state") return this.#stateChanged(message.state);
-    if (message.type === "damage") return this.#logDamage(message.damage);
+    if (message.type === "damage") return this.#logCorruption(message.problem);
     if (message.type === "checked") return void (this.#isSnapshotChecked = true);
-    const { id, question } = message;
-    this.#answer(question).then(
+    const { id, request } = message;
+    this.#handleRequest(request).then(
       (value) => this.#post({ type: "answer", id, value }, buffersOf(value)),
       (error: Error) => this.#post({ type: "refusal", id, error: error.message }),
     );
   }
 
-  async #answer(question: BackupQuestion): Promise<unknown> {
-    switch (question.type) {
+  async #handleRequest(request: BackupRequest): Promise<unknown> {
+    switch (request.type) {
       case "entries":
-        return this.#entries.from(question.index);
+        return this.#entries.from(request.index);
       case "lineage":
         return this.#lineage.segments;
       case "snapshot":
         return this.#openSnapshot();
       case "piece":
-        return (await this.#pieces!.next()).value ?? null;
+        return (await this.#snapshotChunks!.next()).value ?? null;
       case "drop":
-        await this.#pieces!.return();
+        await this.#snapshotChunks!.return();
         return null;
     }
   }
 
   async #openSnapshot(): Promise<Point> {
     const file = await this.#options.snapshots.openFile();
-    this.#pieces = file.pieces();
+    this.#snapshotChunks = file.chunks();
     const { index, revision } = file.state;
     return { index, revision, timeMs: Date.now() };
   }
@@ -215,7 +215,7 @@ export class Backups {
     this.#state = state;
   }
 
-  #logDamage({ kind, details }: BackupDamage): void {
+  #logCorruption({ kind, details }: BackupFileProblem): void {
     const { logger, config } = this.#options;
     const location = { "backup-to": config.backupTo };
     if (kind === "corrupt") {
@@ -235,7 +235,7 @@ export class Backups {
     const location = { "backup-to": config.backupTo };
     if (conflict === null) return logger.info("the backup location no longer holds another history", location);
     const fields = { ...location, "other-histories": conflict.histories.map(({ id, covers }) => `${id}: ${covers}`) };
-    if (conflict.isRefused) {
+    if (conflict.isBlocked) {
       const remedy = "if this cluster lost its data, restore it from that backup; otherwise set another --backup-to";
       logger.error("the backup location belongs to another history; not backing up", { ...fields, remedy });
     } else {
@@ -245,27 +245,27 @@ export class Backups {
   }
 
   /** Updates the metrics, and logs when the backup becomes late or catches up. */
-  #report(leads: boolean): void {
+  #report(isLeader: boolean): void {
     const { config, logger } = this.#options;
-    const { restorableMs, snapshotMs, conflict } = leads ? this.#state : idle;
+    const { restorableMs, snapshotMs, conflict } = isLeader ? this.#state : idle;
     const nowMs = Date.now();
-    const isBehind = nowMs - Math.max(restorableMs ?? 0, this.#sinceMs) > lateMs;
+    const isBehind = nowMs - Math.max(restorableMs ?? 0, this.#jobStartedMs) > lateMs;
     const isOld = snapshotMs !== null && nowMs - snapshotMs > config.backupInterval + snapshotLateMs;
-    const isLate = leads && (isBehind || isOld);
+    const isLate = isLeader && (isBehind || isOld);
     if (isLate !== this.#isLate) {
-      const about = {
+      const logFields = {
         "backup-to": config.backupTo,
         "restorable-until": restorableMs === null ? "" : timeText(restorableMs),
         "last-snapshot": snapshotMs === null ? "" : timeText(snapshotMs),
       };
-      if (isLate) logger.warn("the backup is late", { ...about, error: causeOf(this.#state) });
-      else if (leads) logger.info("the backup is up to date again", about);
+      if (isLate) logger.warn("the backup is late", { ...logFields, error: lateReason(this.#state) });
+      else if (isLeader) logger.info("the backup is up to date again", logFields);
     }
     this.#conflict.set(conflict === null ? 0 : 1);
     this.#isLate = isLate;
     this.#late.set(isLate || this.#leaderCheck!.isUnprotected ? 1 : 0);
     this.#restorable.set((restorableMs ?? 0) / 1000);
-    this.#snapshotted.set((snapshotMs ?? 0) / 1000);
+    this.#snapshotTimestamp.set((snapshotMs ?? 0) / 1000);
   }
 
   /** Stops the job, which first stores all committed entries if it can do so quickly. */
@@ -277,34 +277,34 @@ export class Backups {
 
   async #stopJob(): Promise<void> {
     let timer: NodeJS.Timeout | undefined;
-    const late = new Promise<void>((resolve) => (timer = setTimeout(resolve, stopMsMax)));
-    await Promise.race([late, this.#allApplied()]);
+    const timeout = new Promise<void>((resolve) => (timer = setTimeout(resolve, stopMsMax)));
+    await Promise.race([timeout, this.#allApplied()]);
     this.#post({ type: "stop" });
-    await Promise.race([late, this.#ended]);
+    await Promise.race([timeout, this.#jobExited]);
     clearTimeout(timer);
   }
 
   #allApplied(): Promise<void> {
     const { commitIndex } = this.#raft!;
     return new Promise((resolve) => {
-      this.#progressed = () => {
+      this.#onProgress = () => {
         if (this.#options.progress.appliedIndex >= commitIndex) resolve();
       };
-      this.#progressed();
+      this.#onProgress();
     });
   }
 }
 
 /** Returns why a backup is late. */
-function causeOf({ failure, conflict, restorableMs }: BackupState): string {
+function lateReason({ failure, conflict, restorableMs }: BackupState): string {
   if (failure !== null) return failure;
-  if (conflict?.isRefused === true) return "the location belongs to another history";
+  if (conflict?.isBlocked === true) return "the location belongs to another history";
   if (restorableMs === null) return "the newest state cannot be restored until a new snapshot has been stored";
   return "the location is slow, or a snapshot is still being stored";
 }
 
 const conflictKey = (conflict: BackupConflict | null): string =>
-  conflict === null ? "" : [conflict.isRefused, ...conflict.histories.map(({ id }) => id)].join();
+  conflict === null ? "" : [conflict.isBlocked, ...conflict.histories.map(({ id }) => id)].join();
 
 /** Returns the buffers of a response, to be transferred instead of copied. */
 function buffersOf(value: unknown): ArrayBuffer[] {

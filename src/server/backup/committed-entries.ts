@@ -14,11 +14,12 @@ const bytesMax = 64 << 20;
 const keptMs = 60_000;
 const keptBytes = 1 << 20;
 /** Approximate memory overhead of a batch. */
-const batchBytes = 300;
+const batchOverheadBytes = 300;
 /** Bytes copied per call, which blocks puts for about 0.1 ms. A reader that is far behind gets a share of its backlog. */
 const partBytes = { min: 128 << 10, share: 1 / 16, max: 1 << 20 };
 
-interface Stretch extends Point {
+/** The entries applied between two progress reports of the apply thread. */
+interface Span extends Point {
   readonly firstIndex: number;
   readonly batches: readonly TimedBatch[];
   readonly bytes: number;
@@ -27,7 +28,7 @@ interface Stretch extends Point {
 }
 
 export class CommittedEntries {
-  readonly #stretches: Stretch[] = [];
+  readonly #spans: Span[] = [];
   #bytes = 0;
   /** Batches that apply has not yet reported as applied. */
   #applying: TimedBatch[] = [];
@@ -41,7 +42,7 @@ export class CommittedEntries {
   }
 
   #clear(): void {
-    this.#stretches.length = 0;
+    this.#spans.length = 0;
     this.#applying = [];
     this.#bytes = 0;
   }
@@ -53,37 +54,37 @@ export class CommittedEntries {
     if (first === undefined || first.batch.firstIndex > appliedIndex) return;
     const batches = between(this.#applying, 0, appliedIndex);
     this.#applying = between(this.#applying, appliedIndex + 1, this.#lastIndex);
-    const bytes = batches.reduce((sum, { batch }) => sum + batchBytes + batch.bytes.length, 0);
+    const bytes = batches.reduce((sum, { batch }) => sum + batchOverheadBytes + batch.bytes.length, 0);
     const { timeMs } = batches.at(-1)!;
     const { firstIndex } = first.batch;
-    this.#stretches.push({ firstIndex, index: appliedIndex, revision, timeMs, batches, bytes, appliedMs });
+    this.#spans.push({ firstIndex, index: appliedIndex, revision, timeMs, batches, bytes, appliedMs });
     this.#bytes += bytes;
     this.#trim(appliedMs);
   }
 
   #trim(nowMs: number): void {
-    let gone = 0;
-    for (; gone < this.#stretches.length - 1; gone++) {
-      const { bytes, appliedMs } = this.#stretches[gone]!;
+    let dropped = 0;
+    for (; dropped < this.#spans.length - 1; dropped++) {
+      const { bytes, appliedMs } = this.#spans[dropped]!;
       if (this.#bytes <= (nowMs - appliedMs > keptMs ? keptBytes : bytesMax)) break;
       this.#bytes -= bytes;
     }
-    if (gone > 0) this.#stretches.splice(0, gone);
+    if (dropped > 0) this.#spans.splice(0, dropped);
   }
 
   /** Returns applied entries from `index` on, or from the oldest that is buffered; null if there are none. */
   from(index: number): EntriesPart | null {
-    const found = this.#stretches.findLastIndex(({ firstIndex }) => firstIndex <= index);
-    let last = this.#stretches[Math.max(found, 0)];
+    const found = this.#spans.findLastIndex(({ firstIndex }) => firstIndex <= index);
+    let last = this.#spans[Math.max(found, 0)];
     if (last === undefined || last.index < index) return null;
     const batches = between(last.batches, index, last.index);
     let { bytes } = last;
-    const later = this.#stretches.slice(Math.max(found, 0) + 1);
-    const behind = later.reduce((sum, stretch) => sum + stretch.bytes, 0);
-    const wanted = Math.min(partBytes.max, Math.max(partBytes.min, behind * partBytes.share));
-    for (const stretch of later) {
+    const later = this.#spans.slice(Math.max(found, 0) + 1);
+    const backlogBytes = later.reduce((sum, span) => sum + span.bytes, 0);
+    const wanted = Math.min(partBytes.max, Math.max(partBytes.min, backlogBytes * partBytes.share));
+    for (const span of later) {
       if (bytes >= wanted) break;
-      last = stretch;
+      last = span;
       batches.push(...last.batches);
       bytes += last.bytes;
     }

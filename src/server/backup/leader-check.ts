@@ -10,13 +10,13 @@ const queryTicks = 10;
 export type BackupQuery = (id: bigint, done: (backsUp: boolean | undefined) => void) => void;
 
 export function backupQueryOf(
-  network: Pick<PeerNetwork, "ask">,
+  network: Pick<PeerNetwork, "sendRequest">,
   view: { readonly others: readonly Member[] },
 ): BackupQuery {
   return (id, done) => {
     const member = view.others.find((other) => other.id === id);
     if (member === undefined) return done(undefined);
-    network.ask(member, { topic: "version" }, (response) =>
+    network.sendRequest(member, { topic: "version" }, (response) =>
       done(response !== null && "value" in response ? response.value.backsUp : undefined),
     );
   };

@@ -9,12 +9,12 @@ import {
   decodeLogMetadata,
   encodeLogMetadata,
   firstEntries,
-  foundCluster,
+  planFoundingMember,
   initialMembers,
   ReplayedLog,
   type NewMember,
 } from "./bootstrap.js";
-import { StartupNames } from "./peer-url-match.js";
+import { StartupResolver } from "./peer-url-match.js";
 
 function config(...args: string[]): Config {
   const loaded = loadConfig(args, {});
@@ -22,9 +22,9 @@ function config(...args: string[]): Config {
   return (loaded as { config: Config }).config;
 }
 
-const planNewCluster = (of: Config): NewMember => {
-  const { members, self } = initialMembers(of);
-  return foundCluster(members, self);
+const planNewCluster = (memberConfig: Config): NewMember => {
+  const { members, self } = initialMembers(memberConfig);
+  return planFoundingMember(members, self);
 };
 
 function entries(term: number, firstIndex: number, count: number): EntryBatch {
@@ -54,9 +54,13 @@ test("rejects an --initial-cluster that omits this member or is malformed", () =
 });
 
 test("a founding member must advertise its --initial-cluster URLs; a host name equals its address", async () => {
-  const check = (named: string, ...args: string[]): Promise<void> => {
-    const of = config(`--initial-cluster=default=${named}`, ...args);
-    return checkAdvertised(of, initialMembers(of).self, new StartupNames(silentLogger, undefined, 0));
+  const check = (listedUrl: string, ...args: string[]): Promise<void> => {
+    const memberConfig = config(`--initial-cluster=default=${listedUrl}`, ...args);
+    return checkAdvertised(
+      memberConfig,
+      initialMembers(memberConfig).self,
+      new StartupResolver(silentLogger, undefined, 0),
+    );
   };
   await check("http://127.0.0.1:2380", "--initial-advertise-peer-urls=http://localhost:2380");
   await assert.rejects(check("http://localhost:1"), /make them equal/);

@@ -13,7 +13,7 @@ import {
   type HardState,
 } from "../../proto/index.js";
 import { pairIdBytes } from "../disk/data-dir.js";
-import type { StartupNames } from "./peer-url-match.js";
+import type { StartupResolver } from "./peer-url-match.js";
 import type { ReplayVisitor } from "../../storage/wal/index.js";
 
 /** Who this member is; kept in the WAL's metadata and never changed. */
@@ -42,7 +42,7 @@ function parseInitialCluster(text: string, token: string): readonly Member[] {
     const at = pair.indexOf("=");
     if (at === -1) throw new BootstrapError(`"${pair.trim()}" in --initial-cluster is not of the form name=URL`);
     const name = pair.slice(0, at).trim();
-    urlsByName.set(name, [...(urlsByName.get(name) ?? []), peerUrl(pair.slice(at + 1))]);
+    urlsByName.set(name, [...(urlsByName.get(name) ?? []), normalizePeerUrl(pair.slice(at + 1))]);
   }
   return [...urlsByName].map(([name, urls]) => {
     const peerURLs = urls.sort();
@@ -51,7 +51,7 @@ function parseInitialCluster(text: string, token: string): readonly Member[] {
 }
 
 /** As members know it: --initial-advertise-peer-urls is read alike. */
-function peerUrl(given: string): string {
+function normalizePeerUrl(given: string): string {
   try {
     return parseUrls(given)[0]!.text;
   } catch (error) {
@@ -60,7 +60,7 @@ function peerUrl(given: string): string {
 }
 
 /** A new cluster as the options, DNS or a discovery service name it. */
-export interface NamedCluster {
+export interface ClusterSpec {
   /** In the form of --initial-cluster. */
   readonly members: string;
   /** Members' IDs are made with it. */
@@ -70,11 +70,11 @@ export interface NamedCluster {
 /** The members that are named, and which of them this one is. Throws BootstrapError. */
 export function initialMembers(
   config: Pick<Config, "name" | "initialCluster" | "initialClusterToken">,
-  named: NamedCluster = { members: config.initialCluster, token: config.initialClusterToken },
+  spec: ClusterSpec = { members: config.initialCluster, token: config.initialClusterToken },
 ): { readonly members: readonly Member[]; readonly self: Member } {
-  const members = parseInitialCluster(named.members, named.token);
+  const members = parseInitialCluster(spec.members, spec.token);
   const urls = members.flatMap(({ peerURLs }) => peerURLs);
-  if (new Set(urls).size < urls.length) throw new BootstrapError(`initial cluster ${named.members} has duplicate url`);
+  if (new Set(urls).size < urls.length) throw new BootstrapError(`initial cluster ${spec.members} has duplicate url`);
   const self = members.find((member) => member.name === config.name);
   if (self === undefined) {
     throw new BootstrapError(`couldn't find local name "${config.name}" in the initial cluster configuration`);
@@ -89,7 +89,7 @@ export function initialMembers(
 export async function checkAdvertised(
   { initialAdvertisePeerUrls }: Pick<Config, "initialAdvertisePeerUrls">,
   self: Member,
-  names: StartupNames,
+  names: StartupResolver,
 ): Promise<void> {
   const advertised = initialAdvertisePeerUrls.map(({ text }) => text).toSorted();
   if ((await names.find([self], advertised)) !== undefined) return;
@@ -99,7 +99,7 @@ export async function checkAdvertised(
 }
 
 /** This member of a new cluster. */
-export function foundCluster(members: readonly Member[], self: Member): NewMember {
+export function planFoundingMember(members: readonly Member[], self: Member): NewMember {
   return {
     founders: members,
     joined: [],
@@ -162,7 +162,7 @@ export class ReplayedLog implements ReplayVisitor {
   batches: EntryBatch[] = [];
 
   entriesRecord(batch: EntryBatch): void {
-    this.#cutFrom(batch.firstIndex);
+    this.#truncateFrom(batch.firstIndex);
     const kept =
       batch.lastIndex <= this.mark.index
         ? null
@@ -184,8 +184,8 @@ export class ReplayedLog implements ReplayVisitor {
   }
 
   /** Takes back all entries behind `index`. */
-  cutAfter(index: number): void {
-    this.#cutFrom(index + 1);
+  truncateAfter(index: number): void {
+    this.#truncateFrom(index + 1);
   }
 
   get lastIndex(): number {
@@ -198,7 +198,7 @@ export class ReplayedLog implements ReplayVisitor {
   }
 
   /** Entries written again replace those from there on, as Raft's log does (§5.3). */
-  #cutFrom(index: number): void {
+  #truncateFrom(index: number): void {
     while (this.batches.length > 0 && this.batches[this.batches.length - 1]!.firstIndex >= index) this.batches.pop();
     const last = this.batches[this.batches.length - 1];
     if (last !== undefined && last.lastIndex >= index)

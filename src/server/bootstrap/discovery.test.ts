@@ -7,8 +7,8 @@ import { after, test } from "node:test";
 import { loadConfig, type Config } from "../../platform/config/index.js";
 import { discoveryTls } from "./discovery.js";
 
-const folder = mkdtempSync(join(tmpdir(), "etcd-ts-discovery-"));
-after(() => rmSync(folder, { recursive: true }));
+const dir = mkdtempSync(join(tmpdir(), "etcd-ts-discovery-"));
+after(() => rmSync(dir, { recursive: true }));
 
 const tls = (...flags: string[]): ReturnType<typeof discoveryTls> => {
   const base = ["--discovery-token=t", "--discovery-endpoints=a:1"];
@@ -24,8 +24,8 @@ test("uses no TLS unless a flag requires it", () => {
 
 test("uses the configured certificates", () => {
   const fileOf = (name: string): string => {
-    writeFileSync(join(folder, name), name);
-    return join(folder, name);
+    writeFileSync(join(dir, name), name);
+    return join(dir, name);
   };
   const given = tls(
     `--discovery-cert=${fileOf("cert")}`,

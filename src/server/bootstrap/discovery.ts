@@ -21,41 +21,41 @@ import { BootstrapError } from "./bootstrap.js";
 
 const registry = "/_etcd/registry";
 /** Between two looks for members that are still to come. */
-const lookMs = 500;
+const pollIntervalMs = 500;
 /** Pauses after failures double up to here. */
-const pauseMsMax = 256_000;
+const backoffMsMax = 256_000;
 
 /** Registers `self`, which is `name=url,…`, and returns the cluster in the form of --initial-cluster. */
 export async function discoverCluster(
   config: Config,
   { memberId, self, logger }: { readonly memberId: bigint; readonly self: string; readonly logger: Logger },
 ): Promise<string> {
-  const about = {
+  const logFields = {
     "discovery-token": config.discoveryToken,
     "discovery-endpoints": config.discoveryEndpoints.join(","),
   };
-  const service = new DiscoveryService(config, (message, fields) => logger.warn(message, { ...about, ...fields }));
+  const service = new DiscoveryService(config, (message, fields) => logger.warn(message, { ...logFields, ...fields }));
   const members = `${registry}/${config.discoveryToken}/members`;
   const ownKey = `${members}/${memberIdText(memberId)}`;
   try {
     const size = await clusterSize(service, `${registry}/${config.discoveryToken}/_config/size`);
-    const isRoom = (found: readonly KeyValue[]): boolean =>
+    const hasSlotForSelf = (found: readonly KeyValue[]): boolean =>
       found.length < size || found.slice(0, size).some(({ key }) => textOf(key) === ownKey);
-    if (!isRoom(await service.list(members))) throw new BootstrapError("discovery: cluster is full");
+    if (!hasSlotForSelf(await service.list(members))) throw new BootstrapError("discovery: cluster is full");
     await service.put(ownKey, self);
-    logger.info("waiting for peers from discovery service", { ...about, clusterSize: size });
+    logger.info("waiting for peers from discovery service", { ...logFields, clusterSize: size });
     for (;;) {
       const found = await service.list(members);
-      if (!isRoom(found)) throw new BootstrapError("discovery: cluster is full");
+      if (!hasSlotForSelf(found)) throw new BootstrapError("discovery: cluster is full");
       if (found.length >= size) {
         const cluster = found
           .slice(0, size)
           .map(({ value }) => textOf(value))
           .join();
-        logger.info("discovery joined cluster successfully", { ...about, cluster });
+        logger.info("discovery joined cluster successfully", { ...logFields, cluster });
         return cluster;
       }
-      await delay(lookMs);
+      await delay(pollIntervalMs);
     }
   } finally {
     service.close();
@@ -114,12 +114,12 @@ class DiscoveryService {
   }
 
   async #range(request: Parameters<typeof encodeRangeRequest>[0]): Promise<readonly KeyValue[]> {
-    const answer = await this.#call("/etcdserverpb.KV/Range", encodeRangeRequest(request), "cluster status check");
-    return decodeRangeResponse(answer).kvs;
+    const response = await this.#call("/etcdserverpb.KV/Range", encodeRangeRequest(request), "cluster status check");
+    return decodeRangeResponse(response).kvs;
   }
 
   async #call(path: string, request: Uint8Array, reason: string): Promise<Uint8Array> {
-    for (let pauseMs = 2000; ; pauseMs = Math.min(2 * pauseMs, pauseMsMax)) {
+    for (let backoffMs = 2000; ; backoffMs = Math.min(2 * backoffMs, backoffMsMax)) {
       try {
         if (!this.#isLoggedIn) await this.#client.authenticate(performance.now() + this.#config.discoveryDialTimeout);
         this.#isLoggedIn = true;
@@ -128,8 +128,8 @@ class DiscoveryService {
       } catch (error) {
         this.#warn("failed to reach the discovery service", { error: (error as Error).message });
       }
-      this.#warn("retry connecting to discovery service", { reason, backoff: `${pauseMs / 1000}s` });
-      await delay(pauseMs);
+      this.#warn("retry connecting to discovery service", { reason, backoff: `${backoffMs / 1000}s` });
+      await delay(backoffMs);
     }
   }
 }

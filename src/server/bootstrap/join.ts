@@ -11,21 +11,21 @@ import {
   serverVersionText,
   type Member,
 } from "../../state/membership/index.js";
-import type { ClusterMembers, PeerAnswer, PeerNetwork, PeerQuestion, PeerTopic } from "../../peer/index.js";
+import type { ClusterMembers, PeerRpcResponse, PeerNetwork, PeerRpcRequest, PeerTopic } from "../../peer/index.js";
 import {
   BootstrapError,
   checkAdvertised,
-  foundCluster,
+  planFoundingMember,
   initialMembers,
-  type NamedCluster,
+  type ClusterSpec,
   type NewMember,
 } from "./bootstrap.js";
 import { discoverCluster } from "./discovery.js";
-import { StartupNames } from "./peer-url-match.js";
+import { StartupResolver } from "./peer-url-match.js";
 import { hasStarted, rejoin } from "../recovery/rejoin.js";
 import { clusterFromDns } from "./srv.js";
 
-interface Joining {
+interface PlanMemberOptions {
   readonly config: Config;
   readonly network: PeerNetwork;
   readonly logger: Logger;
@@ -34,15 +34,20 @@ interface Joining {
 }
 
 /** Throws BootstrapError when the options, or the cluster that is there, have no place for this member. */
-export async function planMember({ config, network, logger, isRejoining = false }: Joining): Promise<NewMember> {
-  const names = new StartupNames(logger);
-  const named = await namedCluster(config, logger, names);
-  const { members, self } = initialMembers(config, named);
-  const others = members.filter((member) => member !== self);
+export async function planMember({
+  config,
+  network,
+  logger,
+  isRejoining = false,
+}: PlanMemberOptions): Promise<NewMember> {
+  const names = new StartupResolver(logger);
+  const spec = await resolveClusterSpec(config, logger, names);
+  const { members, self } = initialMembers(config, spec);
+  const peers = members.filter((member) => member !== self);
   if (config.rejoinAfterLoss || isRejoining) {
-    const cluster = await clusterOf(network, others);
-    const again = cluster === null ? null : await rejoin(cluster, self, { config, logger, network });
-    if (again !== null) return again;
+    const cluster = await fetchClusterMembers(network, peers);
+    const rejoined = cluster === null ? null : await rejoin(cluster, self, { config, logger, network });
+    if (rejoined !== null) return rejoined;
     if (isRejoining) {
       throw new BootstrapError(
         "this member has lost its data and cannot reach a cluster to rejoin: start it again when its peers are running",
@@ -50,15 +55,15 @@ export async function planMember({ config, network, logger, isRejoining = false 
     }
   }
   if (config.initialClusterState === "existing")
-    return joinCluster(members, self, await running(network, others), names);
+    return joinCluster(members, self, await fetchCompatibleCluster(network, peers), names);
   await checkAdvertised(config, self, names);
-  const there = others.length === 0 ? null : await clusterOf(network, others);
-  const former = there?.members.find(({ id }) => id === self.id);
-  if (former !== undefined && former.clientURLs.length > 0) throw new BootstrapError(alreadyBootstrapped(former));
-  if (config.discoveryToken === "") return foundCluster(members, self);
-  const discovered = await discoverCluster(config, { memberId: self.id, self: named.members, logger });
-  const cluster = initialMembers(config, { members: discovered, token: named.token });
-  return foundCluster(cluster.members, cluster.self);
+  const runningCluster = peers.length === 0 ? null : await fetchClusterMembers(network, peers);
+  const existing = runningCluster?.members.find(({ id }) => id === self.id);
+  if (existing !== undefined && existing.clientURLs.length > 0) throw new BootstrapError(alreadyBootstrapped(existing));
+  if (config.discoveryToken === "") return planFoundingMember(members, self);
+  const discovered = await discoverCluster(config, { memberId: self.id, self: spec.members, logger });
+  const cluster = initialMembers(config, { members: discovered, token: spec.token });
+  return planFoundingMember(cluster.members, cluster.self);
 }
 
 /** Without its WAL the member could vote twice in one term. The message starts with etcd's. */
@@ -69,7 +74,7 @@ const alreadyBootstrapped = ({ id }: Member): string =>
   "--initial-cluster-state=existing (docs/recovery.md)";
 
 /** With a discovery service, this member alone is known at first. */
-async function namedCluster(config: Config, logger: Logger, names: StartupNames): Promise<NamedCluster> {
+async function resolveClusterSpec(config: Config, logger: Logger, names: StartupResolver): Promise<ClusterSpec> {
   const { discoverySrv, discoveryToken, initialAdvertisePeerUrls, initialCluster, initialClusterToken, name } = config;
   if (discoveryToken !== "") {
     if (config.initialClusterState === "existing")
@@ -80,32 +85,36 @@ async function namedCluster(config: Config, logger: Logger, names: StartupNames)
   return { members, token: initialClusterToken };
 }
 
-export const ask = <T extends PeerTopic>(
+/** Sends a peer RPC and resolves with its response. */
+export const requestFromPeer = <T extends PeerTopic>(
   network: PeerNetwork,
-  of: Member,
-  question: PeerQuestion<T>,
-): Promise<PeerAnswer<T>> => new Promise((resolve) => network.ask(of, question, resolve));
+  peer: Member,
+  request: PeerRpcRequest<T>,
+): Promise<PeerRpcResponse<T>> => new Promise((resolve) => network.sendRequest(peer, request, resolve));
 
 /** What the first of `others` that answers says of the cluster; null: nobody does. */
-export async function clusterOf(network: PeerNetwork, others: readonly Member[]): Promise<ClusterMembers | null> {
-  const answers = others.map(async (other) => {
-    const answer = await ask(network, other, { topic: "members" });
-    if (answer === null || "error" in answer || answer.value.members.length === 0) throw new Error("no response");
-    return answer.value;
+export async function fetchClusterMembers(
+  network: PeerNetwork,
+  peers: readonly Member[],
+): Promise<ClusterMembers | null> {
+  const responses = peers.map(async (peer) => {
+    const response = await requestFromPeer(network, peer, { topic: "members" });
+    if (response === null || "error" in response || response.value.members.length === 0) throw new Error("no response");
+    return response.value;
   });
-  return Promise.any(answers).catch(() => null);
+  return Promise.any(responses).catch(() => null);
 }
 
-async function running(network: PeerNetwork, others: readonly Member[]): Promise<ClusterMembers> {
-  const cluster = await clusterOf(network, others);
+async function fetchCompatibleCluster(network: PeerNetwork, peers: readonly Member[]): Promise<ClusterMembers> {
+  const cluster = await fetchClusterMembers(network, peers);
   if (cluster === null)
     throw new BootstrapError(
       "cannot fetch cluster info from peer urls: could not retrieve cluster information from the given URLs",
     );
-  const versions = await Promise.all(others.map((other) => ask(network, other, { topic: "version" })));
+  const versions = await Promise.all(peers.map((peer) => requestFromPeer(network, peer, { topic: "version" })));
   const own = parseVersion(serverVersionText)!;
-  for (const answer of versions) {
-    const version = answer !== null && "value" in answer ? parseVersion(answer.value.cluster) : undefined;
+  for (const response of versions) {
+    const version = response !== null && "value" in response ? parseVersion(response.value.cluster) : undefined;
     if (version !== undefined && compareMajorMinor(version, own) > 0)
       throw new BootstrapError("incompatible with current running cluster");
   }
@@ -114,26 +123,26 @@ async function running(network: PeerNetwork, others: readonly Member[]): Promise
 
 /** The options must name the members that the cluster has, by their peer URLs; the cluster knows their IDs. */
 async function joinCluster(
-  named: readonly Member[],
+  configured: readonly Member[],
   self: Member,
   { clusterId, members }: ClusterMembers,
-  names: StartupNames,
+  names: StartupResolver,
 ): Promise<NewMember> {
-  const there = members.map(({ id, peerURLs }) => `${memberIdText(id)}=${peerURLs.join(",")}`).join(" ");
-  const refuse = (why: string): never => {
-    throw new BootstrapError(`error validating peerURLs {${there}}: ${why}`);
+  const membersText = members.map(({ id, peerURLs }) => `${memberIdText(id)}=${peerURLs.join(",")}`).join(" ");
+  const reject = (reason: string): never => {
+    throw new BootstrapError(`error validating peerURLs {${membersText}}: ${reason}`);
   };
-  if (named.length !== members.length) refuse("member count is unequal");
+  if (configured.length !== members.length) reject("member count is unequal");
   let found: Member | null = null;
   for (const member of members) {
-    const match = await names.find(named, member.peerURLs);
+    const match = await names.find(configured, member.peerURLs);
     if (match === self) found = member;
     else if (match === undefined) {
       const { id, peerURLs } = member;
-      refuse(`PeerURLs: no match found for existing member (${memberIdText(id)}, [${peerURLs.join(" ")}])`);
+      reject(`PeerURLs: no match found for existing member (${memberIdText(id)}, [${peerURLs.join(" ")}])`);
     }
   }
-  if (found === null) return refuse(`no member of the cluster has the PeerURLs of ${self.name}`);
+  if (found === null) return reject(`no member of the cluster has the PeerURLs of ${self.name}`);
   if (hasStarted(found)) throw new BootstrapError(alreadyBootstrapped(found));
   return { founders: [], joined: members, memberId: found.id, clusterId };
 }

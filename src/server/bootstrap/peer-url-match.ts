@@ -10,7 +10,7 @@ const waitMsMax = 30_000;
 const retryMs = 1000;
 
 /** Resolves host names during one start. All of them share one deadline. */
-export class StartupNames {
+export class StartupResolver {
   readonly #logger: Logger;
   readonly #resolve: typeof resolveHost;
   readonly #deadline: number;

@@ -2,8 +2,8 @@
 import type { Logger } from "../../platform/base/index.js";
 import { adoptDataDir, type AdoptionConfig } from "../offline/adoption.js";
 import { checkAccess, holdDataDir, needsBootstrap, recoverDataDir, type HeldDataDir } from "../disk/data-dir.js";
-import { refuseMemberDir, refuseUnfinished } from "../disk/directory-contents.js";
-import { memberPaths, type DataFolders } from "../disk/member-paths.js";
+import { checkNotMemberDir, checkNotUnfinished } from "../disk/directory-contents.js";
+import { memberPaths, type DataDirs } from "../disk/member-paths.js";
 
 interface PreparedDataDir {
   readonly held: HeldDataDir;
@@ -12,12 +12,12 @@ interface PreparedDataDir {
 }
 
 /** Locks the directory, recovers from interrupted operations, and migrates or adopts it. Throws DataDirError. */
-export async function prepareDataDir(config: DataFolders & AdoptionConfig, logger: Logger): Promise<PreparedDataDir> {
+export async function prepareDataDir(config: DataDirs & AdoptionConfig, logger: Logger): Promise<PreparedDataDir> {
   // These come before the lock, which creates `member`.
   const paths = memberPaths(config.dataDir, config.walDir);
   checkAccess(paths);
-  refuseUnfinished(paths);
-  refuseMemberDir(paths);
+  checkNotUnfinished(paths);
+  checkNotMemberDir(paths);
   const held = holdDataDir(config, logger);
   try {
     recoverDataDir(held, logger);

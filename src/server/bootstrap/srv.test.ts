@@ -6,7 +6,7 @@ import { once } from "node:events";
 import { after, test } from "node:test";
 import { silentLogger } from "../../platform/base/index.js";
 import { loadConfig, type Config } from "../../platform/config/index.js";
-import { StartupNames } from "./peer-url-match.js";
+import { StartupResolver } from "./peer-url-match.js";
 import { clusterFromDns } from "./srv.js";
 
 const srvType = 33;
@@ -32,7 +32,7 @@ const labels = (name: string): Buffer =>
 const uint16 = (...values: number[]): Buffer => Buffer.from(values.flatMap((value) => [value >> 8, value & 0xff]));
 
 /** The answer to a question of one name (RFC 1035, section 4). */
-function answerTo(question: Buffer): Buffer {
+function dnsResponse(question: Buffer): Buffer {
   const names: string[] = [];
   let at = 12;
   for (; question[at] !== 0; at += question[at]! + 1)
@@ -54,7 +54,7 @@ function answerTo(question: Buffer): Buffer {
 }
 
 const server = createSocket("udp4");
-server.on("message", (question, from) => server.send(answerTo(question), from.port, from.address));
+server.on("message", (question, from) => server.send(dnsResponse(question), from.port, from.address));
 server.bind(0, "127.0.0.1");
 await once(server, "listening");
 after(() => server.close());
@@ -62,9 +62,18 @@ after(() => server.close());
 const resolver = new Resolver();
 resolver.setServers([`127.0.0.1:${server.address().port}`]);
 
-function discover(of: Config, resolve = (host: string) => resolver.resolve4(host), waitMs = 0): Promise<string> {
-  const names = new StartupNames(silentLogger, resolve, waitMs);
-  return clusterFromDns({ config: of, logger: silentLogger, names, srv: (name) => resolver.resolveSrv(name) });
+function discover(
+  memberConfig: Config,
+  resolve = (host: string) => resolver.resolve4(host),
+  waitMs = 0,
+): Promise<string> {
+  const names = new StartupResolver(silentLogger, resolve, waitMs);
+  return clusterFromDns({
+    config: memberConfig,
+    logger: silentLogger,
+    names,
+    srv: (name) => resolver.resolveSrv(name),
+  });
 }
 
 function config(...args: string[]): Config {
@@ -81,8 +90,8 @@ test("builds the cluster from SRV records: names this member, numbers its peers,
 });
 
 test("rejects a member that no record lists, and a domain without records", async () => {
-  const stranger = config("--initial-advertise-peer-urls=http://two.example.com:9");
-  await assert.rejects(discover(stranger), /cannot find local etcd member "n1" in SRV records/);
+  const unlisted = config("--initial-advertise-peer-urls=http://two.example.com:9");
+  await assert.rejects(discover(unlisted), /cannot find local etcd member "n1" in SRV records/);
   const none = config("--initial-advertise-peer-urls=http://one.example.com:2380", "--discovery-srv-name=red");
   await assert.rejects(discover(none), /error querying DNS SRV records for _etcd-server-ssl-red/);
 });

@@ -3,12 +3,12 @@ import type { Logger } from "../../platform/base/index.js";
 import { isNoSuchRecord, lookupSrv } from "../../client/index.js";
 import type { Config } from "../../platform/config/index.js";
 import { BootstrapError } from "./bootstrap.js";
-import type { StartupNames } from "./peer-url-match.js";
+import type { StartupResolver } from "./peer-url-match.js";
 
 interface SrvDiscovery {
   readonly config: Config;
   readonly logger: Logger;
-  readonly names: StartupNames;
+  readonly names: StartupResolver;
   readonly srv?: (name: string) => Promise<readonly { readonly name: string; readonly port: number }[]>;
 }
 
@@ -28,14 +28,14 @@ export async function clusterFromDns(discovery: SrvDiscovery): Promise<string> {
     ["https", `etcd-server-ssl${suffix}`],
     ["http", `etcd-server${suffix}`],
   ] as const) {
-    const about = { "service-scheme": scheme, "service-name": service, "discovery-srv": config.discoverySrv };
+    const logFields = { "service-scheme": scheme, "service-name": service, "discovery-srv": config.discoverySrv };
     const members = await names.retry((failures) => membersOf(discovery, { scheme, service }, failures));
     if (members instanceof Error) {
       errors.push(`error querying DNS SRV records for _${service} ${members.message}`);
-      logger.info(`get cluster for ${service} SRV`, { ...about, "found-cluster": [], error: members.message });
+      logger.info(`get cluster for ${service} SRV`, { ...logFields, "found-cluster": [], error: members.message });
     } else {
       found.push(...members);
-      logger.info(`get cluster for ${service} SRV`, { ...about, "found-cluster": members });
+      logger.info(`get cluster for ${service} SRV`, { ...logFields, "found-cluster": members });
     }
   }
   if (found.length === 0) throw new BootstrapError(errors.join("; "));
@@ -60,7 +60,7 @@ async function membersOf(
     for (const address of await names.addressesOf(hostname, failures)) ownSchemes.set(`${address}:${port}`, used);
   const members: string[] = [];
   let mismatch: Error | undefined;
-  let others = 0;
+  let peerCount = 0;
   for (const { name: target, port } of records) {
     const host = target.replace(/\.$/, "");
     const url = `${scheme}://${host}:${port}`;
@@ -70,7 +70,7 @@ async function membersOf(
       mismatch = new Error(
         `bootstrap at ${url} from DNS for ${service} has scheme mismatch with expected peer ${used}`,
       );
-    else if (addresses.length > 0) members.push(`${used === undefined ? others++ : config.name}=${url}`);
+    else if (addresses.length > 0) members.push(`${used === undefined ? peerCount++ : config.name}=${url}`);
   }
   return members.length > 0 ? members : (mismatch ?? failures.at(-1) ?? members);
 }

@@ -9,32 +9,32 @@ import { hasFeature } from "../../platform/config/index.js";
 import type { JobPool } from "../../jobs/index.js";
 import { minimumTtl } from "../../state/lease/index.js";
 import { memberIdText, type Member } from "../../state/membership/index.js";
-import { beginCheck, StoreDamagedError } from "../../storage/backend/index.js";
+import { beginCheck, StoreCorruptError } from "../../storage/backend/index.js";
 import { snapshotPath } from "../../storage/snap/index.js";
 import { Wal, WalCorruptError, type WalOptions } from "../../storage/wal/index.js";
 import { ApplyClient, type ApplyEvent, type ApplyReady } from "../requests/apply-client.js";
 import { decodeLogMetadata, encodeLogMetadata, firstEntries, ReplayedLog, type MemberIdentity } from "./bootstrap.js";
 import { DataDirError, LogLossError } from "../disk/data-access.js";
 import { forceNewCluster } from "../recovery/force-new-cluster.js";
-import { checkHalvesFit } from "../recovery/halves.js";
+import { verifyWalMatchesBackend } from "../recovery/halves.js";
 import { planMember } from "./join.js";
-import { othersOf, takeState, type TakenState } from "../recovery/mend.js";
+import { configuredPeers, restoreFromPeer, type RestoredState } from "../recovery/mend.js";
 import { prepareDataDir } from "./prepare-data-dir.js";
 import {
   beginBootstrap,
-  beginMending,
+  beginRepair,
   checkPairId,
   endBootstrap,
-  endMending,
+  endRepair,
   guardWal,
   noteWalDir,
   pairIdBytes,
-  refuseLost,
+  checkNotMarkedLost,
   setAside,
   writePairId,
   type HeldDataDir,
 } from "../disk/data-dir.js";
-import type { ServerSurroundings } from "../member/server-surroundings.js";
+import type { ServerDependencies } from "../member/server-surroundings.js";
 
 /** What the opened parts tell the server. */
 interface StorageHooks {
@@ -47,7 +47,7 @@ interface StorageHooks {
 }
 
 /** What a member's data is opened with. */
-type Surroundings = ServerSurroundings & { readonly jobs: JobPool };
+type Dependencies = ServerDependencies & { readonly jobs: JobPool };
 
 /** What `openStorage` gives. */
 export interface OpenedStorage {
@@ -68,20 +68,20 @@ export interface OpenedStorage {
 type OpenedFiles = Omit<OpenedStorage, "isNew">;
 
 /** Opens or makes everything. Throws DataDirError, WalCorruptError, BootstrapError, or what the backend says. */
-export async function openStorage(surroundings: Surroundings, hooks: StorageHooks): Promise<OpenedStorage> {
-  const { config, logger } = surroundings;
+export async function openStorage(dependencies: Dependencies, hooks: StorageHooks): Promise<OpenedStorage> {
+  const { config, logger } = dependencies;
   const { held: dataDir, isNew } = await prepareDataDir(config, logger);
   try {
-    return { ...(await (isNew ? create : reopen)(surroundings, hooks, dataDir)), isNew };
+    return { ...(await (isNew ? create : reopen)(dependencies, hooks, dataDir)), isNew };
   } catch (error) {
     dataDir.release();
     const isLoss = error instanceof LogLossError || error instanceof WalCorruptError;
-    if (!isLoss || !config.rejoinAfterLoss || othersOf(config).length === 0) throw withAdvice(error);
+    if (!isLoss || !config.rejoinAfterLoss || configuredPeers(config).length === 0) throw withAdvice(error);
     logger.error("the WAL has lost entries; this member will rejoin the cluster as a new member", {
       error: error.message,
     });
     setAside(dataDir.paths);
-    return openStorage({ ...surroundings, dataDirHeld: () => {} }, hooks);
+    return openStorage({ ...dependencies, dataDirHeld: () => {} }, hooks);
   }
 }
 
@@ -93,9 +93,9 @@ function withAdvice(error: unknown): unknown {
 }
 
 /** A new member: its first entries are durable and its backend exists before anything else happens. Both are made at a time. */
-async function create(surroundings: Surroundings, hooks: StorageHooks, dataDir: HeldDataDir): Promise<OpenedFiles> {
+async function create(dependencies: Dependencies, hooks: StorageHooks, dataDir: HeldDataDir): Promise<OpenedFiles> {
   const isRejoining = existsSync(dataDir.paths.rejoinMark);
-  const { founders, joined, memberId, clusterId } = await planMember({ ...surroundings, isRejoining });
+  const { founders, joined, memberId, clusterId } = await planMember({ ...dependencies, isRejoining });
   const identity = { memberId, clusterId };
   beginBootstrap(dataDir.paths);
   const log = new ReplayedLog();
@@ -104,21 +104,21 @@ async function create(surroundings: Surroundings, hooks: StorageHooks, dataDir: 
   const pairId = randomBytes(pairIdBytes);
   const metadata = encodeLogMetadata({ identity, pairId });
   const parts = [
-    startApply(surroundings, hooks, dataDir, identity),
-    createWal(surroundings, hooks, dataDir, metadata, log),
+    startApply(dependencies, hooks, dataDir, identity),
+    createWal(dependencies, hooks, dataDir, metadata, log),
   ] as const;
-  surroundings.dataDirHeld();
+  dependencies.dataDirHeld();
   const [{ client: apply, ready }, wal] = await Promise.all(parts);
   writePairId(dataDir.paths, pairId);
   guardWal(dataDir.paths);
   noteWalDir(dataDir.paths);
   endBootstrap(dataDir.paths);
-  surroundings.logger.info("bootstrapped a new member", identityFields(identity));
+  dependencies.logger.info("bootstrapped a new member", identityFields(identity));
   return { dataDir, identity, wal, log, apply, ready, joined, logBytesMax: dataDir.logShares.logBytesMax };
 }
 
 async function createWal(
-  surroundings: Surroundings,
+  dependencies: Dependencies,
   hooks: StorageHooks,
   dataDir: HeldDataDir,
   metadata: Uint8Array,
@@ -127,7 +127,7 @@ async function createWal(
   let written: () => void = () => {};
   const durable = new Promise<void>((resolve) => (written = resolve));
   let first = true;
-  const options = walOptions(surroundings, hooks, dataDir, (token) => {
+  const options = walOptions(dependencies, hooks, dataDir, (token) => {
     if (first) written();
     else hooks.durable(token);
     first = false;
@@ -138,11 +138,11 @@ async function createWal(
   return wal;
 }
 
-async function reopen(surroundings: Surroundings, hooks: StorageHooks, dataDir: HeldDataDir): Promise<OpenedFiles> {
-  const { logger, config } = surroundings;
+async function reopen(dependencies: Dependencies, hooks: StorageHooks, dataDir: HeldDataDir): Promise<OpenedFiles> {
+  const { logger, config } = dependencies;
   logger.info("restarting local member from its data; --initial-cluster is ignored", { "data-dir": config.dataDir });
-  refuseLost(dataDir.paths);
-  surroundings.dataDirHeld();
+  checkNotMarkedLost(dataDir.paths);
+  dependencies.dataDirHeld();
   // Apply's thread asks for its result once the log has been read.
   if (existsSync(dataDir.paths.dbPath)) beginCheck(dataDir.paths.dbPath);
   let written: () => void = () => {};
@@ -150,14 +150,15 @@ async function reopen(surroundings: Surroundings, hooks: StorageHooks, dataDir: 
     written();
     hooks.durable(token);
   };
-  const wal = await Wal.open(walOptions(surroundings, hooks, dataDir, onDurable));
+  const wal = await Wal.open(walOptions(dependencies, hooks, dataDir, onDurable));
   /** Waits for the one thing that this start has to write before Raft runs. */
   const write = (append: () => void): Promise<void> =>
     new Promise((resolve) => {
       written = resolve;
       append();
     });
-  if (wal.cut !== null) logger.warn("truncated an unacknowledged torn write at the end of the WAL", { ...wal.cut });
+  if (wal.truncation !== null)
+    logger.warn("truncated an unacknowledged torn write at the end of the WAL", { ...wal.truncation });
   const { identity, pairId } = decodeLogMetadata(wal.metadata);
   checkPairId(dataDir.paths, pairId);
   guardWal(dataDir.paths);
@@ -168,18 +169,19 @@ async function reopen(surroundings: Surroundings, hooks: StorageHooks, dataDir: 
     throw error;
   });
   const start = (): ReturnType<typeof startApply> =>
-    startApply(surroundings, hooks, dataDir, identity, installable(dataDir, log));
+    startApply(dependencies, hooks, dataDir, identity, pendingInstallMark(dataDir, log));
   const { client: apply, ready } = await start().catch(async (error: unknown) => {
-    if (!(error instanceof StoreDamagedError) || config.forceNewCluster || othersOf(config).length === 0) throw error;
+    if (!(error instanceof StoreCorruptError) || config.forceNewCluster || configuredPeers(config).length === 0)
+      throw error;
     logger.error("database is corrupt; repairing from a peer's snapshot", { error: error.message });
-    const taken = await takeState({ ...surroundings, identity, snapDir: dataDir.paths.snapDir }, log);
-    if (taken !== null) await write(() => noteTaken(wal, taken));
-    beginMending(dataDir.paths, pairId);
+    const peerSnapshot = await restoreFromPeer({ ...dependencies, identity, snapDir: dataDir.paths.snapDir }, log);
+    if (peerSnapshot !== null) await write(() => recordPeerSnapshot(wal, peerSnapshot));
+    beginRepair(dataDir.paths, pairId);
     return start();
   });
-  endMending(dataDir.paths, pairId);
+  endRepair(dataDir.paths, pairId);
   try {
-    checkHalvesFit(dataDir, log, ready);
+    verifyWalMatchesBackend(dataDir, log, ready);
   } catch (error) {
     await apply.stop();
     await wal.close();
@@ -200,18 +202,18 @@ async function reopen(surroundings: Surroundings, hooks: StorageHooks, dataDir: 
   return { dataDir, identity, wal, log, apply, ready, joined: [], logBytesMax: dataDir.logShares.logBytesMax };
 }
 
-function noteTaken(wal: Wal, { mark, restart }: TakenState): void {
-  if (restart === null) wal.appendSnapshotMark(mark, 0);
-  else wal.appendInstall(mark, restart, 0);
+function recordPeerSnapshot(wal: Wal, { mark, resetTo }: RestoredState): void {
+  if (resetTo === null) wal.appendSnapshotMark(mark, 0);
+  else wal.appendInstall(mark, resetTo, 0);
 }
 
 /** The log's mark, if there is a snapshot of it, whose installation may have been cut short. */
-function installable({ paths }: HeldDataDir, { mark }: ReplayedLog): InstallMark | undefined {
+function pendingInstallMark({ paths }: HeldDataDir, { mark }: ReplayedLog): InstallMark | undefined {
   return existsSync(snapshotPath(paths.snapDir, mark.index)) ? mark : undefined;
 }
 
 function startApply(
-  { config, methods, logger, fatal, alarmBoard, jobs, verifies = false }: Surroundings,
+  { config, methods, logger, fatal, alarmBoard, jobs, verifies = false }: Dependencies,
   hooks: StorageHooks,
   { paths, shares }: HeldDataDir,
   { memberId, clusterId }: MemberIdentity,
@@ -257,7 +259,7 @@ function startApply(
 }
 
 function walOptions(
-  { config, logger, fatal }: ServerSurroundings,
+  { config, logger, fatal }: ServerDependencies,
   hooks: StorageHooks,
   { paths, logShares }: HeldDataDir,
   onDurable: (token: number) => void,

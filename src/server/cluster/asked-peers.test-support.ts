@@ -1,30 +1,30 @@
 /** Other members for tests: what they are asked is kept, and answered by the test. */
 import type { Member } from "../../state/membership/index.js";
-import type { PeerAnswer, PeerAnswerDone, PeerNetwork, PeerQuestion, PeerTopic } from "../../peer/index.js";
+import type { PeerRpcResponse, PeerRpcCallback, PeerNetwork, PeerRpcRequest, PeerTopic } from "../../peer/index.js";
 
-interface AskedQuestion {
-  readonly of: Member;
-  readonly question: PeerQuestion;
-  readonly answer: (answer: PeerAnswer) => void;
+interface RecordedRequest {
+  readonly peer: Member;
+  readonly request: PeerRpcRequest;
+  readonly respond: (respond: PeerRpcResponse) => void;
 }
 
-export class AskedPeers implements Pick<PeerNetwork, "activeSince" | "ask"> {
+export class FakePeers implements Pick<PeerNetwork, "activeSince" | "sendRequest"> {
   /** Those that have no answer yet. */
-  readonly open: AskedQuestion[] = [];
+  readonly pending: RecordedRequest[] = [];
   /** Since when others are connected. */
   readonly active = new Map<bigint, number>();
-  readonly #asked: ((asked: AskedQuestion) => void) | undefined;
+  readonly #onRequest: ((asked: RecordedRequest) => void) | undefined;
 
   /** `asked` answers at once; without it questions stay in `open`. */
-  constructor(asked?: (asked: AskedQuestion) => void) {
-    this.#asked = asked;
+  constructor(onRequest?: (onRequest: RecordedRequest) => void) {
+    this.#onRequest = onRequest;
   }
 
-  ask<T extends PeerTopic>(of: Member, question: PeerQuestion<T>, done: PeerAnswerDone<T>): void {
+  sendRequest<T extends PeerTopic>(peer: Member, question: PeerRpcRequest<T>, done: PeerRpcCallback<T>): void {
     // The test answers what was asked.
-    const asked = { of, question: question as PeerQuestion, answer: done as (answer: PeerAnswer) => void };
-    if (this.#asked === undefined) this.open.push(asked);
-    else this.#asked(asked);
+    const recorded = { peer, request: question as PeerRpcRequest, respond: done as (answer: PeerRpcResponse) => void };
+    if (this.#onRequest === undefined) this.pending.push(recorded);
+    else this.#onRequest(recorded);
   }
 
   activeSince(id: bigint): number | null {

@@ -5,7 +5,7 @@ import { silentLogger } from "../../platform/base/index.js";
 import type { Member } from "../../state/membership/index.js";
 import { decodeClusterVersionSetRequest, decodeDowngradeInfoSetRequest } from "../../proto/index.js";
 import type { Barriers } from "../requests/barriers.js";
-import { AskedPeers } from "./asked-peers.test-support.js";
+import { FakePeers } from "./asked-peers.test-support.js";
 import { ClusterVersions } from "./cluster-versions.js";
 import { ClusterView } from "./cluster-view.js";
 
@@ -18,7 +18,7 @@ interface Case {
 }
 
 /** What is proposed at the first look: a cluster version, the end of a downgrade, or nothing. */
-function decided({ cluster, others, target }: Case): string | null {
+function firstProposal({ cluster, others, target }: Case): string | null {
   const members = others.map((_, i): Member => {
     return { id: BigInt(i + 2), name: "m", peerURLs: [], clientURLs: [], isLearner: false };
   });
@@ -27,9 +27,9 @@ function decided({ cluster, others, target }: Case): string | null {
   const versions = new ClusterVersions({
     localId: 1n,
     view: new ClusterView(1n, { members, removedMembers: [], clusterVersion: cluster, downgrade }),
-    network: new AskedPeers(({ of, answer }) => {
-      const server = others[Number(of.id) - 2]!;
-      answer(server === null ? null : { value: { server, cluster: "3.6.0", knowsTenants: false } });
+    network: new FakePeers(({ peer, respond }) => {
+      const server = others[Number(peer.id) - 2]!;
+      respond(server === null ? null : { value: { server, cluster: "3.6.0", knowsTenants: false } });
     }),
     barriers: { linearizable: (done) => done(null) } as Barriers,
     timeoutMs: 7000,
@@ -38,7 +38,7 @@ function decided({ cluster, others, target }: Case): string | null {
     logger: silentLogger,
     raft: { isLeader: true },
     requests: {
-      proposeOwn: (field, message) => {
+      proposeInternal: (field, message) => {
         if (field === 1300) proposed = decodeClusterVersionSetRequest(message).ver;
         else proposed = `downgrade ${decodeDowngradeInfoSetRequest(message).enabled ? "begins" : "ends"}`;
       },
@@ -49,21 +49,25 @@ function decided({ cluster, others, target }: Case): string | null {
 }
 
 test("the cluster version is that of the oldest member", () => {
-  assert.equal(decided({ cluster: null, others: [] }), "3.7.0");
-  assert.equal(decided({ cluster: null, others: ["3.7.5", "3.6.4"] }), "3.6.0");
+  assert.equal(firstProposal({ cluster: null, others: [] }), "3.7.0");
+  assert.equal(firstProposal({ cluster: null, others: ["3.7.5", "3.6.4"] }), "3.6.0");
   assert.equal(
-    decided({ cluster: null, others: ["3.7.5", null] }),
+    firstProposal({ cluster: null, others: ["3.7.5", null] }),
     "3.0.0",
     "the lowest version while a member is unreachable",
   );
-  assert.equal(decided({ cluster: "3.0.0", others: ["3.7.5", "3.7.2"] }), "3.7.0");
-  assert.equal(decided({ cluster: "3.6.0", others: ["3.7.5", null] }), null, "an unknown version changes nothing");
-  assert.equal(decided({ cluster: "3.7.0", others: ["3.6.4"] }), null, "never drops without a downgrade");
+  assert.equal(firstProposal({ cluster: "3.0.0", others: ["3.7.5", "3.7.2"] }), "3.7.0");
+  assert.equal(
+    firstProposal({ cluster: "3.6.0", others: ["3.7.5", null] }),
+    null,
+    "an unknown version changes nothing",
+  );
+  assert.equal(firstProposal({ cluster: "3.7.0", others: ["3.6.4"] }), null, "never drops without a downgrade");
 });
 
 test("a downgrade lowers the cluster version by one minor version, and ends when all members run it", () => {
-  assert.equal(decided({ cluster: "3.7.0", others: ["3.7.5"], target: "3.6.0" }), "3.6.0");
-  assert.equal(decided({ cluster: "3.6.0", others: ["3.7.5"], target: "3.6.0" }), null);
-  assert.equal(decided({ cluster: "3.7.0", others: ["3.7.5"], target: "3.5.0" }), null);
-  assert.equal(decided({ cluster: "3.6.0", others: ["3.7.0"], target: "3.7.0" }), "downgrade ends");
+  assert.equal(firstProposal({ cluster: "3.7.0", others: ["3.7.5"], target: "3.6.0" }), "3.6.0");
+  assert.equal(firstProposal({ cluster: "3.6.0", others: ["3.7.5"], target: "3.6.0" }), null);
+  assert.equal(firstProposal({ cluster: "3.7.0", others: ["3.7.5"], target: "3.5.0" }), null);
+  assert.equal(firstProposal({ cluster: "3.6.0", others: ["3.7.0"], target: "3.7.0" }), "downgrade ends");
 });

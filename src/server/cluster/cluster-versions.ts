@@ -27,7 +27,7 @@ const lowest: Version = { major: 3, minor: 0, patch: 0 };
 interface ClusterVersionsOptions {
   readonly localId: bigint;
   readonly view: ClusterView;
-  readonly network: Pick<PeerNetwork, "ask">;
+  readonly network: Pick<PeerNetwork, "sendRequest">;
   readonly barriers: Barriers;
   /** Members are asked for so long. */
   readonly timeoutMs: number;
@@ -37,7 +37,7 @@ interface ClusterVersionsOptions {
   readonly downgradeCheckMs: number;
   readonly logger: Logger;
   readonly raft: Pick<RaftLoop, "isLeader">;
-  readonly requests: Pick<Requests, "proposeOwn">;
+  readonly requests: Pick<Requests, "proposeInternal">;
 }
 
 /** Members' versions; null: one of them is not known. */
@@ -53,8 +53,8 @@ export class ClusterVersions {
   #nextMs = 0;
   #nextDowngradeMs = 0;
   /** The look under way, and when it is taken to have failed. */
-  #lookEndsMs = Number.NEGATIVE_INFINITY;
-  #look = 0;
+  #checkDeadlineMs = Number.NEGATIVE_INFINITY;
+  #checkId = 0;
 
   constructor(options: ClusterVersionsOptions) {
     this.#options = options;
@@ -66,48 +66,48 @@ export class ClusterVersions {
     if (nowMs >= this.#nextMs) this.check(nowMs);
     if (downgradeCheckMs === 0 || !view.downgrade.enabled || nowMs < this.#nextDowngradeMs) return;
     this.#nextDowngradeMs = nowMs + downgradeCheckMs;
-    this.#ask((versions) => this.#endDowngrade(versions));
+    this.#fetchVersions((versions) => this.#endDowngrade(versions));
   }
 
   /** This member leads from now on: what it looked for as a former leader is over. */
-  leads(nowMs: number): void {
-    this.#end(this.#look);
+  becameLeader(nowMs: number): void {
+    this.#endCheck(this.#checkId);
     this.check(nowMs);
   }
 
   /** Looks now, when this member leads. */
   check(nowMs: number): void {
     const { barriers, electionMs, raft, timeoutMs, view } = this.#options;
-    if (!raft.isLeader || nowMs < this.#lookEndsMs) return;
+    if (!raft.isLeader || nowMs < this.#checkDeadlineMs) return;
     this.#nextMs = nowMs + (view.version === null ? electionMs : intervalMs);
-    this.#lookEndsMs = nowMs + timeoutMs;
-    const look = ++this.#look;
+    this.#checkDeadlineMs = nowMs + timeoutMs;
+    const checkId = ++this.#checkId;
     // What former leaders have decided must be known first.
-    barriers.linearizable((late) => {
-      if (late === null && raft.isLeader) this.#ask((versions) => this.#decide(look, versions));
-      else this.#end(look);
+    barriers.linearizable((error) => {
+      if (error === null && raft.isLeader) this.#fetchVersions((versions) => this.#decide(checkId, versions));
+      else this.#endCheck(checkId);
     });
   }
 
   /** The cluster has a version, maybe the one that the look under way has proposed. */
-  decided(): void {
-    this.#end(this.#look);
+  versionApplied(): void {
+    this.#endCheck(this.#checkId);
   }
 
-  #end(look: number): void {
-    if (look === this.#look) this.#lookEndsMs = Number.NEGATIVE_INFINITY;
+  #endCheck(checkId: number): void {
+    if (checkId === this.#checkId) this.#checkDeadlineMs = Number.NEGATIVE_INFINITY;
   }
 
   /** Asks all members for their versions. One that never answers leaves the look without an end. */
-  #ask(done: (versions: Versions) => void): void {
+  #fetchVersions(done: (versions: Versions) => void): void {
     const { view, network } = this.#options;
     const { others } = view;
     const versions: Version[] = [parseVersion(serverVersionText)!];
     let isComplete = true;
     let missing = others.length;
     for (const member of others) {
-      network.ask(member, { topic: "version" }, (answer) => {
-        const version = answer !== null && "value" in answer ? parseVersion(answer.value.server) : undefined;
+      network.sendRequest(member, { topic: "version" }, (response) => {
+        const version = response !== null && "value" in response ? parseVersion(response.value.server) : undefined;
         if (version === undefined) isComplete = false;
         else versions.push(version);
         if (--missing === 0) done(isComplete ? versions : null);
@@ -117,13 +117,13 @@ export class ClusterVersions {
   }
 
   /** A look that proposes a version lasts until that is applied, so that nothing is proposed twice. */
-  #decide(look: number, versions: Versions): void {
-    if (look !== this.#look) return;
+  #decide(checkId: number, versions: Versions): void {
+    if (checkId !== this.#checkId) return;
     const { raft, logger, requests, view } = this.#options;
     const next = raft.isLeader ? nextVersion(view, versions) : null;
-    if (next === null) return this.#end(look);
+    if (next === null) return this.#endCheck(checkId);
     if (next === "invalid downgrade") {
-      this.#end(look);
+      this.#endCheck(checkId);
       logger.error("Failed to monitor cluster version", { error: "invalid downgrade target" });
     } else {
       const to = clusterVersionText(next);
@@ -133,7 +133,7 @@ export class ClusterVersions {
         const from = clusterVersionText(parseVersion(view.version)!);
         logger.info("updating cluster version using v3 API", { from, to });
       }
-      requests.proposeOwn(RequestField.ClusterVersionSet, encodeClusterVersionSetRequest({ ver: `${to}.0` }));
+      requests.proposeInternal(RequestField.ClusterVersionSet, encodeClusterVersionSetRequest({ ver: `${to}.0` }));
     }
   }
 
@@ -147,7 +147,7 @@ export class ClusterVersions {
       "local-member-id": memberIdText(localId),
       "cluster-version": view.downgrade.targetVersion,
     });
-    requests.proposeOwn(RequestField.DowngradeInfoSet, encodeDowngradeInfoSetRequest({ enabled: false }));
+    requests.proposeInternal(RequestField.DowngradeInfoSet, encodeDowngradeInfoSetRequest({ enabled: false }));
   }
 }
 

@@ -11,11 +11,11 @@ const member = (id: bigint): Member => ({
   clientURLs: [],
   isLearner: false,
 });
-const nothing = { removedMembers: [], clusterVersion: null, downgrade: { enabled: false, targetVersion: "" } };
+const emptyState = { removedMembers: [], clusterVersion: null, downgrade: { enabled: false, targetVersion: "" } };
 
 test("a joining member connects to the peers it learned of at join time until it applies its own addition", () => {
-  const view = new ClusterView(4n, { ...nothing, members: [], joined: [1n, 2n, 4n].map(member) });
-  const ids = (): bigint[] => view.correspondents.map(({ id }) => id);
+  const view = new ClusterView(4n, { ...emptyState, members: [], joined: [1n, 2n, 4n].map(member) });
+  const ids = (): bigint[] => view.transportPeers.map(({ id }) => id);
   assert.deepEqual(ids(), [1n, 2n]);
   view.setMembers([1n, 3n].map(member));
   assert.deepEqual(ids(), [1n, 2n, 3n], "the log is replayed from the beginning");

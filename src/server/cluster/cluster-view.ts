@@ -53,7 +53,7 @@ export class ClusterView implements Membership {
     return [...this.#members.values()].filter(({ id }) => id !== this.#localId);
   }
   /** Whom this member speaks with: the others, or those that it was told of, until it finds itself in what it applies. */
-  get correspondents(): readonly Member[] {
+  get transportPeers(): readonly Member[] {
     if (this.local !== undefined) return this.others;
     const known = new Map([...this.#joined, ...this.others].map((member) => [member.id, member]));
     known.delete(this.#localId);

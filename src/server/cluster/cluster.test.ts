@@ -12,7 +12,7 @@ import { Cluster } from "./cluster.js";
 import { RequestIdGenerator } from "../requests/request-id.js";
 import { emptyConfState } from "../../proto/index.js";
 
-class Rig {
+class Harness {
   now = 100_000;
   lead = none;
   readonly active = new Map<bigint, number>();
@@ -64,73 +64,91 @@ class Rig {
 }
 
 test("a timed-out proposal reports a leader failure, a lost connection, or a plain timeout", () => {
-  const rig = new Rig();
-  assert.equal(rig.late(93_000), "late", "no leader");
-  rig.lead = 2n;
-  rig.cluster.leaderChanged();
-  assert.equal(rig.late(99_000), "late, possibly due to previous leader failure");
+  const harness = new Harness();
+  assert.equal(harness.late(93_000), "late", "no leader");
+  harness.lead = 2n;
+  harness.cluster.leaderChanged();
+  assert.equal(harness.late(99_000), "late, possibly due to previous leader failure");
   assert.equal(
-    rig.late(97_000),
+    harness.late(97_000),
     "late, possibly due to connection lost",
     "proposed more than two election timeouts before the leader change",
   );
-  rig.active.set(2n, 90_000);
-  assert.equal(rig.late(97_000), "late");
-  rig.lead = 1n;
-  assert.equal(rig.late(97_000), "late", "a leader connected to one of its two peers");
-  rig.active.set(2n, 98_000);
-  assert.equal(rig.late(97_000), "late, possibly due to connection lost", "the peer connected only after the proposal");
+  harness.active.set(2n, 90_000);
+  assert.equal(harness.late(97_000), "late");
+  harness.lead = 1n;
+  assert.equal(harness.late(97_000), "late", "a leader connected to one of its two peers");
+  harness.active.set(2n, 98_000);
+  assert.equal(
+    harness.late(97_000),
+    "late, possibly due to connection lost",
+    "the peer connected only after the proposal",
+  );
 });
 
 test("a membership change waits for a leader unless its caller cancels", () => {
-  const rig = new Rig();
-  const giveUp = rig.cluster.reconfiguration.remove(3n, () => {});
-  rig.cluster.reconfiguration.remove(2n, () => {});
-  assert.equal(rig.proposed.length, 0);
-  giveUp();
-  rig.lead = 2n;
-  rig.cluster.leaderChanged();
-  assert.equal(rig.proposed.length, 1);
+  const harness = new Harness();
+  const cancel = harness.cluster.reconfiguration.remove(3n, () => {});
+  harness.cluster.reconfiguration.remove(2n, () => {});
+  assert.equal(harness.proposed.length, 0);
+  cancel();
+  harness.lead = 2n;
+  harness.cluster.leaderChanged();
+  assert.equal(harness.proposed.length, 1);
 });
 
 test("a membership change waits until the previous one is applied", () => {
-  const rig = new Rig();
-  rig.lead = 1n;
-  rig.node.hasPendingConfChange = true;
-  const refuse = (): void => assert.fail("the change has not been applied, so it has no outcome");
-  for (const member of [2n, 3n]) rig.cluster.reconfiguration.remove(member, refuse);
-  rig.cluster.entriesApplied();
-  assert.equal(rig.proposed.length, 0);
-  rig.node.hasPendingConfChange = false;
-  rig.cluster.entriesApplied();
-  assert.equal(rig.proposed.length, 1, "the second change waits for the first");
-  rig.node.hasPendingConfChange = false;
-  rig.cluster.entriesApplied();
-  assert.equal(rig.proposed.length, 2);
+  const harness = new Harness();
+  harness.lead = 1n;
+  harness.node.hasPendingConfChange = true;
+  const unexpectedOutcome = (): void => assert.fail("the change has not been applied, so it has no outcome");
+  for (const member of [2n, 3n]) harness.cluster.reconfiguration.remove(member, unexpectedOutcome);
+  harness.cluster.entriesApplied();
+  assert.equal(harness.proposed.length, 0);
+  harness.node.hasPendingConfChange = false;
+  harness.cluster.entriesApplied();
+  assert.equal(harness.proposed.length, 1, "the second change waits for the first");
+  harness.node.hasPendingConfChange = false;
+  harness.cluster.entriesApplied();
+  assert.equal(harness.proposed.length, 2);
 });
 
 test("rejects a queued change if too few members remain by the time it is proposed", () => {
-  const rig = new Rig();
-  rig.lead = 1n;
-  rig.node.hasPendingConfChange = true;
+  const harness = new Harness();
+  harness.lead = 1n;
+  harness.node.hasPendingConfChange = true;
   const errors: (string | undefined)[] = [];
-  rig.cluster.reconfiguration.remove(3n, ({ error }) => void errors.push(error?.message));
-  rig.cluster.view.setMembers([rig.cluster.view.members.get(3n)!]);
-  rig.node.hasPendingConfChange = false;
-  rig.cluster.entriesApplied();
+  harness.cluster.reconfiguration.remove(3n, ({ error }) => void errors.push(error?.message));
+  harness.cluster.view.setMembers([harness.cluster.view.members.get(3n)!]);
+  harness.node.hasPendingConfChange = false;
+  harness.cluster.entriesApplied();
   assert.deepEqual(
-    [errors, rig.proposed],
+    [errors, harness.proposed],
     [["etcdserver: re-configuration failed due to not enough started members"], []],
   );
 });
 
 test("notifies the server when this member is removed, but not when a peer is", () => {
-  const rig = new Rig();
-  const members = [...rig.cluster.view.members.values()];
-  const change = { type: "confChange", accepted: true, id: 0n, changeType: 1, refusal: null } as const;
+  const harness = new Harness();
+  const members = [...harness.cluster.view.members.values()];
+  const change = { type: "confChange", accepted: true, id: 0n, changeType: 1, rejection: null } as const;
   const confState = { ...emptyConfState, voters: [1n, 2n] };
-  rig.cluster.applied({ ...change, index: 4, nodeId: 3n, confState, members: members.slice(0, 2), removedSelf: false });
-  assert.equal(rig.removals, 0);
-  rig.cluster.applied({ ...change, index: 5, nodeId: 1n, confState, members: members.slice(1, 2), removedSelf: true });
-  assert.equal(rig.removals, 1);
+  harness.cluster.applied({
+    ...change,
+    index: 4,
+    nodeId: 3n,
+    confState,
+    members: members.slice(0, 2),
+    removedSelf: false,
+  });
+  assert.equal(harness.removals, 0);
+  harness.cluster.applied({
+    ...change,
+    index: 5,
+    nodeId: 1n,
+    confState,
+    members: members.slice(1, 2),
+    removedSelf: true,
+  });
+  assert.equal(harness.removals, 1);
 });

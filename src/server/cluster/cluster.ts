@@ -25,11 +25,11 @@ import { LeaderCalls } from "../requests/leader-calls.js";
 import { LeaderTransfer } from "./leader-transfer.js";
 import { Reconfiguration } from "./reconfiguration.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
-import type { LateErrors } from "../requests/proposals.js";
+import type { TimeoutErrorSource } from "../requests/proposals.js";
 import type { RequestIdGenerator } from "../requests/request-id.js";
 import { requestTimeoutMs, type Requests } from "../requests/requests.js";
 
-const askForVoteEveryMs = 1000;
+const promotionRetryMs = 1000;
 
 interface ClusterOptions {
   readonly config: Config;
@@ -45,7 +45,7 @@ interface ClusterOptions {
   readonly removed: () => void;
 }
 
-export class Cluster implements LateErrors {
+export class Cluster implements TimeoutErrorSource {
   readonly view: ClusterView;
   readonly leaderCalls: LeaderCalls;
   readonly barriers: Barriers;
@@ -55,7 +55,7 @@ export class Cluster implements LateErrors {
   readonly downgrades: Downgrades;
   readonly #options: ClusterOptions;
   readonly #confChanges: ConfChanges;
-  #askForVoteMs = 0;
+  #nextPromotionMs = 0;
   /** When this member last heard of a leader that was new to it. */
   #leaderSinceMs = Number.NEGATIVE_INFINITY;
 
@@ -83,8 +83,8 @@ export class Cluster implements LateErrors {
   }
 
   /** What there is to do at the start, and when the state has become a snapshot's. */
-  begin(): void {
-    this.#options.network.setMembers(this.view.correspondents);
+  syncMembership(): void {
+    this.#options.network.setMembers(this.view.transportPeers);
     if (this.view.removed.has(this.#options.identity.memberId)) this.#options.removed();
   }
 
@@ -93,16 +93,16 @@ export class Cluster implements LateErrors {
     const { raft } = this.#options;
     if (raft.leader !== none) {
       this.#leaderSinceMs = this.#options.nowMs();
-      this.#confChanges.submitHeld();
+      this.#confChanges.submitQueued();
     }
     this.transfer.leaderChanged();
     this.leaderCalls.tick();
-    if (raft.isLeader) this.versions.leads(this.#options.nowMs());
+    if (raft.isLeader) this.versions.becameLeader(this.#options.nowMs());
   }
 
   /** Entries are applied: a change of membership may have waited for that. */
   entriesApplied(): void {
-    if (this.#options.raft.leader !== none) this.#confChanges.submitHeld();
+    if (this.#options.raft.leader !== none) this.#confChanges.submitQueued();
   }
 
   /** `stalledMs`: how long the oldest write of the log has been under way. */
@@ -112,16 +112,16 @@ export class Cluster implements LateErrors {
     this.downgrades.tick();
     this.transfer.tick(stalledMs);
     this.versions.tick(this.#options.nowMs());
-    if (this.#options.config.rejoinAfterLoss) this.#askForVote(this.#options.nowMs());
+    if (this.#options.config.rejoinAfterLoss) this.#requestPromotion(this.#options.nowMs());
   }
 
   /** A member that came back as a new one gets its vote as soon as it has caught up. */
-  #askForVote(nowMs: number): void {
+  #requestPromotion(nowMs: number): void {
     const { identity, logger, raft } = this.#options;
-    if (this.view.local?.isLearner !== true || raft.leader === none || nowMs < this.#askForVoteMs) return;
-    this.#askForVoteMs = Number.POSITIVE_INFINITY;
+    if (this.view.local?.isLearner !== true || raft.leader === none || nowMs < this.#nextPromotionMs) return;
+    this.#nextPromotionMs = Number.POSITIVE_INFINITY;
     this.reconfiguration.promote(identity.memberId, ({ error }) => {
-      this.#askForVoteMs = this.#options.nowMs() + askForVoteEveryMs;
+      this.#nextPromotionMs = this.#options.nowMs() + promotionRetryMs;
       if (error !== null) logger.info("this member is not yet promoted to a voter", { reason: error.message });
     });
   }
@@ -131,7 +131,7 @@ export class Cluster implements LateErrors {
     switch (event.type) {
       case "confChange":
         this.view.setMembers(event.members);
-        if (event.refusal === null) this.#options.network.setMembers(this.view.correspondents);
+        if (event.rejection === null) this.#options.network.setMembers(this.view.transportPeers);
         this.#confChanges.applied(event);
         if (event.removedSelf) this.#options.removed();
         break;
@@ -140,11 +140,11 @@ export class Cluster implements LateErrors {
         break;
       case "clusterVersion":
         this.view.version = event.version;
-        this.versions.decided();
+        this.versions.versionApplied();
         break;
       case "installed":
         this.view.installed(event);
-        this.begin();
+        this.syncMembership();
         this.downgrades.applied(event.downgrade);
         break;
       case "downgrade":

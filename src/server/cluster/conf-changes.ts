@@ -19,7 +19,7 @@ export interface ConfChangeProposal {
   readonly nodeId: bigint;
   readonly context: Uint8Array;
   /** What is against it now: asked when it has its turn, as others before it may have changed the members. */
-  readonly fault?: () => EtcdError | null;
+  readonly validate?: () => EtcdError | null;
 }
 
 /** How a change ended: the members after it, or why not. */
@@ -29,7 +29,7 @@ export type ConfChangeOutcome =
 export type ConfChangeDone = (outcome: ConfChangeOutcome) => void;
 
 /** Ends the wait for an outcome; the change itself is not withdrawn. */
-export type GiveUp = () => void;
+export type CancelWait = () => void;
 
 /** raftpb.ConfChangeType's names, by number. */
 const typeNames = ["ConfChangeAddNode", "ConfChangeRemoveNode", "ConfChangeUpdateNode", "ConfChangeAddLearnerNode"];
@@ -48,7 +48,7 @@ export class ConfChanges {
   readonly #options: ConfChangesOptions;
   readonly #waiting = new Map<bigint, ConfChangeDone>();
   /** Changes that wait for a leader, or until another one is in force; each has a caller that waits. */
-  readonly #held = new Map<bigint, { readonly data: Uint8Array; readonly fault: () => EtcdError | null }>();
+  readonly #queued = new Map<bigint, { readonly data: Uint8Array; readonly validate: () => EtcdError | null }>();
 
   constructor(options: ConfChangesOptions) {
     this.#options = options;
@@ -58,16 +58,16 @@ export class ConfChanges {
    * Takes a change into the log; `done` hears of its outcome once it is applied. Returns what ends the wait for it when
    * the caller gives up.
    */
-  propose(change: ConfChangeProposal, done: ConfChangeDone): GiveUp {
+  propose(change: ConfChangeProposal, done: ConfChangeDone): CancelWait {
     const { requests } = this.#options;
     // What was gathered before goes to Raft first, so that request IDs stay in order.
     requests.flush();
-    const giveUp = this.#propose(change, done);
+    const cancel = this.#propose(change, done);
     requests.flush();
-    return giveUp;
+    return cancel;
   }
 
-  #propose({ type, nodeId, context, fault = () => null }: ConfChangeProposal, done: ConfChangeDone): GiveUp {
+  #propose({ type, nodeId, context, validate = () => null }: ConfChangeProposal, done: ConfChangeDone): CancelWait {
     const { ids, raft } = this.#options;
     const id = ids.idOf(ids.next());
     // etcd leaves zeros out here, unlike in bootstrap entries.
@@ -78,22 +78,22 @@ export class ConfChanges {
       context: context.length === 0 ? undefined : context,
     });
     this.#waiting.set(id, done);
-    this.#held.set(id, { data, fault });
-    if (raft.leader !== none) this.submitHeld();
+    this.#queued.set(id, { data, validate });
+    if (raft.leader !== none) this.submitQueued();
     return () => {
       this.#waiting.delete(id);
-      this.#held.delete(id);
+      this.#queued.delete(id);
     };
   }
 
   /** There is a leader; goes on with what was held as far as Raft takes it. */
-  submitHeld(): void {
+  submitQueued(): void {
     const { raft, requests } = this.#options;
-    for (const [id, { data, fault }] of this.#held) {
+    for (const [id, { data, validate }] of this.#queued) {
       // While one is pending, Raft would put an empty entry in the place of another, of which nobody hears.
       if (raft.node.hasPendingConfChange) return;
-      this.#held.delete(id);
-      const error = fault() ?? this.#submit(data);
+      this.#queued.delete(id);
+      const error = validate() ?? this.#submit(data);
       requests.flush();
       if (error === null) continue;
       const done = this.#waiting.get(id);
@@ -108,7 +108,7 @@ export class ConfChanges {
   }
 
   /** Apply has judged a change. */
-  applied({ id, refusal, members, changeType, nodeId }: Extract<ApplyEvent, { type: "confChange" }>): void {
+  applied({ id, rejection, members, changeType, nodeId }: Extract<ApplyEvent, { type: "confChange" }>): void {
     const done = this.#waiting.get(id);
     if (!this.#waiting.delete(id)) return;
     this.#options.logger.info("applied a configuration change through raft", {
@@ -116,7 +116,7 @@ export class ConfChanges {
       "raft-conf-change": typeNames[changeType] ?? String(changeType),
       "raft-conf-change-node-id": memberIdText(nodeId),
     });
-    if (refusal === null) done?.({ members, error: null });
-    else done?.({ members: null, error: errorOf(refusal.code as GrpcCode, refusal.message) });
+    if (rejection === null) done?.({ members, error: null });
+    else done?.({ members: null, error: errorOf(rejection.code as GrpcCode, rejection.message) });
   }
 }

@@ -11,7 +11,7 @@ export function isConnectedSince(network: Connections, sinceMs: number, id: bigi
 }
 
 /** How many of `members` have been connected since then; this member always is. */
-export function connectedSince(
+export function countConnectedSince(
   network: Connections,
   sinceMs: number,
   localId: bigint,
@@ -27,7 +27,7 @@ export function isQuorumConnectedSince(
   localId: bigint,
   members: readonly Member[],
 ): boolean {
-  return connectedSince(network, sinceMs, localId, members) >= Math.floor(members.length / 2) + 1;
+  return countConnectedSince(network, sinceMs, localId, members) >= Math.floor(members.length / 2) + 1;
 }
 
 /** Of `candidates`, whoever has been connected for longest. */

@@ -13,11 +13,11 @@ import type { Member } from "../../state/membership/index.js";
 import { decodeAlarmRequest } from "../../proto/index.js";
 import type { PeerHash } from "../../peer/index.js";
 import type { KeyValueHash } from "../../storage/mvcc/index.js";
-import { AskedPeers } from "./asked-peers.test-support.js";
+import { FakePeers } from "./asked-peers.test-support.js";
 import { ClusterView } from "./cluster-view.js";
 import { CorruptionChecks } from "./corruption-checks.js";
 
-type HashAnswer = PeerHash | EtcdError | null;
+type HashResponse = PeerHash | EtcdError | null;
 
 const own = (fields: Partial<PeerHash> = {}): PeerHash => {
   return { hash: 1, revision: 10, compactRevision: 5, currentRevision: 10, ...fields };
@@ -27,18 +27,18 @@ const peer = (fields: Partial<PeerHash> = {}): PeerHash => {
 };
 
 /** Member 1 and as many others as there are lists of answers; each asked answers by the revision. */
-class Rig {
+class Harness {
   /** This member's hashes, one a question; the last one again and again. */
   own: PeerHash[] = [own()];
   kept: KeyValueHash[] = [];
-  leads = true;
-  late: EtcdError | null = null;
+  isLeader = true;
+  barrierError: EtcdError | null = null;
   readonly raised: bigint[] = [];
   readonly lines: string[] = [];
-  readonly asked: string[] = [];
+  readonly requests: string[] = [];
   readonly subject: CorruptionChecks;
 
-  constructor(others: readonly ((revision: number) => HashAnswer)[], options: { periodicMs?: number } = {}) {
+  constructor(others: readonly ((revision: number) => HashResponse)[], options: { periodicMs?: number } = {}) {
     const members = [null, ...others].map((_, i): Member => {
       return { id: BigInt(i + 1), name: "m", peerURLs: [`http://m${i + 1}`], clientURLs: [], isLearner: false };
     });
@@ -48,15 +48,15 @@ class Rig {
     this.subject = new CorruptionChecks({
       localId: 1n,
       view: new ClusterView(1n, { members, removedMembers: [], clusterVersion: "3.7.0", downgrade }),
-      network: new AskedPeers(({ of, question, answer }) => {
-        assert.ok(question.topic === "hashKv");
-        this.asked.push(`${of.id}@${question.revision}`);
-        const told = others[Number(of.id) - 2]!(question.revision);
+      network: new FakePeers(({ peer, request, respond }) => {
+        assert.ok(request.topic === "hashKv");
+        this.requests.push(`${peer.id}@${request.revision}`);
+        const response = others[Number(peer.id) - 2]!(request.revision);
         queueMicrotask(() =>
-          answer(told === null ? null : told instanceof EtcdError ? { error: told } : { value: told }),
+          respond(response === null ? null : response instanceof EtcdError ? { error: response } : { value: response }),
         );
       }),
-      barriers: { linearizable: (done) => queueMicrotask(() => done(this.late)) },
+      barriers: { linearizable: (done) => queueMicrotask(() => done(this.barrierError)) },
       hashes: {
         hashNow: () => Promise.resolve(this.own.length > 1 ? this.own.shift()! : this.own[0]!),
         hashAt: () => assert.fail("hashAt only serves requests from peers"),
@@ -65,24 +65,24 @@ class Rig {
       periodicMs: options.periodicMs ?? 0,
       compactionsMs: 60_000,
       timeoutMs: 7000,
-      raft: Object.defineProperty({ isLeader: true }, "isLeader", { get: () => this.leads }),
+      raft: Object.defineProperty({ isLeader: true }, "isLeader", { get: () => this.isLeader }),
       requests: {
-        proposeOwn: (_field, message) => void this.raised.push(decodeAlarmRequest(message).memberID),
+        proposeInternal: (_field, message) => void this.raised.push(decodeAlarmRequest(message).memberID),
       },
       logger,
     });
   }
 }
 
-const saying = (answer: HashAnswer) => (): HashAnswer => answer;
+const responding = (response: HashResponse) => (): HashResponse => response;
 const settled = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 test("initial: only a different hash at the same compact revision aborts the start", async () => {
-  const passes = async (answer: HashAnswer): Promise<string[]> => {
-    const rig = new Rig([saying(answer), saying(null)]);
-    await rig.subject.initial();
-    assert.deepEqual(rig.asked, ["2@10", "3@10"]);
-    return rig.lines.slice(1, -1).filter((line) => line !== "failed hash kv request");
+  const passes = async (response: HashResponse): Promise<string[]> => {
+    const harness = new Harness([responding(response), responding(null)]);
+    await harness.subject.initial();
+    assert.deepEqual(harness.requests, ["2@10", "3@10"]);
+    return harness.lines.slice(1, -1).filter((line) => line !== "failed hash kv request");
   };
   assert.deepEqual(await passes(peer()), []);
   assert.deepEqual(await passes(peer({ hash: 2, compactRevision: 4 })), [
@@ -93,27 +93,30 @@ test("initial: only a different hash at the same compact revision aborts the sta
   assert.deepEqual(await passes(new ErrFutureRevision()), ["cannot fetch hash from slow remote peer"]);
   assert.deepEqual(await passes(new ErrCompacted()), ["cannot fetch hash from remote peer; local member is behind"]);
   assert.deepEqual(await passes(new ErrClusterIdMismatch()), ["cluster ID mismatch"]);
-  const rig = new Rig([saying(peer()), saying(peer({ hash: 2 }))]);
-  await assert.rejects(rig.subject.initial(), new Error("1 found data inconsistency with peers"));
-  assert.deepEqual(rig.lines, ["starting initial corruption check", "found different hash values from remote peer"]);
+  const harness = new Harness([responding(peer()), responding(peer({ hash: 2 }))]);
+  await assert.rejects(harness.subject.initial(), new Error("1 found data inconsistency with peers"));
+  assert.deepEqual(harness.lines, [
+    "starting initial corruption check",
+    "found different hash values from remote peer",
+  ]);
 });
 
 test("initial: a single member passes and logs the result", async () => {
-  const rig = new Rig([]);
-  await rig.subject.initial();
-  assert.deepEqual(rig.lines, [
+  const harness = new Harness([]);
+  await harness.subject.initial();
+  assert.deepEqual(harness.lines, [
     "starting initial corruption check",
     "initial corruption checking passed; no corruption",
   ]);
 });
 
 test("periodic: raises one alarm, for this member if it differs, else for the first inconsistent peer", async () => {
-  const raised = async (owns: PeerHash[], ...answers: HashAnswer[]): Promise<bigint[]> => {
-    const rig = new Rig(answers.map(saying));
-    rig.own = owns;
-    assert.equal(await rig.subject.periodic(), null);
-    assert.equal(rig.lines.at(-1), "finished peer corruption check");
-    return rig.raised;
+  const raised = async (owns: PeerHash[], ...responses: HashResponse[]): Promise<bigint[]> => {
+    const harness = new Harness(responses.map(responding));
+    harness.own = owns;
+    assert.equal(await harness.subject.periodic(), null);
+    assert.equal(harness.lines.at(-1), "finished peer corruption check");
+    return harness.raised;
   };
   assert.deepEqual(await raised([own()], peer(), null, new ErrCompacted()), []);
   assert.deepEqual(
@@ -137,81 +140,81 @@ test("periodic: raises one alarm, for this member if it differs, else for the fi
 });
 
 test("periodic: raises no alarm if the linearizable read times out", async () => {
-  const rig = new Rig([saying(peer({ hash: 2 }))]);
-  rig.late = new ErrTimeout();
-  assert.equal((await rig.subject.periodic())?.message, "etcdserver: request timed out");
-  assert.deepEqual(rig.raised, []);
+  const harness = new Harness([responding(peer({ hash: 2 }))]);
+  harness.barrierError = new ErrTimeout();
+  assert.equal((await harness.subject.periodic())?.message, "etcdserver: request timed out");
+  assert.deepEqual(harness.raised, []);
 });
 
 const kept = (...revisions: number[]): KeyValueHash[] =>
   revisions.map((revision) => ({ hash: revision, compactRevision: revision - 2, revision }));
 /** Has what the leader has. */
-const alike = (revision: number): HashAnswer => peer({ hash: revision, compactRevision: revision - 2 });
-const other =
+const matching = (revision: number): HashResponse => peer({ hash: revision, compactRevision: revision - 2 });
+const differing =
   (hash: number) =>
-  (revision: number): HashAnswer =>
+  (revision: number): HashResponse =>
     peer({ hash, compactRevision: revision - 2 });
 
 test("compactions: checks the newest compaction that all members have, only once", async () => {
-  const rig = new Rig([alike, (revision) => (revision > 6 ? null : alike(revision))]);
-  rig.kept = kept(4, 6, 8);
-  await rig.subject.compactions();
-  assert.deepEqual(rig.asked, ["2@8", "3@8", "2@6", "3@6"]);
-  assert.deepEqual(rig.raised, []);
-  await rig.subject.compactions();
-  assert.deepEqual(rig.asked.slice(4), ["2@8", "3@8"], "compactions up to revision 6 are already checked");
-  const behind = new Rig([(revision) => peer({ hash: 99, compactRevision: revision - 4 })]);
+  const harness = new Harness([matching, (revision) => (revision > 6 ? null : matching(revision))]);
+  harness.kept = kept(4, 6, 8);
+  await harness.subject.compactions();
+  assert.deepEqual(harness.requests, ["2@8", "3@8", "2@6", "3@6"]);
+  assert.deepEqual(harness.raised, []);
+  await harness.subject.compactions();
+  assert.deepEqual(harness.requests.slice(4), ["2@8", "3@8"], "compactions up to revision 6 are already checked");
+  const behind = new Harness([(revision) => peer({ hash: 99, compactRevision: revision - 4 })]);
   behind.kept = kept(8);
   await behind.subject.compactions();
   assert.deepEqual(behind.raised, [], "the peer's previous compaction differs");
 });
 
 test("compactions: members outside a quorum of equal hashes are corrupt; without a quorum the alarm is for member 0", async () => {
-  const raised = async (...answers: ((revision: number) => HashAnswer)[]): Promise<bigint[]> => {
-    const rig = new Rig(answers);
-    rig.kept = kept(8);
-    await rig.subject.compactions();
-    return rig.raised;
+  const raised = async (...responses: ((revision: number) => HashResponse)[]): Promise<bigint[]> => {
+    const harness = new Harness(responses);
+    harness.kept = kept(8);
+    await harness.subject.compactions();
+    return harness.raised;
   };
-  assert.deepEqual(await raised(alike, other(9)), [3n]);
-  assert.deepEqual(await raised(other(9), other(9)), [1n], "the leader itself");
-  assert.deepEqual(await raised(other(9)), [0n]);
-  assert.deepEqual(await raised(other(9), other(10)), [0n]);
-  assert.deepEqual(await raised(other(9), saying(null)), [0n], "two of three do not agree");
-  assert.deepEqual(await raised(alike, alike, other(9), other(10)), [4n, 5n]);
+  assert.deepEqual(await raised(matching, differing(9)), [3n]);
+  assert.deepEqual(await raised(differing(9), differing(9)), [1n], "the leader itself");
+  assert.deepEqual(await raised(differing(9)), [0n]);
+  assert.deepEqual(await raised(differing(9), differing(10)), [0n]);
+  assert.deepEqual(await raised(differing(9), responding(null)), [0n], "two of three do not agree");
+  assert.deepEqual(await raised(matching, matching, differing(9), differing(10)), [4n, 5n]);
 });
 
 test("compactions: a single member raises no alarm", async () => {
-  const rig = new Rig([]);
-  rig.kept = kept(4, 6);
-  await rig.subject.compactions();
-  assert.deepEqual(rig.lines, ["starting compact hash check", "finished compaction hash check"]);
+  const harness = new Harness([]);
+  harness.kept = kept(4, 6);
+  await harness.subject.compactions();
+  assert.deepEqual(harness.lines, ["starting compact hash check", "finished compaction hash check"]);
 });
 
 test("each check runs at its interval, only on the leader, and never concurrently with itself", async () => {
-  const rig = new Rig([], { periodicMs: 1000 });
-  assert.deepEqual(rig.lines.splice(0), ["enabled corruption checking"]);
+  const harness = new Harness([], { periodicMs: 1000 });
+  assert.deepEqual(harness.lines.splice(0), ["enabled corruption checking"]);
   const checks = async (nowMs: number): Promise<number> => {
-    rig.subject.tick(nowMs);
+    harness.subject.tick(nowMs);
     await settled();
-    return rig.lines.splice(0).filter((line) => line === "finished peer corruption check").length;
+    return harness.lines.splice(0).filter((line) => line === "finished peer corruption check").length;
   };
   assert.equal(await checks(0), 0);
   assert.equal(await checks(999), 0);
   assert.equal(await checks(1000), 1);
   assert.equal(await checks(1999), 0);
-  rig.leads = false;
+  harness.isLeader = false;
   assert.equal(await checks(2000), 0);
-  rig.leads = true;
+  harness.isLeader = true;
   assert.equal(await checks(2500), 0, "the run that was due while another member was leader is skipped");
-  rig.subject.tick(3000);
-  rig.subject.tick(4000);
+  harness.subject.tick(3000);
+  harness.subject.tick(4000);
   await settled();
-  assert.equal(rig.lines.splice(0).length, 1);
-  rig.late = new ErrTimeout();
-  rig.subject.tick(60_000);
+  assert.equal(harness.lines.splice(0).length, 1);
+  harness.barrierError = new ErrTimeout();
+  harness.subject.tick(60_000);
   await settled();
   const found = ["failed to check hash KV", "starting compact hash check", "finished compaction hash check"];
-  assert.deepEqual(rig.lines.toSorted(), found.toSorted());
-  assert.ok(!new Rig([]).lines.includes("enabled corruption checking"));
+  assert.deepEqual(harness.lines.toSorted(), found.toSorted());
+  assert.ok(!new Harness([]).lines.includes("enabled corruption checking"));
 });

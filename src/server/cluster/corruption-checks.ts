@@ -15,7 +15,7 @@ import type { Logger } from "../../platform/base/index.js";
 import { printDuration } from "../../platform/config/index.js";
 import { ErrClusterIdMismatch, ErrCompacted, ErrFutureRevision, EtcdError } from "../../proto/errors/index.js";
 import { memberIdText, type Member } from "../../state/membership/index.js";
-import type { PeerAnswer, PeerHash, PeerNetwork } from "../../peer/index.js";
+import type { PeerRpcResponse, PeerHash, PeerNetwork } from "../../peer/index.js";
 import { AlarmAction, AlarmType, encodeAlarmRequest, RequestField } from "../../proto/index.js";
 import type { KeyValueHash } from "../../storage/mvcc/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
@@ -27,7 +27,7 @@ import type { MemberHashes } from "./member-hashes.js";
 interface CorruptionChecksOptions {
   readonly localId: bigint;
   readonly view: ClusterView;
-  readonly network: Pick<PeerNetwork, "ask">;
+  readonly network: Pick<PeerNetwork, "sendRequest">;
   readonly barriers: Pick<Barriers, "linearizable">;
   readonly hashes: MemberHashes;
   /** Between two checks, in milliseconds; 0: never. */
@@ -36,7 +36,7 @@ interface CorruptionChecksOptions {
   /** etcd's limit of a request, which others are given to answer. */
   readonly timeoutMs: number;
   readonly raft: Pick<RaftLoop, "isLeader">;
-  readonly requests: Pick<Requests, "proposeOwn">;
+  readonly requests: Pick<Requests, "proposeInternal">;
   readonly logger: Logger;
 }
 
@@ -47,9 +47,9 @@ const startWarnings: ReadonlyMap<unknown, string> = new Map([
   [ErrClusterIdMismatch, "cluster ID mismatch"],
 ]);
 
-interface Asked {
+interface PeerHashResult {
   readonly member: Member;
-  readonly answer: PeerHash | EtcdError | null;
+  readonly response: PeerHash | EtcdError | null;
 }
 
 /** One of the checks that come again and again; the next is due so long after the last one's turn. */
@@ -94,18 +94,18 @@ export class CorruptionChecks {
   /** Throws when another member has something else at the same revision, compacted to the same one. */
   async initial(): Promise<void> {
     const { hashes, localId, logger } = this.#options;
-    logger.info("starting initial corruption check", this.#begin);
+    logger.info("starting initial corruption check", this.#startLogFields);
     const own = await hashes.hashNow();
-    const asked = await this.#ask(own.revision);
-    const different = asked.filter((each) => this.#differsAtStart(own, each));
+    const results = await this.#fetchPeerHashes(own.revision);
+    const different = results.filter((each) => this.#differsAtStart(own, each));
     if (different.length > 0) throw new Error(`${memberIdText(localId)} found data inconsistency with peers`);
     logger.info("initial corruption checking passed; no corruption", { "local-member-id": memberIdText(localId) });
   }
 
-  #differsAtStart(own: KeyValueHash, { member, answer }: Asked): boolean {
+  #differsAtStart(own: KeyValueHash, { member, response }: PeerHashResult): boolean {
     const { localId, logger } = this.#options;
-    if (answer === null) return false;
-    const about = {
+    if (response === null) return false;
+    const logFields = {
       "local-member-id": memberIdText(localId),
       "local-member-revision": own.revision,
       "local-member-compact-revision": own.compactRevision,
@@ -113,46 +113,46 @@ export class CorruptionChecks {
       "remote-peer-id": memberIdText(member.id),
       "remote-peer-endpoints": member.peerURLs,
     };
-    if (answer instanceof EtcdError) {
-      const text = startWarnings.get(answer.constructor);
-      if (text !== undefined) logger.warn(text, { ...about, error: answer.message });
+    if (response instanceof EtcdError) {
+      const text = startWarnings.get(response.constructor);
+      if (text !== undefined) logger.warn(text, { ...logFields, error: response.message });
       return false;
     }
-    if (answer.hash === own.hash) return false;
-    const isSame = answer.compactRevision === own.compactRevision;
+    if (response.hash === own.hash) return false;
+    const isSame = response.compactRevision === own.compactRevision;
     logger.warn(`found different ${isSame ? "hash" : "compact revision"} values from remote peer`, {
-      ...about,
-      "remote-peer-revision": answer.currentRevision,
-      "remote-peer-compact-revision": answer.compactRevision,
-      "remote-peer-hash": answer.hash,
+      ...logFields,
+      "remote-peer-revision": response.currentRevision,
+      "remote-peer-compact-revision": response.compactRevision,
+      "remote-peer-hash": response.hash,
     });
     return isSame;
   }
 
   async #periodicLogged(): Promise<void> {
-    const late = await this.periodic();
-    if (late !== null) this.#options.logger.warn("failed to check hash KV", { error: late.message });
+    const error = await this.periodic();
+    if (error !== null) this.#options.logger.warn("failed to check hash KV", { error: error.message });
   }
 
   /** One look at all there is; what it could not be finished for. */
   async periodic(): Promise<EtcdError | null> {
     const { barriers, hashes, localId, logger } = this.#options;
     const own = await hashes.hashNow();
-    const asked = await this.#ask(own.revision);
-    const late = await new Promise<EtcdError | null>((resolve) => barriers.linearizable(resolve));
-    if (late !== null) return late;
-    const again = await hashes.hashNow();
+    const results = await this.#fetchPeerHashes(own.revision);
+    const error = await new Promise<EtcdError | null>((resolve) => barriers.linearizable(resolve));
+    if (error !== null) return error;
+    const ownAfter = await hashes.hashNow();
     const found: bigint[] = [];
-    const isSameState = again.revision === own.revision && again.compactRevision === own.compactRevision;
-    if (isSameState && again.hash !== own.hash) {
-      logger.warn("found hash mismatch", { ...numbered(own, 1), ...numbered(again, 2) });
+    const isSameState = ownAfter.revision === own.revision && ownAfter.compactRevision === own.compactRevision;
+    if (isSameState && ownAfter.hash !== own.hash) {
+      logger.warn("found hash mismatch", { ...numbered(own, 1), ...numbered(ownAfter, 2) });
       found.push(localId);
     }
     let checked = 0;
-    for (const { member, answer } of asked) {
-      if (answer === null || answer instanceof EtcdError) continue;
+    for (const { member, response } of results) {
+      if (response === null || response instanceof EtcdError) continue;
       checked++;
-      if (this.#differsFrom(member, answer, own, again)) found.push(member.id);
+      if (this.#differsFrom(member, response, own, ownAfter)) found.push(member.id);
     }
     // As in etcd, one alarm a look.
     if (found.length > 0) this.#raise(found[0]!);
@@ -161,29 +161,29 @@ export class CorruptionChecks {
   }
 
   /** Nobody is ahead of the leader once it knows what was committed, and equal compactions leave equal data. */
-  #differsFrom(member: Member, answer: PeerHash, own: KeyValueHash, again: PeerHash): boolean {
+  #differsFrom(member: Member, response: PeerHash, own: KeyValueHash, ownAfter: PeerHash): boolean {
     const { logger } = this.#options;
     const peer = { "follower-peer-id": memberIdText(member.id) };
-    const isAhead = answer.currentRevision > again.currentRevision;
+    const isAhead = response.currentRevision > ownAfter.currentRevision;
     if (isAhead) {
       logger.warn("revision from follower must be less than or equal to leader's", {
-        "leader-revision": again.currentRevision,
-        "follower-revision": answer.currentRevision,
+        "leader-revision": ownAfter.currentRevision,
+        "follower-revision": response.currentRevision,
         ...peer,
       });
     }
     const compactRevisions = {
-      "leader-compact-revision": again.compactRevision,
-      "follower-compact-revision": answer.compactRevision,
+      "leader-compact-revision": ownAfter.compactRevision,
+      "follower-compact-revision": response.compactRevision,
     };
-    const isCompactedFurther = answer.compactRevision > again.compactRevision;
+    const isCompactedFurther = response.compactRevision > ownAfter.compactRevision;
     if (isCompactedFurther) {
       const text = "compact revision from follower must be less than or equal to leader's";
       logger.warn(text, { ...compactRevisions, ...peer });
     }
-    const isDifferent = answer.compactRevision === own.compactRevision && answer.hash !== own.hash;
+    const isDifferent = response.compactRevision === own.compactRevision && response.hash !== own.hash;
     if (isDifferent) {
-      const both = { "leader-hash": own.hash, "follower-hash": answer.hash };
+      const both = { "leader-hash": own.hash, "follower-hash": response.hash };
       logger.warn("same compact revision then hashes must match", { ...compactRevisions, ...both, ...peer });
     }
     return isAhead || isCompactedFurther || isDifferent;
@@ -192,30 +192,30 @@ export class CorruptionChecks {
   /** The newest compaction that every member tells the hash of, or at which they differ. */
   async compactions(): Promise<void> {
     const { hashes, logger } = this.#options;
-    logger.info("starting compact hash check", this.#begin);
-    const kept = await hashes.keptHashes();
-    const unchecked = kept
+    logger.info("starting compact hash check", this.#startLogFields);
+    const stored = await hashes.keptHashes();
+    const unchecked = stored
       .filter(({ revision }) => revision > this.#checkedRevision)
       .toSorted((a, b) => b.revision - a.revision);
     let count = 0;
     for (const own of unchecked) {
       count++;
-      const asked = await this.#ask(own.revision);
-      if (asked.length > 0 && this.#isSettled(own, asked)) break;
+      const results = await this.#fetchPeerHashes(own.revision);
+      if (results.length > 0 && this.#compareCompactionHashes(own, results)) break;
     }
     logger.info("finished compaction hash check", { "number-of-hashes-checked": count });
   }
 
   /** False: an older compaction is to be looked at. */
-  #isSettled(own: KeyValueHash, asked: readonly Asked[]): boolean {
+  #compareCompactionHashes(own: KeyValueHash, results: readonly PeerHashResult[]): boolean {
     const { localId, logger } = this.#options;
     const byHash = new Map([[own.hash, [localId]]]);
     let checked = 0;
-    for (const { member, answer } of asked) {
-      const reason = skipReason(answer, own);
-      if (reason !== null || answer === null || answer instanceof EtcdError) {
+    for (const { member, response } of results) {
+      const reason = skipReason(response, own);
+      if (reason !== null || response === null || response instanceof EtcdError) {
         logger.warn("Skipped peer's hash", {
-          "number-of-peers": asked.length,
+          "number-of-peers": results.length,
           "leader-id": memberIdText(localId),
           "peer-id": memberIdText(member.id),
           reason,
@@ -223,26 +223,29 @@ export class CorruptionChecks {
         continue;
       }
       checked++;
-      byHash.set(answer.hash, [...(byHash.get(answer.hash) ?? []), member.id]);
+      byHash.set(response.hash, [...(byHash.get(response.hash) ?? []), member.id]);
     }
     if (byHash.size > 1) {
-      this.#accuse(own, byHash, asked.length + 1);
+      this.#reportMismatch(own, byHash, results.length + 1);
       return true;
     }
-    const isWhole = checked === asked.length;
-    const about = { revision: own.revision, compactRevision: own.compactRevision };
-    if (isWhole) {
+    const allChecked = checked === results.length;
+    const logFields = { revision: own.revision, compactRevision: own.compactRevision };
+    if (allChecked) {
       this.#checkedRevision = Math.max(this.#checkedRevision, own.revision);
-      logger.info("successfully checked hash on whole cluster", { "number-of-peers-checked": checked, ...about });
+      logger.info("successfully checked hash on whole cluster", { "number-of-peers-checked": checked, ...logFields });
     } else {
-      const peers = { "number-of-peers-checked": checked, "number-of-peers": asked.length };
-      logger.warn("skipped revision in compaction hash check; was not able to check all peers", { ...peers, ...about });
+      const peers = { "number-of-peers-checked": checked, "number-of-peers": results.length };
+      logger.warn("skipped revision in compaction hash check; was not able to check all peers", {
+        ...peers,
+        ...logFields,
+      });
     }
-    return isWhole;
+    return allChecked;
   }
 
   /** Those outside a quorum of equal hashes are corrupt; without one nobody can tell who is. */
-  #accuse(own: KeyValueHash, byHash: Map<number, bigint[]>, members: number): void {
+  #reportMismatch(own: KeyValueHash, byHash: Map<number, bigint[]>, members: number): void {
     const { localId, logger } = this.#options;
     const quorum = Math.floor(members / 2) + 1;
     const leader = {
@@ -273,43 +276,43 @@ export class CorruptionChecks {
   /** Raises CORRUPT for a member; 0: nobody knows for which. */
   #raise(memberID: bigint): void {
     const alarm = { action: AlarmAction.ACTIVATE, memberID, alarm: AlarmType.CORRUPT };
-    this.#options.requests.proposeOwn(RequestField.Alarm, encodeAlarmRequest(alarm));
+    this.#options.requests.proposeInternal(RequestField.Alarm, encodeAlarmRequest(alarm));
   }
 
   /** Every other member's hash up to the revision. */
-  #ask(revision: number): Promise<readonly Asked[]> {
+  #fetchPeerHashes(revision: number): Promise<readonly PeerHashResult[]> {
     const { localId, logger, network, view } = this.#options;
-    const others = view.others.filter(({ peerURLs }) => peerURLs.length > 0);
+    const peers = view.others.filter(({ peerURLs }) => peerURLs.length > 0);
     return Promise.all(
-      others.map(async (member) => {
-        const told = await new Promise<PeerAnswer<"hashKv">>((resolve) =>
-          network.ask(member, { topic: "hashKv", revision }, resolve),
+      peers.map(async (member) => {
+        const result = await new Promise<PeerRpcResponse<"hashKv">>((resolve) =>
+          network.sendRequest(member, { topic: "hashKv", revision }, resolve),
         );
-        const answer = told === null ? null : "error" in told ? told.error : told.value;
-        if (answer === null || answer instanceof EtcdError) {
+        const response = result === null ? null : "error" in result ? result.error : result.value;
+        if (response === null || response instanceof EtcdError) {
           logger.warn("failed hash kv request", {
             "local-member-id": memberIdText(localId),
             "requested-revision": revision,
             "remote-peer-endpoint": member.peerURLs.join(","),
-            error: answer?.message ?? "no response",
+            error: response?.message ?? "no response",
           });
         }
-        return { member, answer };
+        return { member, response };
       }),
     );
   }
 
   /** What lines tell at the beginning of a check. */
-  get #begin(): Readonly<Record<string, string>> {
+  get #startLogFields(): Readonly<Record<string, string>> {
     const { localId, timeoutMs } = this.#options;
     return { "local-member-id": memberIdText(localId), timeout: printDuration(timeoutMs) };
   }
 }
 
-function skipReason(answer: Asked["answer"], own: KeyValueHash): string | null {
-  if (answer === null || answer instanceof EtcdError) return "no response";
-  if (answer.compactRevision === own.compactRevision) return null;
-  return `the peer's CompactRevision ${answer.compactRevision} doesn't match leader's CompactRevision ${own.compactRevision}`;
+function skipReason(response: PeerHashResult["response"], own: KeyValueHash): string | null {
+  if (response === null || response instanceof EtcdError) return "no response";
+  if (response.compactRevision === own.compactRevision) return null;
+  return `the peer's CompactRevision ${response.compactRevision} doesn't match leader's CompactRevision ${own.compactRevision}`;
 }
 
 function numbered({ revision, compactRevision, hash }: KeyValueHash, n: number): Readonly<Record<string, number>> {

@@ -10,11 +10,11 @@ import { Downgrades } from "./downgrades.js";
 
 const [validate, enable, cancel] = [0, 1, 2];
 
-class Rig {
+class Harness {
   now = 0;
   readonly view: ClusterView;
   /** What each call was answered with, in order. */
-  readonly answers: string[] = [];
+  readonly responses: string[] = [];
   readonly proposed: string[] = [];
   readonly warnings: string[] = [];
   readonly #barriers: BarrierDone[] = [];
@@ -32,7 +32,7 @@ class Rig {
       nowMs: () => this.now,
       logger: { ...silentLogger, warn },
       requests: {
-        proposeOwn: (field, message) => {
+        proposeInternal: (field, message) => {
           const { enabled, ver } = decodeDowngradeInfoSetRequest(message);
           this.proposed.push(`${field} ${enabled} ${ver}`);
         },
@@ -40,22 +40,22 @@ class Rig {
     });
   }
 
-  ask(action: number, version = ""): void {
-    this.subject.request(action, version, (answer) =>
-      this.answers.push("error" in answer ? answer.error.message : answer.version),
+  sendRequest(action: number, version = ""): void {
+    this.subject.request(action, version, (result) =>
+      this.responses.push("error" in result ? result.error.message : result.version),
     );
   }
 
   /** This member knows all that was committed before the calls, or does not in time. */
-  pass(late: EtcdError | null = null): void {
-    for (const done of this.#barriers.splice(0)) done(late);
+  passBarriers(error: EtcdError | null = null): void {
+    for (const done of this.#barriers.splice(0)) done(error);
   }
 
   /** The answer to one call of a cluster that is up to date. */
-  answer(action: number, version = ""): string | undefined {
-    this.ask(action, version);
-    this.pass();
-    return this.answers.pop();
+  call(action: number, version = ""): string | undefined {
+    this.sendRequest(action, version);
+    this.passBarriers();
+    return this.responses.pop();
   }
 }
 
@@ -65,50 +65,53 @@ const inProcess = "etcdserver: cluster has a downgrade job in progress";
 const timedOut = "etcdserver: request timed out";
 
 test("validates the target's format, then the cluster version, then the allowed target, then a downgrade in progress", () => {
-  const unborn = new Rig(null);
-  assert.equal(unborn.answer(validate, "3.x"), badFormat);
-  assert.equal(unborn.answer(validate, "3.6"), "etcdserver: cluster version not found during downgrade");
-  const rig = new Rig("3.7.0", "3.6.0");
-  assert.equal(rig.answer(validate, "3.5"), badTarget);
-  assert.equal(rig.answer(validate, "3.6"), inProcess);
-  assert.equal(new Rig().answer(validate, "3.6.9"), "3.7");
-  assert.equal(new Rig().answer(3, "3.6"), "etcdserver: unknown method");
+  const withoutVersion = new Harness(null);
+  assert.equal(withoutVersion.call(validate, "3.x"), badFormat);
+  assert.equal(withoutVersion.call(validate, "3.6"), "etcdserver: cluster version not found during downgrade");
+  const harness = new Harness("3.7.0", "3.6.0");
+  assert.equal(harness.call(validate, "3.5"), badTarget);
+  assert.equal(harness.call(validate, "3.6"), inProcess);
+  assert.equal(new Harness().call(validate, "3.6.9"), "3.7");
+  assert.equal(new Harness().call(3, "3.6"), "etcdserver: unknown method");
 });
 
 test("validates nothing until the linearizable read completes", () => {
-  const rig = new Rig();
-  rig.ask(validate, "3.6");
-  rig.ask(enable, "3.6");
-  rig.ask(cancel);
-  assert.deepEqual(rig.answers, []);
+  const harness = new Harness();
+  harness.sendRequest(validate, "3.6");
+  harness.sendRequest(enable, "3.6");
+  harness.sendRequest(cancel);
+  assert.deepEqual(harness.responses, []);
   // The downgrade that another member's client has begun.
-  rig.view.downgrade = { enabled: true, targetVersion: "3.6.0" };
-  rig.pass();
-  assert.deepEqual(rig.answers, [inProcess, inProcess]);
-  assert.deepEqual(rig.proposed, ["1302 false "]);
+  harness.view.downgrade = { enabled: true, targetVersion: "3.6.0" };
+  harness.passBarriers();
+  assert.deepEqual(harness.responses, [inProcess, inProcess]);
+  assert.deepEqual(harness.proposed, ["1302 false "]);
 });
 
 test("a timed-out linearizable read fails the call, except for a cancel, which succeeds and logs the error", () => {
-  const rig = new Rig("3.7.0", "3.6.0");
+  const harness = new Harness("3.7.0", "3.6.0");
   for (const [action, version] of [
     [validate, "3.6"],
     [enable, "3.6"],
     [cancel, ""],
   ] as const)
-    rig.ask(action, version);
-  rig.pass(new ErrTimeout());
-  assert.deepEqual(rig.answers, [timedOut, timedOut, "3.7"]);
-  assert.deepEqual(rig.proposed, []);
-  assert.deepEqual(rig.warnings, [`reject downgrade request: ${timedOut}`, `failed to cancel downgrade: ${timedOut}`]);
+    harness.sendRequest(action, version);
+  harness.passBarriers(new ErrTimeout());
+  assert.deepEqual(harness.responses, [timedOut, timedOut, "3.7"]);
+  assert.deepEqual(harness.proposed, []);
+  assert.deepEqual(harness.warnings, [
+    `reject downgrade request: ${timedOut}`,
+    `failed to cancel downgrade: ${timedOut}`,
+  ]);
 });
 
 test("logs a rejected enable and a cancel without a downgrade, but not a rejected validate", () => {
-  const rig = new Rig();
-  assert.equal(rig.answer(validate, "3"), badFormat);
-  assert.equal(rig.answer(enable, "3"), badFormat);
-  assert.equal(rig.answer(enable, "3.5"), badTarget);
-  assert.equal(rig.answer(cancel), "3.7");
-  assert.deepEqual(rig.warnings, [
+  const harness = new Harness();
+  assert.equal(harness.call(validate, "3"), badFormat);
+  assert.equal(harness.call(enable, "3"), badFormat);
+  assert.equal(harness.call(enable, "3.5"), badTarget);
+  assert.equal(harness.call(cancel), "3.7");
+  assert.deepEqual(harness.warnings, [
     `reject downgrade request: ${badFormat}`,
     `reject downgrade request: ${badTarget}`,
     "failed to cancel downgrade: etcdserver: no inflight downgrade job",
@@ -116,26 +119,26 @@ test("logs a rejected enable and a cancel without a downgrade, but not a rejecte
 });
 
 test("enable and cancel respond once applied, or time out", () => {
-  const rig = new Rig();
-  rig.ask(enable, "3.6.2");
-  rig.pass();
-  assert.deepEqual([rig.proposed, rig.answers], [["1302 true 3.6.0"], []]);
-  rig.subject.applied({ enabled: false, targetVersion: "" });
-  assert.deepEqual(rig.answers, [], "the end of another downgrade");
-  rig.subject.applied({ enabled: true, targetVersion: "3.6.0" });
-  assert.deepEqual(rig.answers, ["3.7"]);
-  rig.view.downgrade = { enabled: true, targetVersion: "3.6.0" };
-  rig.view.version = "3.6.0";
-  rig.now = 1000;
-  rig.ask(cancel);
-  rig.pass();
-  rig.now = 7999;
-  rig.subject.tick();
-  assert.equal(rig.answers.length, 1);
-  rig.now = 8000;
-  rig.subject.tick();
-  assert.deepEqual(rig.answers, ["3.7", "3.6"]);
-  assert.deepEqual(rig.warnings, [`failed to cancel downgrade: ${timedOut}`]);
-  rig.subject.applied({ enabled: false, targetVersion: "" });
-  assert.equal(rig.answers.length, 2, "no caller is waiting anymore");
+  const harness = new Harness();
+  harness.sendRequest(enable, "3.6.2");
+  harness.passBarriers();
+  assert.deepEqual([harness.proposed, harness.responses], [["1302 true 3.6.0"], []]);
+  harness.subject.applied({ enabled: false, targetVersion: "" });
+  assert.deepEqual(harness.responses, [], "the end of another downgrade");
+  harness.subject.applied({ enabled: true, targetVersion: "3.6.0" });
+  assert.deepEqual(harness.responses, ["3.7"]);
+  harness.view.downgrade = { enabled: true, targetVersion: "3.6.0" };
+  harness.view.version = "3.6.0";
+  harness.now = 1000;
+  harness.sendRequest(cancel);
+  harness.passBarriers();
+  harness.now = 7999;
+  harness.subject.tick();
+  assert.equal(harness.responses.length, 1);
+  harness.now = 8000;
+  harness.subject.tick();
+  assert.deepEqual(harness.responses, ["3.7", "3.6"]);
+  assert.deepEqual(harness.warnings, [`failed to cancel downgrade: ${timedOut}`]);
+  harness.subject.applied({ enabled: false, targetVersion: "" });
+  assert.equal(harness.responses.length, 2, "no caller is waiting anymore");
 });

@@ -36,11 +36,11 @@ interface DowngradesOptions {
   readonly timeoutMs: number;
   readonly nowMs: () => number;
   readonly logger: Logger;
-  readonly requests: Pick<Requests, "proposeOwn">;
+  readonly requests: Pick<Requests, "proposeInternal">;
 }
 
 /** The cluster's version as the response gives it ("3.7"), or why not. */
-type DowngradeDone = (answer: { readonly version: string } | { readonly error: EtcdError }) => void;
+type DowngradeDone = (result: { readonly version: string } | { readonly error: EtcdError }) => void;
 
 /** A proposal that waits to be applied. */
 interface Proposed {
@@ -61,9 +61,9 @@ export class Downgrades {
   request(requested: number, versionText: string, done: DowngradeDone): void {
     switch (requested) {
       case action.validate:
-        return this.#validate(versionText, done, () => done(this.#answer()));
+        return this.#validate(versionText, done, () => done(this.#versionResult()));
       case action.enable:
-        return this.#validate(versionText, this.#warning("reject downgrade request", done), (target) =>
+        return this.#validate(versionText, this.#warnOnError("reject downgrade request", done), (target) =>
           this.#propose({ enabled: true, targetVersion: `${clusterVersionText(target)}.0` }, done),
         );
       case action.cancel:
@@ -73,39 +73,39 @@ export class Downgrades {
     }
   }
 
-  #answer(): { version: string } {
+  #versionResult(): { version: string } {
     return { version: clusterVersionText(parseVersion(this.#options.view.version ?? "0.0.0")!) };
   }
 
-  #warning(message: string, done: DowngradeDone): DowngradeDone {
-    return (answer) => {
-      if ("error" in answer) this.#options.logger.warn(message, { error: answer.error.message });
-      done(answer);
+  #warnOnError(message: string, done: DowngradeDone): DowngradeDone {
+    return (result) => {
+      if ("error" in result) this.#options.logger.warn(message, { error: result.error.message });
+      done(result);
     };
   }
 
-  #validate(versionText: string, done: DowngradeDone, valid: (target: Version) => void): void {
+  #validate(versionText: string, done: DowngradeDone, onValid: (target: Version) => void): void {
     const { view, barriers } = this.#options;
     const target = parseTarget(versionText);
     if (target === undefined) return done({ error: new ErrWrongDowngradeVersionFormat() });
     if (view.version === null) return done({ error: new ErrClusterVersionUnavailable() });
-    barriers.linearizable((late) => {
+    barriers.linearizable((error) => {
       const allowed = downgradeTargetOf(parseVersion(view.version!)!);
-      if (late !== null) done({ error: late });
+      if (error !== null) done({ error });
       else if (compareMajorMinor(target, allowed) !== 0) done({ error: new ErrInvalidDowngradeTargetVersion() });
       else if (view.downgrade.enabled) done({ error: new ErrDowngradeInProcess() });
-      else valid(target);
+      else onValid(target);
     });
   }
 
   /** As in etcd, what goes wrong is logged, and the call succeeds. */
   #cancel(done: DowngradeDone): void {
     const { view, barriers } = this.#options;
-    const ended = this.#warning("failed to cancel downgrade", () => done(this.#answer()));
-    barriers.linearizable((late) => {
-      if (late !== null) ended({ error: late });
-      else if (!view.downgrade.enabled) ended({ error: new ErrNoInflightDowngrade() });
-      else this.#propose({ enabled: false, targetVersion: "" }, ended);
+    const finish = this.#warnOnError("failed to cancel downgrade", () => done(this.#versionResult()));
+    barriers.linearizable((error) => {
+      if (error !== null) finish({ error });
+      else if (!view.downgrade.enabled) finish({ error: new ErrNoInflightDowngrade() });
+      else this.#propose({ enabled: false, targetVersion: "" }, finish);
     });
   }
 
@@ -113,14 +113,14 @@ export class Downgrades {
     const { nowMs, requests, timeoutMs } = this.#options;
     this.#proposed.push({ enabled, deadlineMs: nowMs() + timeoutMs, done });
     const message = encodeDowngradeInfoSetRequest({ enabled, ver: targetVersion });
-    requests.proposeOwn(RequestField.DowngradeInfoSet, message);
+    requests.proposeInternal(RequestField.DowngradeInfoSet, message);
   }
 
   /** The cluster has been told of a downgrade's beginning or end. */
   applied({ enabled }: DowngradeInfo): void {
-    const over = this.#proposed.filter((each) => each.enabled === enabled);
+    const completed = this.#proposed.filter((each) => each.enabled === enabled);
     this.#proposed = this.#proposed.filter((each) => each.enabled !== enabled);
-    for (const { done } of over) done(this.#answer());
+    for (const { done } of completed) done(this.#versionResult());
   }
 
   tick(): void {

@@ -15,7 +15,7 @@ interface Follower {
   readonly recentActive: boolean;
 }
 
-class Rig {
+class Harness {
   now = 0;
   lead = 1n;
   steppedDown = 0;
@@ -56,83 +56,83 @@ class Rig {
 }
 
 test("on a stalled disk, tries the voter with the longest log, then the next, then steps down", () => {
-  const rig = new Rig(3, 1);
-  rig.followers[2] = { ...rig.followers[2]!, match: 20 };
-  rig.followers[3] = { ...rig.followers[3]!, match: 30 };
-  rig.stall(2100);
-  assert.deepEqual(rig.transfers, []);
-  rig.stall(100);
-  assert.deepEqual(rig.transfers, [3n]);
-  rig.stall(900);
-  assert.deepEqual(rig.transfers, [3n], "one at a time");
-  rig.stall(200);
-  assert.deepEqual(rig.transfers, [3n, 2n]);
-  rig.stall(1000);
-  assert.equal(rig.steppedDown, 1);
+  const harness = new Harness(3, 1);
+  harness.followers[2] = { ...harness.followers[2]!, match: 20 };
+  harness.followers[3] = { ...harness.followers[3]!, match: 30 };
+  harness.stall(2100);
+  assert.deepEqual(harness.transfers, []);
+  harness.stall(100);
+  assert.deepEqual(harness.transfers, [3n]);
+  harness.stall(900);
+  assert.deepEqual(harness.transfers, [3n], "one at a time");
+  harness.stall(200);
+  assert.deepEqual(harness.transfers, [3n, 2n]);
+  harness.stall(1000);
+  assert.equal(harness.steppedDown, 1);
 });
 
 test("a stalled leader stays if the other voters cannot form a quorum", () => {
-  const rig = new Rig(3);
-  rig.followers[1] = { ...rig.followers[1]!, recentActive: false };
-  rig.stall(10_000);
-  assert.deepEqual([rig.transfers.length, rig.steppedDown], [0, 0]);
-  const alone = new Rig(1);
+  const harness = new Harness(3);
+  harness.followers[1] = { ...harness.followers[1]!, recentActive: false };
+  harness.stall(10_000);
+  assert.deepEqual([harness.transfers.length, harness.steppedDown], [0, 0]);
+  const alone = new Harness(1);
   alone.stall(10_000);
   assert.deepEqual([alone.transfers.length, alone.steppedDown], [0, 0]);
 });
 
 test("a leader that shuts down transfers to the longest-connected voter, then lingers briefly", () => {
-  const rig = new Rig(3, 1);
-  const answers: (string | null)[] = [];
-  const leave = (): void => rig.subject.leave((error) => answers.push(error?.message ?? null));
+  const harness = new Harness(3, 1);
+  const results: (string | null)[] = [];
+  const leave = (): void => harness.subject.transferBeforeShutdown((error) => results.push(error?.message ?? null));
   leave();
-  assert.deepEqual(answers, ["etcdserver: unhealthy cluster"]);
+  assert.deepEqual(results, ["etcdserver: unhealthy cluster"]);
   for (const [id, since] of [
     [2n, 500],
     [3n, 400],
     [4n, 100],
   ] as const)
-    rig.active.set(id, since);
+    harness.active.set(id, since);
   leave();
-  assert.deepEqual(rig.transfers, [3n]);
-  assert.equal(answers.length, 1);
-  rig.lead = 3n;
-  rig.subject.leaderChanged();
-  rig.subject.tick(0);
-  assert.equal(answers.length, 1);
-  rig.subject.tick(0);
-  assert.deepEqual(answers.slice(1), [null]);
+  assert.deepEqual(harness.transfers, [3n]);
+  assert.equal(results.length, 1);
+  harness.lead = 3n;
+  harness.subject.leaderChanged();
+  harness.subject.tick(0);
+  assert.equal(results.length, 1);
+  harness.subject.tick(0);
+  assert.deepEqual(results.slice(1), [null]);
   leave();
-  assert.deepEqual(answers.slice(1), [null, null]);
-  rig.lead = 1n;
+  assert.deepEqual(results.slice(1), [null, null]);
+  harness.lead = 1n;
   leave();
-  rig.now = 8000;
-  rig.subject.tick(0);
-  assert.equal(answers.at(-1), "etcdserver: request timed out, leader transfer took too long");
+  harness.now = 8000;
+  harness.subject.tick(0);
+  assert.equal(results.at(-1), "etcdserver: request timed out, leader transfer took too long");
 });
 
 test("MoveLeader requires the leader and a voting target, and completes immediately if the target is the leader", () => {
-  const rig = new Rig(2, 1);
-  const answers: (string | null)[] = [];
-  for (const id of [9n, 3n, 1n, 2n]) rig.subject.move(id, (error) => answers.push(error?.message ?? null));
+  const harness = new Harness(2, 1);
+  const results: (string | null)[] = [];
+  for (const id of [9n, 3n, 1n, 2n]) harness.subject.moveLeader(id, (error) => results.push(error?.message ?? null));
   const bad = "etcdserver: bad leader transferee";
-  assert.deepEqual(answers, [bad, bad, null]);
-  rig.lead = 2n;
-  rig.subject.leaderChanged();
-  rig.subject.move(1n, (error) => answers.push(error?.message ?? null));
-  assert.deepEqual(answers.slice(3), [null, "etcdserver: not leader"]);
+  assert.deepEqual(results, [bad, bad, null]);
+  harness.lead = 2n;
+  harness.subject.leaderChanged();
+  harness.subject.moveLeader(1n, (error) => results.push(error?.message ?? null));
+  assert.deepEqual(results.slice(3), [null, "etcdserver: not leader"]);
 });
 
 test("MoveLeader has no server-side timeout, and a canceled call gets no response", () => {
-  const rig = new Rig(3);
-  const answers: (string | null)[] = [];
-  rig.subject.move(2n, (error) => answers.push(error?.message ?? null));
-  const giveUp = rig.subject.move(2n, () => answers.push("canceled"));
-  rig.now = 3_600_000;
-  rig.subject.tick(0);
-  assert.deepEqual(answers, []);
-  giveUp();
-  rig.lead = 2n;
-  rig.subject.leaderChanged();
-  assert.deepEqual(answers, [null]);
+  const harness = new Harness(3);
+  const results: (string | null)[] = [];
+  harness.subject.moveLeader(2n, (error) => results.push(error?.message ?? null));
+  const cancel = harness.subject.moveLeader(2n, () => results.push("canceled"));
+  harness.now = 3_600_000;
+  harness.subject.tick(0);
+  assert.deepEqual(results, []);
+  cancel();
+  harness.lead = 2n;
+  harness.subject.leaderChanged();
+  assert.deepEqual(results, [null]);
 });

@@ -29,7 +29,7 @@ import { longestConnected } from "./connections.js";
  * Ticks for which a leader that stops stays once another leads. Members that have not heard of that yet go on sending it
  * what their clients ask, and it passes that on; and its last work does not fall together with the other's first.
  */
-const farewellTicks = 2;
+const lingerTicks = 2;
 
 interface LeaderTransferOptions {
   readonly localId: bigint;
@@ -47,7 +47,7 @@ interface LeaderTransferOptions {
 }
 
 /** Somebody who waits for `target` to lead. */
-interface Move {
+interface PendingTransfer {
   readonly target: bigint;
   readonly startMs: number;
   readonly deadlineMs: number;
@@ -56,29 +56,29 @@ interface Move {
 
 export class LeaderTransfer {
   readonly #options: LeaderTransferOptions;
-  readonly #moves = new Set<Move>();
+  readonly #pendingTransfers = new Set<PendingTransfer>();
   /** Of a leader that stops and has handed over. */
-  #farewell: { ticks: number; readonly done: () => void } | null = null;
+  #linger: { ticks: number; readonly done: () => void } | null = null;
   /** Voters that were asked to take over from a leader whose disk stands still, and until when the last one may. */
-  readonly #asked = new Set<bigint>();
-  #askedUntilMs = Number.NEGATIVE_INFINITY;
+  readonly #attemptedTargets = new Set<bigint>();
+  #attemptDeadlineMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: LeaderTransferOptions) {
     this.#options = options;
   }
 
   /** Moves leadership from this member to another; returns what ends the wait. As in etcd, it has no limit of its own. */
-  move(target: bigint, done: (error: EtcdError | null) => void): () => void {
+  moveLeader(target: bigint, done: (error: EtcdError | null) => void): () => void {
     const { raft, localId, view } = this.#options;
     const member = view.members.get(target);
     if (raft.leader !== localId) done(new ErrNotLeader());
     else if (member === undefined || member.isLearner) done(new ErrBadLeaderTransferee());
-    else return this.#begin(target, Number.POSITIVE_INFINITY, done);
+    else return this.#startTransfer(target, Number.POSITIVE_INFINITY, done);
     return () => {};
   }
 
   /** How long `leave` may take. */
-  get leaveMsMax(): number {
+  get shutdownTransferMsMax(): number {
     const { raft, localId, timeoutMs, view } = this.#options;
     return raft.leader === localId && view.voters.length > 1 ? timeoutMs : 0;
   }
@@ -87,7 +87,7 @@ export class LeaderTransfer {
    * Before a stop: another voter should lead. `done` a little after one does, or when there is none to, or when time is
    * up.
    */
-  leave(done: (error: EtcdError | null) => void): void {
+  transferBeforeShutdown(done: (error: EtcdError | null) => void): void {
     const { raft, localId, logger, network, nowMs, timeoutMs, view } = this.#options;
     const ids = { "local-member-id": memberIdText(localId), "current-leader-member-id": memberIdText(raft.leader) };
     if (raft.leader !== localId) {
@@ -103,13 +103,13 @@ export class LeaderTransfer {
       view.voters.filter(({ id }) => id !== localId),
     );
     if (target === null) return done(new ErrUnhealthy());
-    this.#begin(target, nowMs() + timeoutMs, (error) => {
+    this.#startTransfer(target, nowMs() + timeoutMs, (error) => {
       if (error !== null) return done(error);
-      this.#farewell = { ticks: farewellTicks, done: () => done(null) };
+      this.#linger = { ticks: lingerTicks, done: () => done(null) };
     });
   }
 
-  #begin(target: bigint, deadlineMs: number, done: (error: EtcdError | null) => void): () => void {
+  #startTransfer(target: bigint, deadlineMs: number, done: (error: EtcdError | null) => void): () => void {
     const { localId, logger, raft, nowMs } = this.#options;
     const startMs = nowMs();
     logger.info("leadership transfer starting", {
@@ -118,10 +118,10 @@ export class LeaderTransfer {
       "transferee-member-id": memberIdText(target),
     });
     const move = { target, startMs, deadlineMs, done };
-    this.#moves.add(move);
+    this.#pendingTransfers.add(move);
     this.#transfer(target);
     this.leaderChanged();
-    return () => void this.#moves.delete(move);
+    return () => void this.#pendingTransfers.delete(move);
   }
 
   /** Raft gives up by itself after an election timeout. */
@@ -133,20 +133,22 @@ export class LeaderTransfer {
   /** Somebody leads, or nobody does. */
   leaderChanged(): void {
     const lead = this.#options.raft.leader;
-    for (const move of this.#moves) if (move.target === lead) this.#finish(move);
+    for (const move of this.#pendingTransfers) if (move.target === lead) this.#finish(move);
   }
 
   /** `stalledMs`: how long the oldest write of the log has been under way; 0 when there is none. */
   tick(stalledMs: number): void {
     const now = this.#options.nowMs();
-    if (this.#farewell !== null && --this.#farewell.ticks === 0) this.#farewell.done();
-    for (const move of this.#moves) {
+    if (this.#linger !== null && --this.#linger.ticks === 0) this.#linger.done();
+    for (const move of this.#pendingTransfers) {
       if (move.deadlineMs > now) continue;
-      this.#moves.delete(move);
+      this.#pendingTransfers.delete(move);
       move.done(new ErrTimeoutLeaderTransfer());
     }
-    if (this.#options.raft.leader !== this.#options.localId || !this.isStalled(stalledMs)) this.#asked.clear();
-    else if (now >= this.#askedUntilMs || this.#asked.size === 0) this.#handOver(now, stalledMs);
+    if (this.#options.raft.leader !== this.#options.localId || !this.isStalled(stalledMs))
+      this.#attemptedTargets.clear();
+    else if (now >= this.#attemptDeadlineMs || this.#attemptedTargets.size === 0)
+      this.#transferAfterStall(now, stalledMs);
   }
 
   /** The disk stands still. */
@@ -154,9 +156,9 @@ export class LeaderTransfer {
     return stalledMs > 2 * this.#options.electionMs;
   }
 
-  #finish(move: Move): void {
+  #finish(move: PendingTransfer): void {
     const { localId, logger, nowMs } = this.#options;
-    this.#moves.delete(move);
+    this.#pendingTransfers.delete(move);
     logger.info("leadership transfer finished", {
       "local-member-id": memberIdText(localId),
       "old-leader-member-id": memberIdText(localId),
@@ -166,28 +168,28 @@ export class LeaderTransfer {
     move.done(null);
   }
 
-  #handOver(now: number, stalledMs: number): void {
+  #transferAfterStall(now: number, stalledMs: number): void {
     const { electionMs, raft, localId, logger, requests } = this.#options;
     const voters = raft.node.status().progress.filter(({ isLearner }) => !isLearner);
     const active = voters.filter(({ id, recentActive }) => id !== localId && recentActive);
     if (active.length < Math.floor(voters.length / 2) + 1) return;
-    const facts = { "local-member-id": memberIdText(localId), stalled: `${Math.round(stalledMs)}ms` };
-    const heir = active
-      .filter(({ id }) => !this.#asked.has(id))
+    const logFields = { "local-member-id": memberIdText(localId), stalled: `${Math.round(stalledMs)}ms` };
+    const successor = active
+      .filter(({ id }) => !this.#attemptedTargets.has(id))
       .reduce<Status["progress"][number] | null>(
         (best, each) => (best === null || each.match > best.match ? each : best),
         null,
       );
-    if (heir === null) {
-      logger.warn("WAL fsync stalled and no peer took over leadership; stepping down", facts);
-      this.#asked.clear();
+    if (successor === null) {
+      logger.warn("WAL fsync stalled and no peer took over leadership; stepping down", logFields);
+      this.#attemptedTargets.clear();
       raft.node.stepDown();
       requests.flush();
       return;
     }
-    logger.warn("WAL fsync stalled; transferring leadership", { ...facts, to: memberIdText(heir.id) });
-    this.#asked.add(heir.id);
-    this.#askedUntilMs = now + electionMs;
-    this.#transfer(heir.id);
+    logger.warn("WAL fsync stalled; transferring leadership", { ...logFields, to: memberIdText(successor.id) });
+    this.#attemptedTargets.add(successor.id);
+    this.#attemptDeadlineMs = now + electionMs;
+    this.#transfer(successor.id);
   }
 }

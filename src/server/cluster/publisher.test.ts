@@ -7,7 +7,7 @@ import { Publisher } from "./publisher.js";
 
 const timeoutMs = 7000;
 
-function rig(clusterVersion: string | null = "3.7.0", shortage = { isSet: false }) {
+function createHarness(clusterVersion: string | null = "3.7.0", shortage = { isSet: false }) {
   const proposed: { field: number; message: Uint8Array }[] = [];
   const { config } = loadConfig([], {}) as { config: Config };
   const publisher = new Publisher(
@@ -17,7 +17,7 @@ function rig(clusterVersion: string | null = "3.7.0", shortage = { isSet: false 
       logger: silentLogger,
       timeoutMs,
       shortage,
-      requests: { proposeOwn: (field, message) => void proposed.push({ field, message }) },
+      requests: { proposeInternal: (field, message) => void proposed.push({ field, message }) },
     },
     clusterVersion,
   );
@@ -27,7 +27,7 @@ function rig(clusterVersion: string | null = "3.7.0", shortage = { isSet: false 
 const self = { id: 7n, name: "default", peerURLs: [], clientURLs: ["http://localhost:2379"], isLearner: false };
 
 test("proposes the member's attributes until their current values have been applied", async () => {
-  const { publisher, proposed } = rig(null);
+  const { publisher, proposed } = createHarness(null);
   publisher.tick(0);
   assert.equal(proposed.length, 0, "no leader yet");
   publisher.leaderChanged(true);
@@ -56,7 +56,7 @@ test("proposes the member's attributes until their current values have been appl
 });
 
 test("the member is capable once the cluster has a version, not before", async () => {
-  const { publisher } = rig(null);
+  const { publisher } = createHarness(null);
   const isCapable = ({ capable }: Publisher): Promise<boolean> =>
     Promise.race([capable.then(() => true), new Promise<boolean>((resolve) => setImmediate(resolve, false))]);
   publisher.leaderChanged(true);
@@ -64,48 +64,48 @@ test("the member is capable once the cluster has a version, not before", async (
   assert.equal(await isCapable(publisher), false);
   publisher.clusterVersionSet("3.7.0");
   assert.equal(await isCapable(publisher), true);
-  assert.equal(await isCapable(rig("3.6.0").publisher), true, "the version was set before this start");
+  assert.equal(await isCapable(createHarness("3.6.0").publisher), true, "the version was set before this start");
 });
 
 test("raises NOSPACE while the disk is nearly full, raises it again if disarmed, and clears it when space returns", () => {
-  const { publisher, actions } = rig();
+  const { publisher, actions } = createHarness();
   publisher.membersChanged([self]);
-  publisher.diskSpace({ low: true, isRaised: false, isOverQuota: false });
-  publisher.diskSpace({ low: true, isRaised: true, isOverQuota: false });
+  publisher.updateDiskAlarm({ low: true, isRaised: false, isOverQuota: false });
+  publisher.updateDiskAlarm({ low: true, isRaised: true, isOverQuota: false });
   assert.deepEqual(actions(), [1]);
-  publisher.diskSpace({ low: true, isRaised: false, isOverQuota: false });
+  publisher.updateDiskAlarm({ low: true, isRaised: false, isOverQuota: false });
   assert.deepEqual(actions(), [1, 1]);
-  publisher.diskSpace({ low: false, isRaised: true, isOverQuota: false });
-  publisher.diskSpace({ low: false, isRaised: false, isOverQuota: false });
-  publisher.diskSpace({ low: false, isRaised: true, isOverQuota: false });
+  publisher.updateDiskAlarm({ low: false, isRaised: true, isOverQuota: false });
+  publisher.updateDiskAlarm({ low: false, isRaised: false, isOverQuota: false });
+  publisher.updateDiskAlarm({ low: false, isRaised: true, isOverQuota: false });
   assert.deepEqual(actions(), [1, 1, 2], "does not clear a later alarm that it did not raise");
 });
 
 test("clears NOSPACE that was proposed but not yet active when space returns", () => {
-  const { publisher, actions } = rig();
-  publisher.diskSpace({ low: true, isRaised: false, isOverQuota: false });
-  publisher.diskSpace({ low: false, isRaised: false, isOverQuota: false });
+  const { publisher, actions } = createHarness();
+  publisher.updateDiskAlarm({ low: true, isRaised: false, isOverQuota: false });
+  publisher.updateDiskAlarm({ low: false, isRaised: false, isOverQuota: false });
   assert.deepEqual(actions(), [1, 2]);
 });
 
 test("clears the previous run's disk NOSPACE alarm once it is applied, if there is space", () => {
   const shortage = { isSet: true };
-  const { publisher, actions } = rig("3.7.0", shortage);
-  publisher.diskSpace({ low: false, isRaised: false, isOverQuota: false });
-  publisher.diskSpace({ low: false, isRaised: true, isOverQuota: false });
+  const { publisher, actions } = createHarness("3.7.0", shortage);
+  publisher.updateDiskAlarm({ low: false, isRaised: false, isOverQuota: false });
+  publisher.updateDiskAlarm({ low: false, isRaised: true, isOverQuota: false });
   assert.deepEqual([actions(), shortage.isSet], [[2], true]);
   publisher.membersChanged([self]);
-  publisher.diskSpace({ low: false, isRaised: false, isOverQuota: false });
+  publisher.updateDiskAlarm({ low: false, isRaised: false, isOverQuota: false });
   assert.equal(shortage.isSet, false);
 });
 
 test("attributes an alarm found at startup to the disk only if the quota does not explain it", () => {
-  const disk = rig();
-  disk.publisher.diskSpace({ low: true, isRaised: true, isOverQuota: false });
-  disk.publisher.diskSpace({ low: false, isRaised: true, isOverQuota: false });
+  const disk = createHarness();
+  disk.publisher.updateDiskAlarm({ low: true, isRaised: true, isOverQuota: false });
+  disk.publisher.updateDiskAlarm({ low: false, isRaised: true, isOverQuota: false });
   assert.deepEqual(disk.actions(), [2]);
-  const quota = rig();
-  quota.publisher.diskSpace({ low: true, isRaised: true, isOverQuota: true });
-  quota.publisher.diskSpace({ low: false, isRaised: true, isOverQuota: true });
+  const quota = createHarness();
+  quota.publisher.updateDiskAlarm({ low: true, isRaised: true, isOverQuota: true });
+  quota.publisher.updateDiskAlarm({ low: false, isRaised: true, isOverQuota: true });
   assert.deepEqual(quota.actions(), []);
 });

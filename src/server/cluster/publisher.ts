@@ -8,7 +8,7 @@ import type { Logger } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
 import { memberIdText, type Member } from "../../state/membership/index.js";
 import type { MemberIdentity } from "../bootstrap/bootstrap.js";
-import type { ShortageMark } from "../disk/shortage-mark.js";
+import type { LowDiskMark } from "../disk/shortage-mark.js";
 import type { Requests } from "../requests/requests.js";
 import { encodeAlarmRequest, encodeClusterMemberAttrSetRequest, RequestField } from "../../proto/index.js";
 
@@ -22,9 +22,9 @@ interface PublisherOptions {
   readonly logger: Logger;
   /** How long to wait for an own proposal before it is made again. */
   readonly timeoutMs: number;
-  readonly requests: Pick<Requests, "proposeOwn">;
+  readonly requests: Pick<Requests, "proposeInternal">;
   /** Without it an alarm of the last run stays until an operator disarms it. */
-  readonly shortage?: Pick<ShortageMark, "isSet">;
+  readonly shortage?: Pick<LowDiskMark, "isSet">;
 }
 
 /** What `diskSpace` judges by. */
@@ -47,7 +47,7 @@ export class Publisher {
   #publishedMs = Number.NEGATIVE_INFINITY;
   #hasLeader = false;
   /** Whether NOSPACE was raised for the disk. */
-  readonly #shortage: Pick<ShortageMark, "isSet">;
+  readonly #shortage: Pick<LowDiskMark, "isSet">;
   /** The alarm was asked for at the last look, and may come yet: what is asked for next comes behind it. */
   #isRaising = false;
 
@@ -105,24 +105,24 @@ export class Publisher {
 
   /** Raises NOSPACE for this member: writes will be refused, reads go on, until an operator disarms it. */
   raiseNoSpace(): void {
-    this.#noSpace(alarmActivate);
+    this.#proposeNoSpaceAlarm(alarmActivate);
   }
 
   /**
    * While the disk is nearly full NOSPACE is raised, again when an operator has taken it back or it was lost; once
    * there is room it is taken back, unless it was raised for the quota.
    */
-  diskSpace({ low, isRaised, isOverQuota }: DiskState): void {
+  updateDiskAlarm({ low, isRaised, isOverQuota }: DiskState): void {
     const { logger } = this.#options;
     const mayBeRaised = isRaised || this.#isRaising;
     this.#isRaising = low && !isRaised;
     if (low) {
       if (!isRaised) logger.warn("the disk is nearly full; raising alarm");
-      if (!isRaised) this.#noSpace(alarmActivate);
+      if (!isRaised) this.#proposeNoSpaceAlarm(alarmActivate);
       if (!isRaised || !isOverQuota) this.#shortage.isSet = true;
     } else if (this.#shortage.isSet) {
       if (isRaised) logger.info("disk space is available again; clearing alarm");
-      if (mayBeRaised) this.#noSpace(alarmDeactivate);
+      if (mayBeRaised) this.#proposeNoSpaceAlarm(alarmDeactivate);
       // Before that, the last run's alarm may be in a part of the log that is not applied yet.
       if (!isRaised && this.#isPublished) this.#shortage.isSet = false;
     }
@@ -132,9 +132,9 @@ export class Publisher {
     return this.#options.config.advertiseClientUrls.map((url) => url.text);
   }
 
-  #noSpace(action: number): void {
+  #proposeNoSpaceAlarm(action: number): void {
     const { identity, requests } = this.#options;
-    requests.proposeOwn(
+    requests.proposeInternal(
       RequestField.Alarm,
       encodeAlarmRequest({ action, memberID: identity.memberId, alarm: alarmNoSpace }),
     );
@@ -144,7 +144,7 @@ export class Publisher {
     const { config, identity, requests } = this.#options;
     const { memberId } = identity;
     const clientUrls = this.#clientUrls;
-    requests.proposeOwn(
+    requests.proposeInternal(
       RequestField.ClusterMemberAttrSet,
       encodeClusterMemberAttrSetRequest({ memberID: memberId, memberAttributes: { name: config.name, clientUrls } }),
     );

@@ -28,24 +28,24 @@ import type { RawNode } from "../../raft/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Barriers } from "../requests/barriers.js";
 import type { ClusterView } from "./cluster-view.js";
-import type { ConfChangeDone, ConfChangeOutcome, ConfChanges, GiveUp } from "./conf-changes.js";
+import type { ConfChangeDone, ConfChangeOutcome, ConfChanges, CancelWait } from "./conf-changes.js";
 import type { LeaderCall, LeaderCalls } from "../requests/leader-calls.js";
-import { connectedSince } from "./connections.js";
+import { countConnectedSince } from "./connections.js";
 import { ConfChangeType } from "../../proto/index.js";
 
 /** Others count as healthy when they have been connected for so long (etcd's HealthInterval). */
 const healthMs = 5000;
 /** A learner with so much of the leader's log may become a voter. */
-const readyShare = 0.9;
+const learnerReadyFraction = 0.9;
 
-const nothingToGiveUp: GiveUp = () => {};
+const noopCancel: CancelWait = () => {};
 
 interface ReconfigurationOptions {
   readonly localId: bigint;
   /** --strict-reconfig-check. */
   readonly strict: boolean;
   readonly view: ClusterView;
-  readonly network: Pick<PeerNetwork, "activeSince" | "ask">;
+  readonly network: Pick<PeerNetwork, "activeSince" | "sendRequest">;
   readonly barriers: Barriers;
   readonly leaderCalls: LeaderCalls;
   readonly nowMs: () => number;
@@ -56,7 +56,7 @@ interface ReconfigurationOptions {
   readonly raft: Pick<RaftLoop, "isLeader"> & { readonly node: Pick<RawNode, "status"> };
 }
 
-const refused = (error: EtcdError): ConfChangeOutcome => ({ members: null, error });
+const rejected = (error: EtcdError): ConfChangeOutcome => ({ members: null, error });
 
 export class Reconfiguration {
   readonly #options: ReconfigurationOptions;
@@ -73,25 +73,27 @@ export class Reconfiguration {
     peerURLs: readonly string[],
     isLearner: boolean,
     done: (outcome: ConfChangeOutcome, added: Member | null) => void,
-  ): GiveUp {
+  ): CancelWait {
     const urls = parsePeerUrls(peerURLs);
-    if (urls === null) return this.#refuse((outcome) => done(outcome, null), new ErrMemberBadUrls());
+    if (urls === null) return this.#reject((outcome) => done(outcome, null), new ErrMemberBadUrls());
     const id = memberIdOf(urls, "", Math.floor(this.#options.wallMs() / 1000));
     const member: Member = { id, name: "", peerURLs: urls, clientURLs: [], isLearner };
-    const fault = (): EtcdError | null => (this.#options.strict ? this.#faultOfAdding(isLearner) : null);
-    const known = fault();
-    if (known !== null) return this.#refuse((outcome) => done(outcome, member), known, "member add", id);
+    const validate = (): EtcdError | null => (this.#options.strict ? this.#validateAdd(isLearner) : null);
+    const error = validate();
+    if (error !== null) return this.#reject((outcome) => done(outcome, member), error, "member add", id);
     const type = isLearner ? ConfChangeType.AddLearnerNode : ConfChangeType.AddNode;
     const context = formatMember(member);
-    return this.#options.confChanges.propose({ type, nodeId: id, context, fault }, (outcome) => done(outcome, member));
+    return this.#options.confChanges.propose({ type, nodeId: id, context, validate }, (outcome) =>
+      done(outcome, member),
+    );
   }
 
-  remove(id: bigint, done: ConfChangeDone): GiveUp {
-    const fault = (): EtcdError | null => this.#faultOfRemoving(id);
-    const known = fault();
-    if (known !== null) return this.#refuse(done, known, "member remove", id);
+  remove(id: bigint, done: ConfChangeDone): CancelWait {
+    const validate = (): EtcdError | null => this.#validateRemove(id);
+    const error = validate();
+    if (error !== null) return this.#reject(done, error, "member remove", id);
     return this.#options.confChanges.propose(
-      { type: ConfChangeType.RemoveNode, nodeId: id, context: new Uint8Array(0), fault },
+      { type: ConfChangeType.RemoveNode, nodeId: id, context: new Uint8Array(0), validate },
       done,
     );
   }
@@ -100,8 +102,8 @@ export class Reconfiguration {
    * Gives a member other peer URLs, which are stored as they are. What is no URL is refused: etcd takes it, and then
    * every member but the one it is about ends by a panic.
    */
-  update(id: bigint, peerURLs: readonly string[], done: ConfChangeDone): GiveUp {
-    if (parsePeerUrls(peerURLs) === null) return this.#refuse(done, new ErrMemberBadUrls());
+  update(id: bigint, peerURLs: readonly string[], done: ConfChangeDone): CancelWait {
+    if (parsePeerUrls(peerURLs) === null) return this.#reject(done, new ErrMemberBadUrls());
     const context = formatMember({ id, name: "", peerURLs, clientURLs: [], isLearner: false });
     return this.#options.confChanges.propose({ type: ConfChangeType.UpdateNode, nodeId: id, context }, done);
   }
@@ -110,46 +112,46 @@ export class Reconfiguration {
    * Makes a learner a voter. Only the leader knows whether it is ready, so it is the leader who decides; one of etcd's
    * looks at the caller's rights once more.
    */
-  promote(id: bigint, done: ConfChangeDone, token?: string): GiveUp {
+  promote(id: bigint, done: ConfChangeDone, token?: string): CancelWait {
     const { leaderCalls, network } = this.#options;
-    let giveUp = nothingToGiveUp;
+    let cancel = noopCancel;
     const call: LeaderCall = {
-      here: () => (giveUp = this.promoteHere(id, done, () => leaderCalls.begin(call))),
-      there: (leader, again) =>
-        network.ask(leader, { topic: "promote", id, token }, (answer) => {
-          if (answer === null) again();
+      runLocally: () => (cancel = this.promoteAsLeader(id, done, () => leaderCalls.begin(call))),
+      forward: (leader, retry) =>
+        network.sendRequest(leader, { topic: "promote", id, token }, (response) => {
+          if (response === null) retry();
           else if (leaderCalls.end(call))
-            done("value" in answer ? { members: answer.value, error: null } : refused(answer.error));
+            done("value" in response ? { members: response.value, error: null } : rejected(response.error));
         }),
-      fail: (error) => done(refused(error)),
+      fail: (error) => done(rejected(error)),
     };
     leaderCalls.begin(call);
     return () => {
       leaderCalls.end(call);
-      giveUp();
+      cancel();
     };
   }
 
   /** A promotion at the leader; `notLeader` when it turns out that this member does not lead. */
-  promoteHere(id: bigint, answer: ConfChangeDone, notLeader: () => void): GiveUp {
+  promoteAsLeader(id: bigint, respond: ConfChangeDone, notLeader: () => void): CancelWait {
     const done: ConfChangeDone = (outcome) => {
-      this.#count(outcome.error);
-      answer(outcome);
+      this.#countPromotion(outcome.error);
+      respond(outcome);
     };
-    let giveUp: GiveUp | null = nothingToGiveUp;
-    this.#options.barriers.applied((late) => {
-      if (giveUp === null) return;
-      if (late !== null) done(refused(late));
+    let cancel: CancelWait | null = noopCancel;
+    this.#options.barriers.applied((error) => {
+      if (cancel === null) return;
+      if (error !== null) done(rejected(error));
       else if (!this.#options.raft.isLeader) notLeader();
-      else giveUp = this.#promote(id, done);
+      else cancel = this.#promote(id, done);
     });
     return () => {
-      giveUp?.();
-      giveUp = null;
+      cancel?.();
+      cancel = null;
     };
   }
 
-  #count(error: EtcdError | null): void {
+  #countPromotion(error: EtcdError | null): void {
     const { failed } = this.promotions;
     if (error === null) this.promotions.succeeded++;
     else {
@@ -159,34 +161,34 @@ export class Reconfiguration {
     }
   }
 
-  #promote(id: bigint, done: ConfChangeDone): GiveUp {
-    const fault = (): EtcdError | null => this.#faultOfPromoting(id);
-    const known = fault();
-    if (known !== null) return this.#refuse(done, known, "member promote", id);
+  #promote(id: bigint, done: ConfChangeDone): CancelWait {
+    const validate = (): EtcdError | null => this.#validatePromote(id);
+    const error = validate();
+    if (error !== null) return this.#reject(done, error, "member promote", id);
     const context = formatPromoteContext(id);
-    return this.#options.confChanges.propose({ type: ConfChangeType.AddNode, nodeId: id, context, fault }, done);
+    return this.#options.confChanges.propose({ type: ConfChangeType.AddNode, nodeId: id, context, validate }, done);
   }
 
-  #refuse(done: ConfChangeDone, error: EtcdError, what?: string, id?: bigint): GiveUp {
+  #reject(done: ConfChangeDone, error: EtcdError, operation?: string, id?: bigint): CancelWait {
     const { logger, localId } = this.#options;
-    if (what !== undefined && id !== undefined) {
+    if (operation !== undefined && id !== undefined) {
       const ids = { "local-member-id": memberIdText(localId), "requested-member-id": memberIdText(id) };
-      logger.warn(`rejecting ${what} request`, { ...ids, error: error.message });
+      logger.warn(`rejecting ${operation} request`, { ...ids, error: error.message });
     }
-    done(refused(error));
-    return nothingToGiveUp;
+    done(rejected(error));
+    return noopCancel;
   }
 
-  #faultOfAdding(isLearner: boolean): EtcdError | null {
+  #validateAdd(isLearner: boolean): EtcdError | null {
     const { view } = this.#options;
     if (!isLearner && !readyToAddVoter(view.members.values())) return new ErrMemberNotEnoughStarted();
     const { voters } = view;
     // The new member counts as one that is not there yet. A sole member may always grow.
-    const isHealthy = voters.length === 1 || this.#healthy(voters) >= Math.floor((voters.length + 1) / 2) + 1;
+    const isHealthy = voters.length === 1 || this.#countHealthy(voters) >= Math.floor((voters.length + 1) / 2) + 1;
     return isHealthy ? null : new ErrUnhealthy();
   }
 
-  #faultOfRemoving(id: bigint): EtcdError | null {
+  #validateRemove(id: bigint): EtcdError | null {
     const { view, strict, network, localId } = this.#options;
     const member = view.members.get(id);
     const { voters } = view;
@@ -196,22 +198,22 @@ export class Reconfiguration {
     if (!readyToRemoveVoter(view.members.values(), id)) return new ErrMemberNotEnoughStarted();
     // One that cannot be reached is no part of the quorum that works.
     if (id !== localId && network.activeSince(id) === null) return null;
-    return this.#healthy(voters) - 1 < 1 + Math.trunc((voters.length - 1) / 2) ? new ErrUnhealthy() : null;
+    return this.#countHealthy(voters) - 1 < 1 + Math.trunc((voters.length - 1) / 2) ? new ErrUnhealthy() : null;
   }
 
-  #faultOfPromoting(id: bigint): EtcdError | null {
+  #validatePromote(id: bigint): EtcdError | null {
     const { localId, raft, strict, view } = this.#options;
     // What the leader knows each member to have of its log.
     const { progress } = raft.node.status();
     const learner = progress.find((member) => member.id === id);
     const leader = progress.find((member) => member.id === localId);
     if (learner === undefined) return new ErrMemberNotFound();
-    if (learner.match / (leader?.match ?? 0) < readyShare) return new ErrLearnerNotReady();
+    if (learner.match / (leader?.match ?? 0) < learnerReadyFraction) return new ErrLearnerNotReady();
     return strict && !readyToPromote(view.members.values()) ? new ErrMemberNotEnoughStarted() : null;
   }
 
-  #healthy(voters: readonly Member[]): number {
+  #countHealthy(voters: readonly Member[]): number {
     const { network, nowMs, localId } = this.#options;
-    return connectedSince(network, nowMs() - healthMs, localId, voters);
+    return countConnectedSince(network, nowMs() - healthMs, localId, voters);
   }
 }

@@ -81,15 +81,15 @@ function contentsOf(backend: Backend): unknown {
 const kinds = ["bbolt", "lmdb"] as const;
 
 /** Two members' disks, and what went between them. */
-async function rig(t: TestContext, kind: (typeof kinds)[number] = "bbolt") {
-  const folder = mkdtempSync(join(tmpdir(), "etcd-ts-peer-snap-"));
-  const source = open(join(folder, "source"));
+async function createHarness(t: TestContext, kind: (typeof kinds)[number] = "bbolt") {
+  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-peer-snap-"));
+  const source = open(join(dir, "source"));
   fill(source, 1, entries, 700);
-  const target = open(join(folder, "target"));
+  const target = open(join(dir, "target"));
   fill(target, 1, 10, 50);
   await target.flush();
   const client = new SnapshotClient({
-    dbPath: join(folder, "source"),
+    dbPath: join(dir, "source"),
     flush: () => source.flush(),
     logger: silentLogger,
     jobs,
@@ -97,27 +97,27 @@ async function rig(t: TestContext, kind: (typeof kinds)[number] = "bbolt") {
   t.after(async () => {
     await client.stop();
     await Promise.all([source.close(), target.close()]);
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(dir, { recursive: true, force: true });
   });
-  const snapDir = join(folder, "snap");
+  const snapDir = join(dir, "snap");
   const volume = { freeBytes: 2 ** 40, volumeBytes: 2 ** 40 };
   const files = new SnapshotFiles({
     directory: snapDir,
     client,
     jobs,
-    network: { takesLmdb: () => kind === "lmdb" },
+    network: { acceptsLmdb: () => kind === "lmdb" },
     progress: { dbSize: 100, dbSizeInUse: 90 },
     registry: new Registry(),
     logger: silentLogger,
     space: async () => volume,
   });
   /** The source's store, for a follower that needs what is before its last entries. */
-  const opened = async (): Promise<OpenSnapshot> => {
+  const openSnapshot = async (): Promise<OpenSnapshot> => {
     const result = await new Promise<OpenSnapshot | Error>((resolve) => files.open(snapMessage(entries - 5), resolve));
     if (result instanceof Error) throw result;
     return result;
   };
-  return { source, target, snapDir, files, opened, volume };
+  return { source, target, snapDir, files, openSnapshot, volume };
 }
 
 function snapMessage(index: number): Message {
@@ -144,8 +144,8 @@ const emptyMessage: Message = {
 
 for (const kind of kinds)
   test(`the receiver's store matches the sender's at the time of the snapshot (${kind})`, async (t) => {
-    const { source, target, snapDir, files, opened } = await rig(t, kind);
-    const { message, bytes } = await opened();
+    const { source, target, snapDir, files, openSnapshot } = await createHarness(t, kind);
+    const { message, bytes } = await openSnapshot();
     const expected = contentsOf(source);
     // The store is written meanwhile, and pages that the file has are free.
     for (let index = entries; index < entries + 1000; index += 100) {
@@ -162,9 +162,9 @@ for (const kind of kinds)
         Children: Record<string, { Children: Record<string, { Children: Record<string, unknown>; Value: string }> }>;
       };
     };
-    const { members, removed_members: gone, version } = Root.Children["0"]!.Children;
-    const told = [Object.keys(members!.Children), Object.keys(gone!.Children), version!.Value];
-    assert.deepEqual(told, [["77"], ["88"], "3.7.0"], "older etcd members read the membership from the message");
+    const { members, removed_members: removed, version } = Root.Children["0"]!.Children;
+    const membership = [Object.keys(members!.Children), Object.keys(removed!.Children), version!.Value];
+    assert.deepEqual(membership, [["77"], ["88"], "3.7.0"], "older etcd members read the membership from the message");
     assert.equal(isEnvironmentFile(snapshotPath(snapDir, index)), kind === "lmdb");
     const fresh = await target.beginInstall(snapshotPath(snapDir, index));
     assert.equal(target.consistentIndex, 10);
@@ -184,23 +184,23 @@ for (const kind of kinds)
 
 for (const kind of kinds)
   test(`rejects a file that is truncated, corrupt or for a different entry (${kind})`, async (t) => {
-    const { files, opened, snapDir } = await rig(t, kind);
-    const spoilt: Record<string, (bytes: Buffer) => Buffer> = {
+    const { files, openSnapshot, snapDir } = await createHarness(t, kind);
+    const corruptions: Record<string, (bytes: Buffer) => Buffer> = {
       truncated: (bytes) => bytes.subarray(0, bytes.length / 2),
       "pages overwritten": (bytes) => bytes.fill(0xee, 40_960, 1 << 20),
       empty: () => Buffer.alloc(0),
     };
-    for (const [name, spoil] of Object.entries(spoilt)) {
-      const { message, bytes } = await opened();
+    for (const [name, corrupt] of Object.entries(corruptions)) {
+      const { message, bytes } = await openSnapshot();
       const whole: Uint8Array[] = [];
-      for await (const piece of bytes) whole.push(piece);
-      const sent = spoil(Buffer.concat(whole));
-      const spoiltBytes = async function* (): AsyncGenerator<Uint8Array, void> {
+      for await (const chunk of bytes) whole.push(chunk);
+      const sent = corrupt(Buffer.concat(whole));
+      const corruptBytes = async function* (): AsyncGenerator<Uint8Array, void> {
         yield sent;
       };
-      await assert.rejects(files.keep(message, spoiltBytes()), SnapshotFileError, name);
+      await assert.rejects(files.keep(message, corruptBytes()), SnapshotFileError, name);
     }
-    const { message, bytes } = await opened();
+    const { message, bytes } = await openSnapshot();
     const other = files.keep({ ...message, snapshot: { ...message.snapshot!, term: 4 } }, bytes);
     await assert.rejects(other, /entry 3000 of term 3, not at entry 3000 of term 4/);
     assert.deepEqual(readdirSync(snapDir), []);
@@ -208,22 +208,22 @@ for (const kind of kinds)
 
 for (const kind of kinds)
   test(`rejects a snapshot when there is no space to install it (${kind})`, async (t) => {
-    const { files, opened, snapDir, volume } = await rig(t, kind);
+    const { files, openSnapshot, snapDir, volume } = await createHarness(t, kind);
     const overlayBytes = 64 << 20;
     // A bbolt file is there beside the database that is made of it.
     volume.freeBytes = kind === "lmdb" ? overlayBytes - 1 : overlayBytes;
-    const refused = await opened();
-    await assert.rejects(files.keep(refused.message, refused.bytes), /not enough disk space to install the snapshot/);
+    const rejected = await openSnapshot();
+    await assert.rejects(files.keep(rejected.message, rejected.bytes), /not enough disk space to install the snapshot/);
     assert.deepEqual(readdirSync(snapDir), []);
-    volume.freeBytes = kind === "lmdb" ? overlayBytes : overlayBytes + refused.size;
-    const { message, bytes } = await opened();
+    volume.freeBytes = kind === "lmdb" ? overlayBytes : overlayBytes + rejected.size;
+    const { message, bytes } = await openSnapshot();
     await files.keep(message, bytes);
     assert.equal(readdirSync(snapDir).length, 1);
   });
 
 test("saves a snapshot durably: syncs its directory, then its bytes, then its final name", async (t) => {
-  const { snapDir, files, opened } = await rig(t);
-  const { message, bytes } = await opened();
+  const { snapDir, files, openSnapshot } = await createHarness(t);
+  const { message, bytes } = await openSnapshot();
   const path = snapshotPath(snapDir, entries);
   const some = await openHandle(tmpdir());
   const handles = Object.getPrototypeOf(some) as Pick<FileHandle, "sync">;
@@ -242,31 +242,31 @@ test("saves a snapshot durably: syncs its directory, then its bytes, then its fi
 });
 
 test("a broken connection leaves no file behind, and later transfers succeed", async (t) => {
-  const { files, opened, snapDir } = await rig(t);
+  const { files, openSnapshot, snapDir } = await createHarness(t);
   const broken = async function* (bytes: SnapshotBytes): AsyncGenerator<Uint8Array, void> {
-    for await (const piece of bytes) {
-      yield piece;
+    for await (const chunk of bytes) {
+      yield chunk;
       throw new Error("connection reset");
     }
   };
-  const first = await opened();
+  const first = await openSnapshot();
   await assert.rejects(files.keep(first.message, broken(first.bytes)), /connection reset/);
   assert.deepEqual(readdirSync(snapDir), []);
-  const second = await opened();
-  const beside = async function* (bytes: SnapshotBytes): AsyncGenerator<Uint8Array, void> {
-    for await (const piece of bytes) {
-      yield piece;
+  const second = await openSnapshot();
+  const withConcurrentCleanup = async function* (bytes: SnapshotBytes): AsyncGenerator<Uint8Array, void> {
+    for await (const chunk of bytes) {
+      yield chunk;
       // An older one has been installed meanwhile.
       await files.dropUpTo(entries - 1);
     }
   };
-  await files.keep(second.message, beside(second.bytes));
+  await files.keep(second.message, withConcurrentCleanup(second.bytes));
   assert.equal(readdirSync(snapDir).length, 1);
 });
 
 test("removes a snapshot that Raft does not need, and obsolete ones", async (t) => {
-  const { files, opened, snapDir } = await rig(t);
-  const { message, bytes } = await opened();
+  const { files, openSnapshot, snapDir } = await createHarness(t);
+  const { message, bytes } = await openSnapshot();
   await files.keep(message, bytes);
   await files.drop(message.snapshot!.index);
   assert.deepEqual(readdirSync(snapDir), []);
@@ -280,13 +280,13 @@ test("removes a snapshot that Raft does not need, and obsolete ones", async (t) 
 
 for (const kind of kinds)
   test(`corruption found during installation leaves the store unchanged (${kind})`, async (t) => {
-    const { target, snapDir, files, opened } = await rig(t, kind);
-    const { message, bytes } = await opened();
+    const { target, snapDir, files, openSnapshot } = await createHarness(t, kind);
+    const { message, bytes } = await openSnapshot();
     await files.keep(message, bytes);
     const path = snapshotPath(snapDir, message.snapshot!.index);
-    const damaged = readFileSync(path);
-    damaged.fill(0xee, 40_960, 1 << 20);
-    writeFileSync(path, damaged);
+    const corrupted = readFileSync(path);
+    corrupted.fill(0xee, 40_960, 1 << 20);
+    writeFileSync(path, corrupted);
     const before = contentsOf(target);
     await assert.rejects(target.beginInstall(path), kind === "lmdb" ? /it is damaged/ : /bolt/);
     assert.deepEqual(contentsOf(target), before);

@@ -13,14 +13,14 @@ import { randomUUID } from "node:crypto";
 import { mkdir, open, readdir, rename } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import type { ApplyProgress } from "../../apply/index.js";
-import { writePieces, type Logger } from "../../platform/base/index.js";
+import { writeChunks, type Logger } from "../../platform/base/index.js";
 import type { JobPool, OutgoingSnapshot, SnapshotClient } from "../../jobs/index.js";
 import { formatV2Store, memberIdText, parseConfState, parseMember } from "../../state/membership/index.js";
 import type { Histogram, Registry } from "../../platform/metrics/index.js";
 import { removeLargeFile } from "../../platform/native/index.js";
 import type { PeerNetwork, SnapshotBytes } from "../../peer/index.js";
 import type { Message } from "../../raft/index.js";
-import { askSpaceOf, isEnvironmentFile, rebuildRoom } from "../../storage/backend/index.js";
+import { volumeSpaceAsync, isEnvironmentFile, freeBytesForRebuild } from "../../storage/backend/index.js";
 import {
   SnapshotFileError,
   snapshotIndexOf,
@@ -38,12 +38,12 @@ interface SnapshotFilesOptions {
   readonly directory: string;
   readonly client: Pick<SnapshotClient, "openFile">;
   readonly jobs: Pick<JobPool, "checkSnapshot">;
-  readonly network: Pick<PeerNetwork, "takesLmdb">;
+  readonly network: Pick<PeerNetwork, "acceptsLmdb">;
   readonly progress: Readonly<Pick<ApplyProgress, "dbSize" | "dbSizeInUse">>;
   readonly registry: Registry;
   readonly logger: Logger;
   /** Asks the volume on which the directory and the database are. */
-  readonly space?: typeof askSpaceOf;
+  readonly space?: typeof volumeSpaceAsync;
 }
 
 export class SnapshotFiles implements MemberSnapshots {
@@ -60,28 +60,30 @@ export class SnapshotFiles implements MemberSnapshots {
   }
 
   open(message: Message, opened: (snapshot: OpenSnapshot | Error) => void): void {
-    this.#options.client.openFile(this.#sendsLmdb(message.to)).then((file) => opened(openFor(message, file)), opened);
+    this.#options.client
+      .openFile(this.#sendsLmdb(message.to))
+      .then((file) => opened(mergeSnapshot(message, file)), opened);
   }
 
   /** LMDB's file has its free pages, too: where these are most of it, a bbolt file is sooner there. */
   #sendsLmdb(to: bigint): boolean {
     const { network, progress } = this.#options;
-    return network.takesLmdb(to) && 2 * progress.dbSizeInUse > progress.dbSize;
+    return network.acceptsLmdb(to) && 2 * progress.dbSizeInUse > progress.dbSize;
   }
 
   async keep({ snapshot, from }: Message, bytes: SnapshotBytes): Promise<void> {
     if (snapshot === null) throw new SnapshotFileError("the message has no snapshot");
     if (this.#receiving.size >= receivingMax) throw new Error("too many snapshots are being received");
     const { logger } = this.#options;
-    const about = { "incoming-snapshot-index": snapshot.index, "remote-snapshot-sender-id": memberIdText(from) };
-    logger.info("receiving database snapshot", about);
+    const logFields = { "incoming-snapshot-index": snapshot.index, "remote-snapshot-sender-id": memberIdText(from) };
+    logger.info("receiving database snapshot", logFields);
     const name = `${basename(snapshotPath("", snapshot.index))}.tmp-${randomUUID()}`;
     this.#receiving.add(name);
     try {
       const size = await this.#write(snapshot, name, bytes);
-      logger.info("received and saved database snapshot", { ...about, "incoming-snapshot-size-bytes": size });
+      logger.info("received and saved database snapshot", { ...logFields, "incoming-snapshot-size-bytes": size });
     } catch (error) {
-      logger.error("failed to save incoming database snapshot", { ...about, error: (error as Error).message });
+      logger.error("failed to save incoming database snapshot", { ...logFields, error: (error as Error).message });
       throw error;
     } finally {
       this.#receiving.delete(name);
@@ -97,9 +99,9 @@ export class SnapshotFiles implements MemberSnapshots {
     const { directory } = this.#options;
     const names = await readdir(directory).catch(() => []);
     for (const name of names) {
-      const of = snapshotIndexOf(name);
-      const isCutShort = name.includes(".snap.db.tmp-") && !this.#receiving.has(name);
-      if (of > index || (of === -1 && !isCutShort)) continue;
+      const fileIndex = snapshotIndexOf(name);
+      const isAbandoned = name.includes(".snap.db.tmp-") && !this.#receiving.has(name);
+      if (fileIndex > index || (fileIndex === -1 && !isAbandoned)) continue;
       await removeLargeFile(join(directory, name));
     }
   }
@@ -110,14 +112,14 @@ export class SnapshotFiles implements MemberSnapshots {
     await makeSnapDir(directory);
     const path = snapshotPath(directory, index);
     const temporary = join(directory, name);
-    const began = performance.now();
+    const startMs = performance.now();
     try {
       const size = await writeFlushed(temporary, bytes, this.#syncs);
-      this.#saves.observe((performance.now() - began) / 1000);
-      await this.#checkRoom(temporary, size);
+      this.#saves.observe((performance.now() - startMs) / 1000);
+      await this.#checkSpace(temporary, size);
       await this.#options.jobs.checkSnapshot(temporary, { index, term });
       await rename(temporary, path);
-      await syncFolder(directory);
+      await syncDirectory(directory);
       return size;
     } catch (error) {
       await removeLargeFile(temporary);
@@ -126,11 +128,11 @@ export class SnapshotFiles implements MemberSnapshots {
   }
 
   /** Once Raft has taken the snapshot, the member cannot go on without installing it. */
-  async #checkRoom(path: string, size: number): Promise<void> {
-    const { directory, space = askSpaceOf } = this.#options;
+  async #checkSpace(path: string, size: number): Promise<void> {
+    const { directory, space = volumeSpaceAsync } = this.#options;
     const { freeBytes, volumeBytes } = await space(directory);
     // An LMDB file becomes the database itself.
-    const needed = rebuildRoom(isEnvironmentFile(path) ? 0 : size, volumeBytes);
+    const needed = freeBytesForRebuild(isEnvironmentFile(path) ? 0 : size, volumeBytes);
     if (freeBytes >= needed) return;
     throw new SnapshotFileError(
       `not enough disk space to install the snapshot: ${needed} bytes are needed, ${freeBytes} are free`,
@@ -142,10 +144,10 @@ export class SnapshotFiles implements MemberSnapshots {
 export async function writeFlushed(path: string, bytes: SnapshotBytes, syncs?: Histogram): Promise<number> {
   const file = await open(path, "wx", 0o600);
   try {
-    const size = await writePieces(file, bytes);
-    const began = performance.now();
+    const size = await writeChunks(file, bytes);
+    const startMs = performance.now();
     await file.sync();
-    syncs?.observe((performance.now() - began) / 1000);
+    syncs?.observe((performance.now() - startMs) / 1000);
     return size;
   } finally {
     await file.close();
@@ -155,20 +157,20 @@ export async function writeFlushed(path: string, bytes: SnapshotBytes, syncs?: H
 /** Makes member/snap, if it is not there, so that it outlives a power cut. */
 export async function makeSnapDir(path: string): Promise<void> {
   const made = await mkdir(path, { recursive: true, mode: 0o700 });
-  if (made !== undefined) await syncFolder(dirname(path));
+  if (made !== undefined) await syncDirectory(dirname(path));
 }
 
-export async function syncFolder(path: string): Promise<void> {
-  const folder = await open(path, "r");
+export async function syncDirectory(path: string): Promise<void> {
+  const dir = await open(path, "r");
   try {
-    await folder.sync();
+    await dir.sync();
   } finally {
-    await folder.close();
+    await dir.close();
   }
 }
 
 /** The message takes on the file's metadata, which may be those of a later entry. */
-function openFor(message: Message, file: OutgoingSnapshot): OpenSnapshot | Error {
+function mergeSnapshot(message: Message, file: OutgoingSnapshot): OpenSnapshot | Error {
   const { index, term, confState, fileBytes } = file.state;
   if (index < message.snapshot!.index) {
     file.drop();
@@ -178,7 +180,7 @@ function openFor(message: Message, file: OutgoingSnapshot): OpenSnapshot | Error
   return {
     message: { ...message, snapshot },
     size: fileBytes,
-    bytes: file.pieces(),
+    bytes: file.chunks(),
     drop: () => file.drop(),
   };
 }

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import type { EtcdError } from "../../proto/errors/index.js";
 import type { Member } from "../../state/membership/index.js";
 import { decodeTenantChangeRequest, encodeTenantChangeRequest, newTenantSetting } from "../../proto/index.js";
-import { AskedPeers } from "./asked-peers.test-support.js";
+import { FakePeers } from "./asked-peers.test-support.js";
 import { ClusterView } from "./cluster-view.js";
 import { TenantSettings } from "./tenant-settings.js";
 
@@ -17,14 +17,14 @@ function outcomeOf(others: readonly (boolean | null)[], isOn = false): string | 
   });
   const downgrade = { enabled: false, targetVersion: "" };
   let outcome: string | readonly bigint[] = "nothing";
-  const peers = new AskedPeers(({ of, answer }) => {
-    const knowsTenants = others[Number(of.id) - 2]!;
-    answer(knowsTenants === null ? null : { value: { server: "3.7.5", cluster: "3.7.0", knowsTenants } });
+  const peers = new FakePeers(({ peer, respond }) => {
+    const knowsTenants = others[Number(peer.id) - 2]!;
+    respond(knowsTenants === null ? null : { value: { server: "3.7.5", cluster: "3.7.0", knowsTenants } });
   });
   const settings = new TenantSettings(
     {
       view: new ClusterView(1n, { members, removedMembers: [], clusterVersion: "3.7.0", downgrade }),
-      network: { ask: peers.ask.bind(peers), requireTenants: () => {} },
+      network: { sendRequest: peers.sendRequest.bind(peers), requireTenants: () => {} },
       raft: { node: { firstIndex: 1 }, cutUpTo: () => {} },
       requests: {
         propose: (_field, bytes, start, end) => {
@@ -63,7 +63,7 @@ test("rejects unsupported members until the log has no entries that were subject
   const settings = new TenantSettings(
     {
       view: { members: new Map(), others: [] },
-      network: { ask: () => {}, requireTenants: (isRequired) => required.push(isRequired) },
+      network: { sendRequest: () => {}, requireTenants: (isRequired) => required.push(isRequired) },
       raft: { node, cutUpTo: (index) => cuts.push(index) },
       requests: { propose: () => null, flush: () => {} },
       replies: { error: () => {}, flush: () => {} },

@@ -5,7 +5,7 @@
  * Thread: main.
  */
 import type { TenantState } from "../../apply/index.js";
-import { type EtcdError, memberWithoutTenants } from "../../proto/errors/index.js";
+import { type EtcdError, tenantsUnsupportedError } from "../../proto/errors/index.js";
 import { memberIdText, type Member } from "../../state/membership/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 import {
@@ -20,7 +20,7 @@ import type { ClusterView } from "./cluster-view.js";
 
 interface TenantSettingsOptions {
   readonly view: Pick<ClusterView, "members" | "others">;
-  readonly network: Pick<PeerNetwork, "ask" | "requireTenants">;
+  readonly network: Pick<PeerNetwork, "sendRequest" | "requireTenants">;
   readonly raft: { readonly node: { readonly firstIndex: number }; cutUpTo(index: number): void };
   readonly requests: Pick<Requests, "propose" | "flush">;
   readonly replies: ErrorSink;
@@ -74,21 +74,23 @@ export class TenantSettings {
     const propose = (): EtcdError | null =>
       this.#options.requests.propose(RequestField.TenantChange, request, 0, request.length, callId, caller);
     if (this.#all.length > 0) return this.#done(callId, propose());
-    this.#askOthers((unknowing) => this.#done(callId, unknowing === null ? propose() : refusalFor(unknowing)));
+    this.#checkPeerSupport((unsupported) =>
+      this.#done(callId, unsupported === null ? propose() : unsupportedMemberError(unsupported)),
+    );
   }
 
   /** null: all members know tenants' settings. */
-  #askOthers(done: (unknowing: Member | null) => void): void {
+  #checkPeerSupport(done: (unsupported: Member | null) => void): void {
     const { network, view } = this.#options;
     const { others } = view;
-    let unknowing: Member | null = null;
+    let unsupported: Member | null = null;
     let missing = others.length;
     if (missing === 0) return done(null);
     for (const member of others) {
-      network.ask(member, { topic: "version" }, (answer) => {
-        const knows = answer !== null && "value" in answer && answer.value.knowsTenants;
-        if (!knows) unknowing ??= member;
-        if (--missing === 0) done(unknowing);
+      network.sendRequest(member, { topic: "version" }, (response) => {
+        const knows = response !== null && "value" in response && response.value.knowsTenants;
+        if (!knows) unsupported ??= member;
+        if (--missing === 0) done(unsupported);
       });
     }
   }
@@ -100,6 +102,6 @@ export class TenantSettings {
   }
 }
 
-function refusalFor({ id, name }: Member): EtcdError {
-  return memberWithoutTenants(name === "" ? memberIdText(id) : `${name} (${memberIdText(id)})`);
+function unsupportedMemberError({ id, name }: Member): EtcdError {
+  return tenantsUnsupportedError(name === "" ? memberIdText(id) : `${name} (${memberIdText(id)})`);
 }

@@ -3,7 +3,7 @@ import { accessSync, chmodSync, existsSync, mkdirSync, mkdtempSync, rmSync, syml
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, test } from "node:test";
-import { DataDirError, filesIn, refuseUnusable, type Access } from "./data-access.js";
+import { DataDirError, filesIn, checkPathsUsable, type Access } from "./data-access.js";
 
 let root = "";
 beforeEach(() => {
@@ -13,9 +13,9 @@ afterEach(() => rmSync(root, { recursive: true }));
 
 const at = (name: string): string => join(root, name);
 
-function refusal(folders: readonly string[], files: readonly string[], access?: Access): string {
+function errorMessage(dirs: readonly string[], files: readonly string[], access?: Access): string {
   try {
-    refuseUnusable({ folders: folders.map(at), files: () => files.map(at) }, access);
+    checkPathsUsable({ dirs: dirs.map(at), files: () => files.map(at) }, access);
   } catch (error) {
     assert.ok(error instanceof DataDirError, String(error));
     return error.message;
@@ -34,8 +34,8 @@ const denying =
 test("accepts accessible and missing paths, and creates nothing", () => {
   mkdirSync(at("data/member"), { recursive: true });
   writeFileSync(at("data/member/lock"), "");
-  assert.equal(refusal(["data", "data/member", "data/member/wal"], ["data/member/lock", "data/member/none"]), "");
-  assert.equal(refusal(["a/b/c/d"], []), "");
+  assert.equal(errorMessage(["data", "data/member", "data/member/wal"], ["data/member/lock", "data/member/none"]), "");
+  assert.equal(errorMessage(["a/b/c/d"], []), "");
   assert.ok(!existsSync(at("a")) && !existsSync(at("data/member/wal")));
 });
 
@@ -43,32 +43,38 @@ test("reports a directory or file of another user, with its owner and a remedy",
   mkdirSync(at("data"));
   chmodSync(at("data"), 0o750);
   writeFileSync(at("data/segment"), "");
-  const folder = refusal(["data"], [], denying("data", "EACCES"));
+  const dirError = errorMessage(["data"], [], denying("data", "EACCES"));
   assert.match(
-    folder,
+    dirError,
     /^\S+data cannot be used: this process runs as user \d+ .*owner is user \d+, its mode 750.*chown/,
   );
-  assert.match(refusal(["data"], ["data/segment"], denying("data/segment", "EPERM")), /segment cannot be used.*chown/);
+  assert.match(
+    errorMessage(["data"], ["data/segment"], denying("data/segment", "EPERM")),
+    /segment cannot be used.*chown/,
+  );
 });
 
 test("a missing directory requires a writable ancestor", () => {
   mkdirSync(at("parent"));
-  assert.match(refusal(["parent/data/member"], [], denying("parent", "EACCES")), /parent cannot be used.*Nothing was/);
+  assert.match(
+    errorMessage(["parent/data/member"], [], denying("parent", "EACCES")),
+    /parent cannot be used.*Nothing was/,
+  );
 });
 
 test("reports a read-only file system", () => {
   mkdirSync(at("data"));
-  assert.match(refusal(["data"], [], denying("data", "EROFS")), /mounted read-only\. Mount it read-write/);
-  assert.match(refusal(["data"], [], denying("data", "EIO")), /the operating system returned EIO/);
+  assert.match(errorMessage(["data"], [], denying("data", "EROFS")), /mounted read-only\. Mount it read-write/);
+  assert.match(errorMessage(["data"], [], denying("data", "EIO")), /the operating system returned EIO/);
 });
 
 test("reports a file in place of a directory or any of its ancestors, and a directory in place of a file", () => {
   writeFileSync(at("file"), "");
   mkdirSync(at("folder"));
-  for (const place of ["file", "file/data", "file/data/member"]) {
-    assert.match(refusal([place], []), /file is not a directory\. Choose another --data-dir/, place);
+  for (const path of ["file", "file/data", "file/data/member"]) {
+    assert.match(errorMessage([path], []), /file is not a directory\. Choose another --data-dir/, path);
   }
-  assert.match(refusal(["folder"], ["folder"]), /folder is not a file/);
+  assert.match(errorMessage(["folder"], ["folder"]), /folder is not a file/);
 });
 
 test("reports dangling and circular symbolic links, and follows links to directories", () => {
@@ -76,9 +82,9 @@ test("reports dangling and circular symbolic links, and follows links to directo
   symlinkSync(at("circle"), at("circle"));
   mkdirSync(at("folder"));
   symlinkSync(at("folder"), at("link"));
-  assert.match(refusal(["dangling/member"], []), /dangling is a symbolic link to a path that does not exist/);
-  assert.match(refusal(["circle"], []), /the operating system returned ELOOP/);
-  assert.equal(refusal(["link", "link/member"], []), "");
+  assert.match(errorMessage(["dangling/member"], []), /dangling is a symbolic link to a path that does not exist/);
+  assert.match(errorMessage(["circle"], []), /the operating system returned ELOOP/);
+  assert.equal(errorMessage(["link", "link/member"], []), "");
 });
 
 test("filesIn returns the matching files, and none for a path that is not a directory", () => {

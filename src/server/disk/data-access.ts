@@ -19,8 +19,8 @@ export class LogLossError extends DataDirError {
 }
 
 /** What is to be used; any of it may be missing. */
-export interface DataPlaces {
-  readonly folders: readonly string[];
+export interface PathsToCheck {
+  readonly dirs: readonly string[];
   /** Asked for once the folders are known to be readable. */
   readonly files: () => readonly string[];
 }
@@ -29,39 +29,39 @@ export interface DataPlaces {
 export type Access = (path: string, mode: number) => void;
 
 /** Files of a folder, if it is one, whose names match; in the order of their names. */
-export function filesIn(folder: string, name: RegExp): string[] {
-  if (!isFolder(statOf(folder))) return [];
-  return asked(folder, () => readdirSync(folder).toSorted())
+export function filesIn(dir: string, name: RegExp): string[] {
+  if (!isDirectory(statOf(dir))) return [];
+  return withDataDirError(dir, () => readdirSync(dir).toSorted())
     .filter((each) => name.test(each))
-    .map((each) => join(folder, each));
+    .map((each) => join(dir, each));
 }
 
 /** Refuses what this process may not read and write, and what is of another kind. Throws DataDirError. */
-export function refuseUnusable({ folders, files }: DataPlaces, access: Access = accessSync): void {
-  for (const path of folders) {
-    if (statOf(path) === undefined) refuseUnmakeable(path, access);
-    else checkFolder(path, access);
+export function checkPathsUsable({ dirs, files }: PathsToCheck, access: Access = accessSync): void {
+  for (const path of dirs) {
+    if (statOf(path) === undefined) checkCreatable(path, access);
+    else checkDirectory(path, access);
   }
   for (const path of files()) checkFile(path, access);
 }
 
 /** A folder that is to be made: the nearest one above it must take it. */
-function refuseUnmakeable(path: string, access: Access): void {
-  let above = resolve(path);
-  for (; statOf(above) === undefined && dirname(above) !== above; above = dirname(above)) {
-    if (isDanglingLink(above)) {
+function checkCreatable(path: string, access: Access): void {
+  let ancestor = resolve(path);
+  for (; statOf(ancestor) === undefined && dirname(ancestor) !== ancestor; ancestor = dirname(ancestor)) {
+    if (isDanglingLink(ancestor)) {
       throw new DataDirError(
-        `${above} is a symbolic link to a path that does not exist. Create that directory, or choose another --data-dir or --wal-dir.`,
+        `${ancestor} is a symbolic link to a path that does not exist. Create that directory, or choose another --data-dir or --wal-dir.`,
       );
     }
   }
-  checkFolder(above, access);
+  checkDirectory(ancestor, access);
 }
 
-function checkFolder(path: string, access: Access): void {
+function checkDirectory(path: string, access: Access): void {
   const stat = statOf(path);
-  if (!isFolder(stat)) throw new DataDirError(`${path} is not a directory. Choose another --data-dir or --wal-dir.`);
-  asked(path, () => access(path, constants.R_OK | constants.W_OK | constants.X_OK), stat);
+  if (!isDirectory(stat)) throw new DataDirError(`${path} is not a directory. Choose another --data-dir or --wal-dir.`);
+  withDataDirError(path, () => access(path, constants.R_OK | constants.W_OK | constants.X_OK), stat);
 }
 
 function checkFile(path: string, access: Access): void {
@@ -72,20 +72,20 @@ function checkFile(path: string, access: Access): void {
       `${path} is not a file, but the server expects one there. Restore the original file, or move this entry away.`,
     );
   }
-  asked(path, () => access(path, constants.R_OK | constants.W_OK), stat);
+  withDataDirError(path, () => access(path, constants.R_OK | constants.W_OK), stat);
 }
 
-const isFolder = (stat: Stats | undefined): boolean => stat?.isDirectory() ?? false;
+const isDirectory = (stat: Stats | undefined): boolean => stat?.isDirectory() ?? false;
 
 /** Undefined: nothing is there. */
 function statOf(path: string): Stats | undefined {
-  return asked(path, () => whereThere(() => statSync(path, { throwIfNoEntry: false })));
+  return withDataDirError(path, () => ignoringNotDir(() => statSync(path, { throwIfNoEntry: false })));
 }
 
 /** Undefined, too, where something above is a file, which is named when its turn comes. */
-function whereThere<T>(ask: () => T): T | undefined {
+function ignoringNotDir<T>(operation: () => T): T | undefined {
   try {
-    return ask();
+    return operation();
   } catch (error) {
     if (codeOf(error) === "ENOTDIR") return undefined;
     throw error;
@@ -93,16 +93,16 @@ function whereThere<T>(ask: () => T): T | undefined {
 }
 
 function isDanglingLink(path: string): boolean {
-  const link = asked(path, () => whereThere(() => lstatSync(path, { throwIfNoEntry: false })));
+  const link = withDataDirError(path, () => ignoringNotDir(() => lstatSync(path, { throwIfNoEntry: false })));
   return link?.isSymbolicLink() ?? false;
 }
 
 const codeOf = (error: unknown): string | undefined => (error as NodeJS.ErrnoException).code;
 
 /** What the system answers about `path`; its refusals become DataDirErrors. */
-function asked<T>(path: string, ask: () => T, stat?: Stats): T {
+function withDataDirError<T>(path: string, operation: () => T, stat?: Stats): T {
   try {
-    return ask();
+    return operation();
   } catch (error) {
     throw new DataDirError(`${path} cannot be used: ${adviceOn(error, stat)} Nothing was changed.`);
   }

@@ -8,16 +8,16 @@ import { fileFormatOf } from "../../storage/snap/index.js";
 import { DataDirError, LogLossError } from "./data-access.js";
 import {
   beginBootstrap,
-  beginMending,
+  beginRepair,
   checkPairId,
   endBootstrap,
-  endMending,
+  endRepair,
   holdDataDir,
   markLost,
   needsBootstrap,
   noteWalDir,
   recoverDataDir,
-  refuseLost,
+  checkNotMarkedLost,
   setAside,
   writePairId,
   type HeldDataDir,
@@ -154,13 +154,13 @@ test("rejects the remains of a restore that an earlier build did not finish", ()
 test("reports a file in place of any directory and a directory in place of any file, and creates nothing", () => {
   const { memberDir, walDir, dbPath, snapDir, lockFile } = memberPaths(dataDir(), "");
   const elsewhere = join(root, "wal");
-  for (const folder of [dataDir(), memberDir, walDir, snapDir, elsewhere]) {
-    if (folder !== dataDir() && folder !== elsewhere) mkdirSync(memberDir, { recursive: true });
-    rmSync(folder, { recursive: true, force: true });
-    writeFileSync(folder, "");
-    assert.throws(() => hold(folder === elsewhere ? elsewhere : ""), /is not a directory/, folder);
+  for (const dir of [dataDir(), memberDir, walDir, snapDir, elsewhere]) {
+    if (dir !== dataDir() && dir !== elsewhere) mkdirSync(memberDir, { recursive: true });
+    rmSync(dir, { recursive: true, force: true });
+    writeFileSync(dir, "");
+    assert.throws(() => hold(dir === elsewhere ? elsewhere : ""), /is not a directory/, dir);
     assert.ok(!existsSync(lockFile));
-    rmSync(folder);
+    rmSync(dir);
     rmSync(dataDir(), { recursive: true, force: true });
   }
   writeWal();
@@ -205,7 +205,7 @@ test("a repair replaces the corrupt database without leaving its path vacant, an
   writeDb();
   const id = new Uint8Array(16).fill(7);
   const first = hold();
-  beginMending(first.paths, id);
+  beginRepair(first.paths, id);
   first.release();
   assert.equal(fileFormatOf(first.paths.dbPath), "lmdb");
   const held = hold();
@@ -213,7 +213,7 @@ test("a repair replaces the corrupt database without leaving its path vacant, an
   checkPairId(held.paths, id);
   assert.throws(() => checkPairId(held.paths, new Uint8Array(16)), DataDirError);
   writeDb();
-  endMending(held.paths, id);
+  endRepair(held.paths, id);
   held.release();
   checkPairId(held.paths, id);
   rmSync(held.paths.dbPath, { recursive: true });
@@ -224,7 +224,7 @@ test("a repair that an earlier build began by deleting the database is resumed",
   writeWal();
   writeDb();
   const first = hold();
-  beginMending(first.paths, new Uint8Array(16));
+  beginRepair(first.paths, new Uint8Array(16));
   first.release();
   rmSync(first.paths.dbPath);
   mkdirSync(first.paths.legacyDbDir);
@@ -238,9 +238,9 @@ test("a WAL that has lost entries is rejected permanently; once set aside, the d
   writeWal();
   writeDb();
   const held = hold();
-  refuseLost(held.paths);
+  checkNotMarkedLost(held.paths);
   markLost(held.paths);
-  assert.throws(() => refuseLost(held.paths), LogLossError);
+  assert.throws(() => checkNotMarkedLost(held.paths), LogLossError);
   held.release();
   setAside(held.paths);
   const renewed = hold();

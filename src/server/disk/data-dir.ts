@@ -9,23 +9,23 @@ import { DirLock } from "../../platform/native/index.js";
 import {
   emptyEnvironment,
   environmentLockPath,
-  spaceOf,
+  volumeSpaceSync,
   volumeShares,
   type VolumeShares,
 } from "../../storage/backend/index.js";
 import { Wal } from "../../storage/wal/index.js";
-import { DataDirError, filesIn, LogLossError, refuseUnusable, type DataPlaces } from "./data-access.js";
+import { DataDirError, filesIn, LogLossError, checkPathsUsable, type PathsToCheck } from "./data-access.js";
 import {
   contentsOf,
   hasUnusedEtcdDatabase,
-  refuseIncomplete,
-  refuseMisplacedWal,
-  refuseUnfinished,
+  checkDataDirComplete,
+  checkWalNotMisplaced,
+  checkNotUnfinished,
 } from "./directory-contents.js";
 import { inheritOwner, makeDirDurably, writeDurably } from "./durable-files.js";
 import { finishSwitch } from "./file-switch.js";
 import { migrateLegacyLayout } from "./legacy-layout.js";
-import { locateDatabase, memberPaths, type DataFolders, type MemberPaths } from "./member-paths.js";
+import { locateDatabase, memberPaths, type DataDirs, type MemberPaths } from "./member-paths.js";
 
 /** A data directory that this process has locked. The locks end with the process at the latest. */
 export interface HeldDataDir {
@@ -37,7 +37,7 @@ export interface HeldDataDir {
 }
 
 /** Creates or checks the directories and locks them. Throws DataDirError. */
-export function holdDataDir({ dataDir, walDir }: DataFolders, logger: Logger): HeldDataDir {
+export function holdDataDir({ dataDir, walDir }: DataDirs, logger: Logger): HeldDataDir {
   const paths = memberPaths(dataDir, walDir);
   checkAccess(paths);
   makePrivateDir(dataDir, logger);
@@ -50,8 +50,8 @@ export function holdDataDir({ dataDir, walDir }: DataFolders, logger: Logger): H
       makePrivateDir(walDir, logger);
       locks.push(lock(join(walDir, "lock"), walDir));
     }
-    const shares = volumeShares(spaceOf(paths.memberDir).volumeBytes);
-    const logShares = paths.isWalExternal ? volumeShares(spaceOf(walDir).volumeBytes) : shares;
+    const shares = volumeShares(volumeSpaceSync(paths.memberDir).volumeBytes);
+    const logShares = paths.isWalExternal ? volumeShares(volumeSpaceSync(walDir).volumeBytes) : shares;
     return { paths, shares, logShares, release };
   } catch (error) {
     release();
@@ -66,18 +66,18 @@ export function lockEtcdDatabase({ dbPath, dataDir }: MemberPaths): DirLock {
 
 /** Throws DataDirError if this process could not use the directories. Changes nothing. */
 export function checkAccess(paths: MemberPaths): void {
-  refuseUnusable(placesOf(paths));
+  checkPathsUsable(writablePaths(paths));
 }
 
 /** Everything that a member opens for writing, now or later. */
-function placesOf(paths: MemberPaths): DataPlaces {
+function writablePaths(paths: MemberPaths): PathsToCheck {
   const { dataDir, memberDir, snapDir, walDir, dbPath } = paths;
   return {
-    folders: [dataDir, memberDir, walDir, snapDir],
+    dirs: [dataDir, memberDir, walDir, snapDir],
     files: () => [
       paths.lockFile,
       paths.bootstrapMark,
-      paths.mendingMark,
+      paths.repairMark,
       join(walDir, "lock"),
       ...filesIn(walDir, /\.(seg|tmp)$/),
       locateDatabase(paths).dbPath,
@@ -89,7 +89,7 @@ function placesOf(paths: MemberPaths): DataPlaces {
 
 /** Cleans up after interrupted tools and failed starts of etcd, and migrates the old layout. Throws DataDirError. */
 export function recoverDataDir({ paths }: HeldDataDir, logger: Logger): void {
-  refuseUnfinished(paths);
+  checkNotUnfinished(paths);
   finishSwitch(paths);
   if (hasUnusedEtcdDatabase(paths)) {
     lockEtcdDatabase(paths).release();
@@ -107,22 +107,22 @@ export function needsBootstrap(paths: MemberPaths): boolean {
   const { database, hasOwnWal, hasEtcdWal } = contentsOf(paths);
   const isOurs = !hasEtcdWal && database !== "bbolt";
   if (isOurs && existsSync(paths.bootstrapMark)) {
-    refuseOtherWal(paths);
+    checkBootstrapWalDir(paths);
     rmSync(paths.dbPath, { force: true });
     removeWal(paths);
     return true;
   }
   if (isOurs && database === null) {
     // Earlier builds deleted a corrupt database before they repaired it.
-    if (hasOwnWal && existsSync(paths.mendingMark)) return false;
+    if (hasOwnWal && existsSync(paths.repairMark)) return false;
     if (hasOwnWal && isSetAside(paths)) removeWal(paths);
     if (!Wal.exists(paths.walDir)) {
-      refuseMisplacedWal(paths);
+      checkWalNotMisplaced(paths);
       removeWal(paths);
       return true;
     }
   }
-  refuseIncomplete(paths);
+  checkDataDirComplete(paths);
   return false;
 }
 
@@ -139,7 +139,7 @@ export function writePairId(paths: MemberPaths, id: Uint8Array): void {
  * indexes may fit, and all members started with default flags have the same member ID.
  */
 export function checkPairId(paths: MemberPaths, id: Uint8Array): void {
-  const path = existsSync(paths.mendingMark) ? paths.mendingMark : paths.pairFile;
+  const path = existsSync(paths.repairMark) ? paths.repairMark : paths.pairFile;
   const expected = Buffer.from(id).toString("hex");
   if (!existsSync(path)) {
     throw new DataDirError(
@@ -188,7 +188,7 @@ export function markLost(paths: MemberPaths): void {
 }
 
 /** Throws LogLossError if `markLost` was ever called. */
-export function refuseLost(paths: MemberPaths): void {
+export function checkNotMarkedLost(paths: MemberPaths): void {
   if (!existsSync(paths.lostMark)) return;
   throw new LogLossError(
     `the WAL in ${paths.walDir} has lost entries that this member had acknowledged, so it must not vote again. ` +
@@ -210,17 +210,17 @@ export function setAside(paths: MemberPaths): void {
 }
 
 /** Replaces a corrupt database with an empty one, into which a peer's snapshot is then installed. `id` is the WAL's. */
-export function beginMending(paths: MemberPaths, id: Uint8Array): void {
-  writeDurably(paths.mendingMark, Buffer.from(id).toString("hex"));
+export function beginRepair(paths: MemberPaths, id: Uint8Array): void {
+  writeDurably(paths.repairMark, Buffer.from(id).toString("hex"));
   rmSync(paths.keyIndexFile, { force: true });
   emptyEnvironment(paths.dbPath);
 }
 
 /** Ends a repair, if one was in progress. */
-export function endMending(paths: MemberPaths, id: Uint8Array): void {
-  if (!existsSync(paths.mendingMark)) return;
+export function endRepair(paths: MemberPaths, id: Uint8Array): void {
+  if (!existsSync(paths.repairMark)) return;
   writePairId(paths, id);
-  rmSync(paths.mendingMark);
+  rmSync(paths.repairMark);
   syncPath(paths.memberDir);
 }
 
@@ -246,11 +246,11 @@ function lock(path: string, dir: string): DirLock {
 }
 
 /** An interrupted bootstrap may be discarded only with its own WAL directory: another one may hold a member's WAL. */
-function refuseOtherWal(paths: MemberPaths): void {
-  const begun = readFileSync(paths.bootstrapMark, "utf8");
-  if (begun === "" || begun === resolve(paths.walDir)) return;
+function checkBootstrapWalDir(paths: MemberPaths): void {
+  const bootstrapWalDir = readFileSync(paths.bootstrapMark, "utf8");
+  if (bootstrapWalDir === "" || bootstrapWalDir === resolve(paths.walDir)) return;
   throw new DataDirError(
-    `the first start in ${paths.memberDir} was interrupted, and its WAL directory was ${begun}, not ${paths.walDir}: ` +
+    `the first start in ${paths.memberDir} was interrupted, and its WAL directory was ${bootstrapWalDir}, not ${paths.walDir}: ` +
       `start with that --wal-dir, or remove ${paths.memberDir}, which holds no data yet. Nothing was changed.`,
   );
 }

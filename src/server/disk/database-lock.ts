@@ -5,13 +5,13 @@
 import type { Logger } from "../../platform/base/index.js";
 import { memoryLockOf, type MemoryLock } from "../../platform/native/index.js";
 
-const lookMs = 1000;
+const pollIntervalMs = 1000;
 
 export class DatabaseLock {
   readonly #lock: MemoryLock;
   readonly #logger: Logger;
   readonly #timer: NodeJS.Timeout;
-  #isLooking = false;
+  #isExtending = false;
   #hasFailed = false;
 
   /** Resolves once all that is there is in memory. Rejects where the system does not allow it. */
@@ -31,16 +31,16 @@ export class DatabaseLock {
   private constructor(lock: MemoryLock, logger: Logger) {
     this.#lock = lock;
     this.#logger = logger;
-    this.#timer = setInterval(() => void this.#look(), lookMs).unref();
+    this.#timer = setInterval(() => void this.#extendLock(), pollIntervalMs).unref();
   }
 
   release(): void {
     clearInterval(this.#timer);
   }
 
-  async #look(): Promise<void> {
-    if (this.#isLooking) return;
-    this.#isLooking = true;
+  async #extendLock(): Promise<void> {
+    if (this.#isExtending) return;
+    this.#isExtending = true;
     try {
       await this.#lock.extend();
       this.#hasFailed = false;
@@ -49,7 +49,7 @@ export class DatabaseLock {
       if (!this.#hasFailed) this.#logger.warn(`failed to lock part of the database in memory. ${advice}`, { error });
       this.#hasFailed = true;
     }
-    this.#isLooking = false;
+    this.#isExtending = false;
   }
 }
 

@@ -49,7 +49,7 @@ export function isUnfinished(paths: MemberPaths): boolean {
 }
 
 /** Throws DataDirError if so. */
-export function refuseUnfinished(paths: MemberPaths): void {
+export function checkNotUnfinished(paths: MemberPaths): void {
   if (!isUnfinished(paths)) return;
   throw new DataDirError(
     `a restore or conversion into ${paths.dataDir} was interrupted or is still running. Run the same etcdutl command ` +
@@ -58,7 +58,7 @@ export function refuseUnfinished(paths: MemberPaths): void {
 }
 
 /** Throws DataDirError if --data-dir names the `member` directory of a member, where a new one would start empty. */
-export function refuseMemberDir({ dataDir, memberDir }: MemberPaths): void {
+export function checkNotMemberDir({ dataDir, memberDir }: MemberPaths): void {
   if (existsSync(memberDir) || !existsSync(join(dataDir, "snap", "db"))) return;
   throw new DataDirError(
     `${dataDir} holds a member's snap/db, which belongs in ${memberDir}. If it is the member directory of a data ` +
@@ -67,7 +67,7 @@ export function refuseMemberDir({ dataDir, memberDir }: MemberPaths): void {
 }
 
 /** Throws DataDirError if the WAL directory has no WAL but the member has, or had, one elsewhere. */
-export function refuseMisplacedWal(paths: MemberPaths): void {
+export function checkWalNotMisplaced(paths: MemberPaths): void {
   const { memberDir, walDir, walDirNote, dataDir } = paths;
   const inside = join(memberDir, "wal");
   const noted = existsSync(walDirNote) ? readFileSync(walDirNote, "utf8") : "";
@@ -86,9 +86,9 @@ function hasWal(directory: string): boolean {
 }
 
 /** Throws DataDirError unless the directory has both a database and a WAL that etcd-ts can try to open. */
-export function refuseIncomplete(paths: MemberPaths): void {
+export function checkDataDirComplete(paths: MemberPaths): void {
   const contents = contentsOf(paths);
-  if (!contents.hasOwnWal && !contents.hasEtcdWal) refuseMisplacedWal(paths);
+  if (!contents.hasOwnWal && !contents.hasEtcdWal) checkWalNotMisplaced(paths);
   const problem = problemOf(paths, contents);
   if (problem !== null) throw new DataDirError(`${problem} Nothing was changed.`);
 }

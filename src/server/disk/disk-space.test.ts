@@ -9,90 +9,90 @@ const mib = 1 << 20;
 /** A volume on which the reserve is whole: 192 MiB. */
 const volumeBytes = 4096 * mib;
 
-function rig(free: number | Error) {
+function createHarness(free: number | Error) {
   const changes: boolean[] = [];
   const failures: unknown[] = [];
   const reports = { n: 0 };
-  const asked = { n: 0 };
+  const queries = { n: 0 };
   const state = { free, volumeBytes, flushedIndex: 0 };
   const space = new DiskSpace({
-    ask: async () => {
-      asked.n++;
+    querySpace: async () => {
+      queries.n++;
       if (state.free instanceof Error) throw state.free;
       return { freeBytes: state.free, volumeBytes: state.volumeBytes };
     },
     flushedIndex: () => state.flushedIndex,
     failed: (error) => failures.push(error),
   });
-  space.onLook((low) => {
+  space.onPoll((low) => {
     if (low !== (changes.at(-1) ?? false)) changes.push(low);
     reports.n++;
   });
-  return { space, state, changes, failures, reports, asked };
+  return { space, state, changes, failures, reports, queries };
 }
 
 test("rejects writes before the reserve is used, and accepts them again above a higher threshold", async () => {
-  const { space, state, changes, reports } = rig(192 * mib);
-  await space.look();
+  const { space, state, changes, reports } = createHarness(192 * mib);
+  await space.poll();
   assert.deepEqual(changes, []);
   state.free = 192 * mib - 1;
-  await space.look();
-  await space.look();
+  await space.poll();
+  await space.poll();
   assert.deepEqual(changes, [true]);
   assert.equal(reports.n, 3, "the listener is called at every poll");
   state.free = 255 * mib;
-  await space.look();
+  await space.poll();
   assert.deepEqual(changes, [true]);
   state.free = 256 * mib;
-  await space.look();
+  await space.poll();
   assert.deepEqual(changes, [true, false]);
 });
 
 test("either shortage raises the alarm, and it clears only when both have ended", async () => {
-  const { space, state, changes } = rig(0);
-  space.log(true);
-  await space.look();
-  space.log(false);
+  const { space, state, changes } = createHarness(0);
+  space.setWalLow(true);
+  await space.poll();
+  space.setWalLow(false);
   assert.deepEqual(changes, [true]);
   state.free = 1024 * mib;
-  await space.look();
+  await space.poll();
   assert.deepEqual(changes, [true, false]);
 });
 
 test("a failed poll changes nothing, and a hung disk is queried only once", async () => {
-  const { space, state, changes, failures } = rig(0);
-  await space.look();
+  const { space, state, changes, failures } = createHarness(0);
+  await space.poll();
   state.free = new Error("EIO");
-  await space.look();
+  await space.poll();
   assert.deepEqual([changes, failures.length], [[true], 1]);
-  let asked = 0;
+  let queries = 0;
   const hanging = new DiskSpace({
-    ask: () => {
-      asked++;
+    querySpace: () => {
+      queries++;
       return new Promise(() => {});
     },
     flushedIndex: () => 0,
     failed: () => assert.fail(),
   });
-  hanging.onLook(() => assert.fail());
-  void hanging.look();
-  void hanging.look();
-  assert.equal(asked, 1);
+  hanging.onPoll(() => assert.fail());
+  void hanging.poll();
+  void hanging.poll();
+  assert.equal(queries, 1);
 });
 
 test("on a small volume the reserve is a fraction of its size, and grows with the volume", async () => {
-  const { space, state, changes } = rig(50 * mib);
+  const { space, state, changes } = createHarness(50 * mib);
   state.volumeBytes = 100 * mib;
-  await space.look();
+  await space.poll();
   assert.deepEqual(changes, [], "half of the volume is free");
   state.free = 9 * mib;
-  await space.look();
+  await space.poll();
   assert.deepEqual(changes, [true]);
   state.free = 13 * mib;
-  await space.look();
+  await space.poll();
   assert.deepEqual(changes, [true, false]);
   state.volumeBytes = volumeBytes;
-  await space.look();
+  await space.poll();
   assert.deepEqual(changes, [true, false, true]);
 });
 
@@ -107,30 +107,30 @@ const entry = (index: number, bytes: number): EntryBatch =>
   });
 
 test("in-flight bytes count twice, for the WAL and the database, until the database has flushed them", async () => {
-  const { space, state, changes, asked } = rig(50 * mib);
+  const { space, state, changes, queries } = createHarness(50 * mib);
   state.volumeBytes = 100 * mib;
-  await space.look();
+  await space.poll();
   for (let index = 1; index <= 20; index++) {
-    assert.equal(space.hasRoomFor(mib), true, `entry ${index}`);
+    assert.equal(space.admitWrite(mib), true, `entry ${index}`);
     space.appended(entry(index, mib));
   }
-  assert.equal(asked.n, 2, "the disk is polled again before the next timed poll");
+  assert.equal(queries.n, 2, "the disk is polled again before the next timed poll");
   // 50 MiB less twice 21 are below the reserve of 9.4.
-  assert.equal(space.hasRoomFor(mib), false);
+  assert.equal(space.admitWrite(mib), false);
   assert.deepEqual(changes, [true]);
   // The look that is under way ends first.
   await nextTurn();
   state.flushedIndex = 10;
-  await space.look();
+  await space.poll();
   assert.deepEqual(changes, [true, false]);
-  assert.equal(space.hasRoomFor(mib), true);
+  assert.equal(space.admitWrite(mib), true);
 });
 
 test("requests that never reach the WAL reserve space only briefly", async () => {
-  const { space, changes } = rig(1024 * mib);
+  const { space, changes } = createHarness(1024 * mib);
   for (let i = 0; i < 500; i++) {
-    space.hasRoomFor(mib);
-    await space.look();
+    space.admitWrite(mib);
+    await space.poll();
   }
   assert.deepEqual(changes, []);
 });

@@ -12,13 +12,13 @@ import { volumeShares, type VolumeSpace } from "../../storage/backend/index.js";
 /** What a client writes is written twice: to the log and to the database. */
 const copies = 2;
 /** So many times in a reserve's worth of writes the disk is looked at. */
-const looksPerReserve = 12;
+const pollsPerReserve = 12;
 /** Entries are counted together up to so many bytes. */
 const groupBytes = 64 << 10;
 
 interface DiskSpaceOptions {
   /** Asks the volume on which the database is. */
-  readonly ask: () => Promise<VolumeSpace>;
+  readonly querySpace: () => Promise<VolumeSpace>;
   /** The newest entry that the database has on the disk. */
   readonly flushedIndex: () => number;
   /** The space could not be read; nothing is concluded from that. */
@@ -28,42 +28,42 @@ interface DiskSpaceOptions {
 export class DiskSpace {
   readonly #options: DiskSpaceOptions;
   readonly #listeners: ((isLow: boolean) => void)[] = [];
-  #logLow = false;
+  #walLow = false;
   #databaseLow = false;
-  #asking = false;
+  #isPolling = false;
   /** As of the last look; null before the first. */
   #volume: VolumeSpace | null = null;
   /** Entries that the database may not have on the disk yet, in order. */
   #unflushed: { lastIndex: number; bytes: number }[] = [];
   /** Bytes of these when the disk was last looked at, and of those that came since. */
-  #underWay = 0;
-  #since = 0;
+  #unflushedAtPoll = 0;
+  #appendedSincePoll = 0;
   /**
    * Bytes that were granted since the last look, and between the one before and that one, and have not come to the log
    * yet. Older ones are forgotten: many a request is refused later, or only reads.
    */
-  #granted = 0;
-  #grantedBefore = 0;
+  #admitted = 0;
+  #admittedBeforePoll = 0;
 
   constructor(options: DiskSpaceOptions) {
     this.#options = options;
   }
 
   /** `listener` is called at each look, so that what came of a shortage is put right again. */
-  onLook(listener: (isLow: boolean) => void): void {
+  onPoll(listener: (isLow: boolean) => void): void {
     this.#listeners.push(listener);
   }
 
   /** The log cannot prepare its next segment, or can again. */
-  log(low: boolean): void {
-    this.#logLow = low;
-    this.#tell();
+  setWalLow(low: boolean): void {
+    this.#walLow = low;
+    this.#notifyListeners();
   }
 
   /** The log has got entries, which the database will get. */
   appended({ lastIndex, bytes }: EntryBatch): void {
-    this.#granted = this.#grantedBefore = 0;
-    this.#since += bytes.length;
+    this.#admitted = this.#admittedBeforePoll = 0;
+    this.#appendedSincePoll += bytes.length;
     const group = this.#unflushed.at(-1);
     if (group === undefined || group.bytes >= groupBytes) this.#unflushed.push({ lastIndex, bytes: bytes.length });
     else {
@@ -73,36 +73,36 @@ export class DiskSpace {
   }
 
   /** Whether a client may write so many bytes more. A small disk can be filled between two looks of a clock. */
-  hasRoomFor(bytes: number): boolean {
-    if (this.#volume === null) return !this.#logLow;
-    this.#granted += bytes;
-    if (!this.#databaseLow && this.#isShort(this.#volume)) {
+  admitWrite(bytes: number): boolean {
+    if (this.#volume === null) return !this.#walLow;
+    this.#admitted += bytes;
+    if (!this.#databaseLow && this.#isLow(this.#volume)) {
       this.#databaseLow = true;
-      this.#tell();
+      this.#notifyListeners();
     }
     const { reserveBytes } = volumeShares(this.#volume.volumeBytes);
-    if (this.#granted + this.#since >= reserveBytes / looksPerReserve) void this.look();
-    return !this.#logLow && !this.#databaseLow;
+    if (this.#admitted + this.#appendedSincePoll >= reserveBytes / pollsPerReserve) void this.poll();
+    return !this.#walLow && !this.#databaseLow;
   }
 
   /** Looks at the disk, unless the last look is still under way: a disk that hangs is asked once. */
-  async look(): Promise<void> {
-    if (this.#asking) return;
-    this.#asking = true;
-    const underWay = this.#unflushedBytes();
-    const before = this.#since;
+  async poll(): Promise<void> {
+    if (this.#isPolling) return;
+    this.#isPolling = true;
+    const unflushedBytes = this.#unflushedBytes();
+    const before = this.#appendedSincePoll;
     try {
-      this.#volume = await this.#options.ask();
-      this.#underWay = underWay;
-      this.#since -= before;
-      this.#grantedBefore = this.#granted;
-      this.#granted = 0;
-      this.#databaseLow = this.#isShort(this.#volume);
-      this.#tell();
+      this.#volume = await this.#options.querySpace();
+      this.#unflushedAtPoll = unflushedBytes;
+      this.#appendedSincePoll -= before;
+      this.#admittedBeforePoll = this.#admitted;
+      this.#admitted = 0;
+      this.#databaseLow = this.#isLow(this.#volume);
+      this.#notifyListeners();
     } catch (error) {
       this.#options.failed(error);
     } finally {
-      this.#asking = false;
+      this.#isPolling = false;
     }
   }
 
@@ -112,13 +112,15 @@ export class DiskSpace {
     return this.#unflushed.reduce((sum, { bytes }) => sum + bytes, 0);
   }
 
-  #isShort({ freeBytes, volumeBytes }: VolumeSpace): boolean {
-    const { reserveBytes, returnBytes } = volumeShares(volumeBytes);
-    const left = freeBytes - copies * (this.#underWay + this.#since + this.#grantedBefore + this.#granted);
-    return left < (this.#databaseLow ? returnBytes : reserveBytes);
+  #isLow({ freeBytes, volumeBytes }: VolumeSpace): boolean {
+    const { reserveBytes, resumeBytes } = volumeShares(volumeBytes);
+    const left =
+      freeBytes -
+      copies * (this.#unflushedAtPoll + this.#appendedSincePoll + this.#admittedBeforePoll + this.#admitted);
+    return left < (this.#databaseLow ? resumeBytes : reserveBytes);
   }
 
-  #tell(): void {
-    for (const listener of this.#listeners) listener(this.#logLow || this.#databaseLow);
+  #notifyListeners(): void {
+    for (const listener of this.#listeners) listener(this.#walLow || this.#databaseLow);
   }
 }

@@ -21,15 +21,15 @@ import { assert, keepOwner, syncPath } from "../../platform/base/index.js";
 import { environmentLockPath } from "../../storage/backend/index.js";
 import { DataDirError, filesIn } from "./data-access.js";
 import { makeSubdirectory, writeDurably } from "./durable-files.js";
-import { memberPaths, type DataFolders, type MemberPaths } from "./member-paths.js";
+import { memberPaths, type DataDirs, type MemberPaths } from "./member-paths.js";
 
-const places = ["snapDir", "walDir"] as const;
-type Place = (typeof places)[number];
+const dirKeys = ["snapDir", "walDir"] as const;
+type DirKey = (typeof dirKeys)[number];
 /** File names in each of the two directories. */
-type FileNames = Readonly<Record<Place, readonly string[]>>;
+type FileNames = Readonly<Record<DirKey, readonly string[]>>;
 
 /** Files of etcd or etcd-ts that a switch moves. Anything else in the two directories stays where it is. */
-const memberFiles: Readonly<Record<Place, RegExp>> = {
+const memberFiles: Readonly<Record<DirKey, RegExp>> = {
   snapDir: /^db(-lock|\.pair|\.key-index)$|\.snap(\.db)?$/,
   walDir: /\.(wal|seg)$|^(\d+|.*\.seg)\.tmp$/,
 };
@@ -59,12 +59,12 @@ export function keepName(owner: string): string {
 export async function switchFiles<T>(
   paths: MemberPaths,
   keepAs: string | null,
-  build: (staging: DataFolders) => Promise<T>,
+  build: (staging: DataDirs) => Promise<T>,
 ): Promise<T> {
   const staging = stagingPrefix + randomBytes(4).toString("hex");
   makeSubdirectory(paths.walDir);
   try {
-    const result = await build(stagingFolders(paths, staging));
+    const result = await build(stagingDirs(paths, staging));
     const staged = stagedPaths(paths, staging);
     // Recovery takes its absence to mean that the switch is committed.
     assert(existsSync(staged.dbPath), "switch: no database was staged");
@@ -89,8 +89,8 @@ export function finishSwitch(paths: MemberPaths): void {
     rmSync(paths.switchMark);
     syncPath(paths.memberDir);
   }
-  for (const place of places)
-    for (const path of filesIn(paths[place], /^\.staging-[0-9a-f]{8}$/)) rmSync(path, { recursive: true });
+  for (const dirKey of dirKeys)
+    for (const path of filesIn(paths[dirKey], /^\.staging-[0-9a-f]{8}$/)) rmSync(path, { recursive: true });
 }
 
 /** Moves a member's files, except the database, to the keep directories. Not atomic: for files that are obsolete. */
@@ -98,26 +98,26 @@ export function retireFiles(paths: MemberPaths, keepAs: string): void {
   moveToKeep(paths, filesOf(paths), keepAs);
 }
 
-function stagingFolders(paths: MemberPaths, staging: string): DataFolders {
+function stagingDirs(paths: MemberPaths, staging: string): DataDirs {
   return { dataDir: join(paths.snapDir, staging), walDir: join(paths.walDir, staging) };
 }
 
 function stagedPaths(paths: MemberPaths, staging: string): MemberPaths {
-  const { dataDir, walDir } = stagingFolders(paths, staging);
+  const { dataDir, walDir } = stagingDirs(paths, staging);
   return memberPaths(dataDir, walDir);
 }
 
 function filesOf(paths: MemberPaths): FileNames {
-  const namesIn = (place: Place): string[] =>
-    existsSync(paths[place]) ? readdirSync(paths[place]).filter((name) => memberFiles[place].test(name)) : [];
+  const namesIn = (dirKey: DirKey): string[] =>
+    existsSync(paths[dirKey]) ? readdirSync(paths[dirKey]).filter((name) => memberFiles[dirKey].test(name)) : [];
   return { snapDir: namesIn("snapDir"), walDir: namesIn("walDir") };
 }
 
 function writePlan(paths: MemberPaths, plan: SwitchPlan): void {
-  for (const place of places) {
-    const taken = plan.added[place].find((name) => plan.retired[place].includes(name));
-    if (taken !== undefined)
-      throw new DataDirError(`${join(paths[place], taken)} is in the way: move it elsewhere. Nothing was changed.`);
+  for (const dirKey of dirKeys) {
+    const conflict = plan.added[dirKey].find((name) => plan.retired[dirKey].includes(name));
+    if (conflict !== undefined)
+      throw new DataDirError(`${join(paths[dirKey], conflict)} is in the way: move it elsewhere. Nothing was changed.`);
   }
   const temporary = `${paths.switchMark}.tmp`;
   writeDurably(temporary, JSON.stringify(plan));
@@ -127,9 +127,9 @@ function writePlan(paths: MemberPaths, plan: SwitchPlan): void {
 
 function commit(paths: MemberPaths, { staging, keepAs, added }: SwitchPlan): void {
   const staged = stagedPaths(paths, staging);
-  for (const place of places) {
-    for (const name of added[place]) moveIn(join(staged[place], name), join(paths[place], name));
-    syncPath(paths[place]);
+  for (const dirKey of dirKeys) {
+    for (const name of added[dirKey]) moveIn(join(staged[dirKey], name), join(paths[dirKey], name));
+    syncPath(paths[dirKey]);
   }
   if (keepAs !== null) {
     const keepDir = join(paths.snapDir, keepAs);
@@ -149,11 +149,11 @@ function moveIn(from: string, to: string): void {
 }
 
 function rollBack(paths: MemberPaths, { staging, keepAs, added }: SwitchPlan): void {
-  for (const place of places) {
+  for (const dirKey of dirKeys) {
     // Without our staging directory this is another --wal-dir, whose files are not ours to remove.
-    if (!existsSync(join(paths[place], staging))) continue;
-    for (const name of added[place]) rmSync(join(paths[place], name), { force: true });
-    syncPath(paths[place]);
+    if (!existsSync(join(paths[dirKey], staging))) continue;
+    for (const name of added[dirKey]) rmSync(join(paths[dirKey], name), { force: true });
+    syncPath(paths[dirKey]);
   }
   if (keepAs !== null) rmSync(join(paths.snapDir, keepAs), { recursive: true, force: true });
 }
@@ -169,13 +169,13 @@ function complete(paths: MemberPaths, { staging, keepAs, retired, walDir }: Swit
 }
 
 function moveToKeep(paths: MemberPaths, names: FileNames, keepAs: string): void {
-  for (const place of places) {
-    const present = names[place].filter((name) => existsSync(join(paths[place], name)));
+  for (const dirKey of dirKeys) {
+    const present = names[dirKey].filter((name) => existsSync(join(paths[dirKey], name)));
     if (present.length === 0) continue;
-    const keepDir = join(paths[place], keepAs);
+    const keepDir = join(paths[dirKey], keepAs);
     makeSubdirectory(keepDir);
-    for (const name of present) renameSync(join(paths[place], name), join(keepDir, name));
+    for (const name of present) renameSync(join(paths[dirKey], name), join(keepDir, name));
     syncPath(keepDir);
-    syncPath(paths[place]);
+    syncPath(paths[dirKey]);
   }
 }

@@ -12,7 +12,7 @@ import { locateDatabase, type MemberPaths } from "./member-paths.js";
 export function migrateLegacyLayout(paths: MemberPaths, logger: Logger): void {
   const legacy = locateDatabase(paths);
   if (legacy !== paths) {
-    refuseOverwrittenLegacy(paths);
+    checkLegacyNotOverwritten(paths);
     moveDatabase(legacy, paths);
     logger.info("moved the database to etcd's location", { from: legacy.dbPath, to: paths.dbPath });
   }
@@ -49,7 +49,7 @@ function moveDatabase(legacy: MemberPaths, paths: MemberPaths): void {
  * Throws DataDirError if etcd has run on a directory in the old layout. It found no database there, so it deleted the
  * WAL and created an empty store. That store must not be taken for the member's data.
  */
-export function refuseOverwrittenLegacy(paths: MemberPaths): void {
+export function checkLegacyNotOverwritten(paths: MemberPaths): void {
   const legacy = locateDatabase(paths);
   if (legacy === paths || !existsSync(paths.dbPath)) return;
   throw new DataDirError(

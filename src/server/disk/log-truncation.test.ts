@@ -16,8 +16,8 @@ const node = (firstIndex = 1, lastIndex = 0) => ({
   firstIndex,
   indexBeforeNewest: (bytes: number) => Math.max(firstIndex - 1, lastIndex - Math.floor(bytes / 10)),
 });
-const lone: Followers = { areNone: true, neededIndex: Infinity };
-const some: Followers = { areNone: false, neededIndex: Infinity };
+const noPeers: Followers = { areNone: true, neededIndex: Infinity };
+const withPeers: Followers = { areNone: false, neededIndex: Infinity };
 const receiverAt = (index: number): Followers => ({ areNone: false, neededIndex: index });
 
 function truncation(start = 0): LogTruncation {
@@ -27,37 +27,37 @@ function truncation(start = 0): LogTruncation {
 
 test("truncates once snapshot-count entries are flushed, and keeps the catch-up entries in memory", () => {
   const log = truncation();
-  assert.equal(log.next(99, node(), some), null);
-  assert.deepEqual(log.next(250, node(), some), {
+  assert.equal(log.next(99, node(), withPeers), null);
+  assert.deepEqual(log.next(250, node(), withPeers), {
     mark: { index: 250, term: 2, confState: confState(1n) },
     compactIndex: 220,
   });
-  assert.equal(log.next(250, node(221), some), null);
-  assert.equal(log.next(349, node(221), some), null);
-  assert.equal(log.next(350, node(221), some)?.compactIndex, 320);
+  assert.equal(log.next(250, node(221), withPeers), null);
+  assert.equal(log.next(349, node(221), withPeers), null);
+  assert.equal(log.next(350, node(221), withPeers)?.compactIndex, 320);
 });
 
 test("truncates a large log early, and keeps only the catch-up entries that fit in a quarter of the byte limit", () => {
   const log = truncation();
   log.appended(1001);
-  assert.equal(log.next(100, node(1, 100), some)?.compactIndex, 75);
-  assert.equal(log.next(101, node(76, 101), some), null);
+  assert.equal(log.next(100, node(1, 100), withPeers)?.compactIndex, 75);
+  assert.equal(log.next(101, node(76, 101), withPeers), null);
 });
 
 test("a forced truncation removes entries as soon as the store has flushed them", () => {
   const log = truncation();
-  log.cutUpTo(12);
-  assert.equal(log.next(11, node(), some), null);
-  assert.equal(log.next(13, node(), some)?.compactIndex, 13);
-  assert.equal(log.next(40, node(14), some), null);
+  log.forceTruncationTo(12);
+  assert.equal(log.next(11, node(), withPeers), null);
+  assert.equal(log.next(13, node(), withPeers)?.compactIndex, 13);
+  assert.equal(log.next(40, node(14), withPeers), null);
 });
 
 test("the mark carries the configuration in effect at its index, not a later one", () => {
   const log = truncation();
   log.confChanged(120, confState(1n, 2n));
   log.confChanged(260, confState(1n, 2n, 3n));
-  assert.deepEqual(log.next(250, node(), some)?.mark?.confState, confState(1n, 2n));
-  assert.deepEqual(log.next(400, node(221), some)?.mark?.confState, confState(1n, 2n, 3n));
+  assert.deepEqual(log.next(250, node(), withPeers)?.mark?.confState, confState(1n, 2n));
+  assert.deepEqual(log.next(400, node(221), withPeers)?.mark?.confState, confState(1n, 2n, 3n));
 });
 
 test("between marks, a single member keeps at most 1,000 flushed entries or 2 MiB in memory", () => {
@@ -65,29 +65,29 @@ test("between marks, a single member keeps at most 1,000 flushed entries or 2 Mi
     { snapshotCount: 5000, catchupEntries: 30, logBytesMax: 100 << 20, receiversBytesMax: 100 << 20 },
     { index: 0, confState: confState(1n) },
   );
-  assert.equal(log.next(999, node(), lone), null);
-  assert.equal(log.next(1000, node(), some), null);
-  assert.deepEqual(log.next(1000, node(), lone), { mark: null, compactIndex: 1000 });
-  assert.equal(log.next(1999, node(1001), lone), null);
+  assert.equal(log.next(999, node(), noPeers), null);
+  assert.equal(log.next(1000, node(), withPeers), null);
+  assert.deepEqual(log.next(1000, node(), noPeers), { mark: null, compactIndex: 1000 });
+  assert.equal(log.next(1999, node(1001), noPeers), null);
   log.appended(2 << 20);
-  assert.deepEqual(log.next(2000, node(1001), lone), { mark: null, compactIndex: 2000 });
-  assert.equal(log.next(2001, node(2001), lone), null);
-  assert.equal(log.next(5000, node(4501), lone)?.compactIndex, 5000);
-  assert.equal(log.next(10_000, node(5001), some)?.compactIndex, 9970);
+  assert.deepEqual(log.next(2000, node(1001), noPeers), { mark: null, compactIndex: 2000 });
+  assert.equal(log.next(2001, node(2001), noPeers), null);
+  assert.equal(log.next(5000, node(4501), noPeers)?.compactIndex, 5000);
+  assert.equal(log.next(10_000, node(5001), withPeers)?.compactIndex, 9970);
   log.appended(3 << 20);
-  assert.equal(log.next(10_001, node(10_002), lone), null, "there is nothing to compact");
+  assert.equal(log.next(10_001, node(10_002), noPeers), null, "there is nothing to compact");
 });
 
 test("a single member writes a mark at the byte limit, even if the entries have already left memory", () => {
   const log = truncation();
   log.appended(600);
   log.appended(600);
-  assert.equal(log.next(5, node(6), lone)?.mark?.index, 5);
+  assert.equal(log.next(5, node(6), noPeers)?.mark?.index, 5);
 });
 
 test("nothing is compacted twice", () => {
   const log = truncation(1000);
-  assert.equal(log.next(1100, node(1095), some)?.compactIndex, 1094);
+  assert.equal(log.next(1100, node(1095), withPeers)?.compactIndex, 1094);
 });
 
 const one = confState(1n);
@@ -115,8 +115,8 @@ test("the log restarts at an installed snapshot, and earlier configuration chang
   );
   truncation.installed({ index: 1000, confState: two });
   truncation.confChanged(50, one);
-  assert.equal(truncation.next(1000, node(1001), some), null);
-  assert.deepEqual(truncation.next(1100, node(1001), some)!.mark, { index: 1100, term: 11, confState: two });
+  assert.equal(truncation.next(1000, node(1001), withPeers), null);
+  assert.deepEqual(truncation.next(1100, node(1001), withPeers)!.mark, { index: 1100, term: 11, confState: two });
 });
 
 test("a follower is near the end of the log if it lacks at most half of the retained entries and bytes", () => {
@@ -124,8 +124,12 @@ test("a follower is near the end of the log if it lacks at most half of the reta
   const isNearEnd = (index: number, indexBeforeNewest = node(1, 100).indexBeforeNewest): boolean =>
     log.isNearEnd(index, { lastIndex: 100, indexBeforeNewest });
   assert.deepEqual([isNearEnd(88), isNearEnd(87)], [true, false], "a quarter of 1,000 bytes is kept");
-  const ofSmall = (): number => 0;
-  assert.deepEqual([isNearEnd(85, ofSmall), isNearEnd(84, ofSmall)], [true, false], "30 entries are kept");
+  const withSmallEntries = (): number => 0;
+  assert.deepEqual(
+    [isNearEnd(85, withSmallEntries), isNearEnd(84, withSmallEntries)],
+    [true, false],
+    "30 entries are kept",
+  );
 });
 
 test("keeps the entries that a snapshot's receiver needs next, up to the byte limit", () => {
@@ -144,6 +148,6 @@ test("drops the entries kept for a snapshot's receiver as it catches up, without
   const log = truncation();
   assert.equal(log.next(400, node(1, 400), receiverAt(150))!.compactIndex, 150);
   assert.deepEqual(log.next(400, node(151, 400), receiverAt(250)), { mark: null, compactIndex: 250 });
-  assert.deepEqual(log.next(400, node(251, 400), some), { mark: null, compactIndex: 370 });
-  assert.equal(log.next(400, node(371, 400), some), null);
+  assert.deepEqual(log.next(400, node(251, 400), withPeers), { mark: null, compactIndex: 370 });
+  assert.equal(log.next(400, node(371, 400), withPeers), null);
 });

@@ -14,11 +14,11 @@ const noData = new Uint8Array(0);
  * A member without others keeps nothing for slow followers: its log in memory is cut each time that it has so many
  * entries or bytes that LMDB has flushed. A member that joins a young cluster can be sent its whole log all the same.
  */
-const loneEntriesMax = 1000;
-const loneBytesMax = 2 << 20;
+const singleMemberEntriesMax = 1000;
+const singleMemberBytesMax = 2 << 20;
 
 /** What to cut. */
-interface Cut {
+interface Truncation {
   /** null: only memory is cut. */
   readonly mark: { readonly index: number; readonly term: number; readonly confState: ConfState } | null;
   /** Entries up to here leave memory. */
@@ -49,7 +49,7 @@ export class LogTruncation {
   readonly #confStates: { readonly index: number; readonly confState: ConfState }[];
   #markIndex: number;
   /** Entries up to here leave the log as soon as can be. */
-  #tooNewIndex = 0;
+  #forcedIndex = 0;
   /** Bytes of entries appended since the last mark that cut them, and since memory was cut last. */
   #bytes = 0;
   #bytesInMemory = 0;
@@ -65,8 +65,8 @@ export class LogTruncation {
    * that is too new, one of etcd would make of them what tenants' settings had refused. Once the store holds them on disk,
    * who lacks them gets a snapshot.
    */
-  cutUpTo(index: number): void {
-    this.#tooNewIndex = index;
+  forceTruncationTo(index: number): void {
+    this.#forcedIndex = index;
   }
 
   /** Entries with this many bytes have been appended. */
@@ -113,26 +113,26 @@ export class LogTruncation {
   }
 
   /** What to cut now that LMDB has flushed up to `flushedIndex`; null: nothing. */
-  next(flushedIndex: number, node: LogInMemory, followers: Followers): Cut | null {
+  next(flushedIndex: number, node: LogInMemory, followers: Followers): Truncation | null {
     const { snapshotCount, logBytesMax } = this.#options;
     const entries = flushedIndex - this.#markIndex;
     const overBytes = this.#bytes > logBytesMax;
-    const isTooNew = this.#tooNewIndex > 0 && flushedIndex >= this.#tooNewIndex;
-    if (entries <= 0 || (entries < snapshotCount && !overBytes && !isTooNew))
+    const isForced = this.#forcedIndex > 0 && flushedIndex >= this.#forcedIndex;
+    if (entries <= 0 || (entries < snapshotCount && !overBytes && !isForced))
       return this.#nextInMemory(flushedIndex, node, followers);
     while (this.#confStates.length > 1 && this.#confStates[1]!.index <= flushedIndex) this.#confStates.shift();
     this.#markIndex = flushedIndex;
     this.#bytes = this.#bytesInMemory = 0;
-    if (isTooNew) this.#tooNewIndex = 0;
+    if (isForced) this.#forcedIndex = 0;
     const mark = { index: flushedIndex, term: node.termOf(flushedIndex), confState: this.#confStates[0]!.confState };
-    if (followers.areNone || isTooNew) return { mark, compactIndex: flushedIndex };
+    if (followers.areNone || isForced) return { mark, compactIndex: flushedIndex };
     const keptBytes = overBytes ? this.#keptBytesMin : logBytesMax;
     return { mark, compactIndex: this.#unneededIndex(node, followers, keptBytes) };
   }
 
   /** Between two marks: the next one may be far away. */
-  #nextInMemory(flushedIndex: number, node: LogInMemory, followers: Followers): Cut | null {
-    if (followers.areNone) return this.#nextLone(flushedIndex, node);
+  #nextInMemory(flushedIndex: number, node: LogInMemory, followers: Followers): Truncation | null {
+    if (followers.areNone) return this.#nextForSingleMember(flushedIndex, node);
     // What was kept for receivers of a snapshot goes once they have caught up. Without them there are fewer bytes.
     const compactIndex = this.#unneededIndex(node, followers, 2 * this.#options.logBytesMax);
     return compactIndex < node.firstIndex ? null : { mark: null, compactIndex };
@@ -150,9 +150,9 @@ export class LogTruncation {
     return Math.max(Math.min(this.#markIndex - catchupEntries, neededIndex), overBytes, node.firstIndex - 1);
   }
 
-  #nextLone(flushedIndex: number, { firstIndex }: Pick<RawNode, "firstIndex">): Cut | null {
+  #nextForSingleMember(flushedIndex: number, { firstIndex }: Pick<RawNode, "firstIndex">): Truncation | null {
     const entries = flushedIndex - firstIndex + 1;
-    if (entries <= 0 || (entries < loneEntriesMax && this.#bytesInMemory < loneBytesMax)) return null;
+    if (entries <= 0 || (entries < singleMemberEntriesMax && this.#bytesInMemory < singleMemberBytesMax)) return null;
     this.#bytesInMemory = 0;
     return { mark: null, compactIndex: flushedIndex };
   }

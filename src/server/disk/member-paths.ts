@@ -6,7 +6,7 @@ import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 
 /** The values of --data-dir and --wal-dir; `walDir` is "" when the WAL is inside the data directory. */
-export interface DataFolders {
+export interface DataDirs {
   readonly dataDir: string;
   readonly walDir: string;
 }
@@ -38,11 +38,11 @@ export interface MemberPaths {
   /** Exists during a bootstrap. Nothing has been acknowledged yet, so the next start may discard what it finds. */
   readonly bootstrapMark: string;
   /** Exists while a peer's snapshot replaces a corrupt database. Holds the pair ID. */
-  readonly mendingMark: string;
+  readonly repairMark: string;
   /** Exists once the cluster has shown that the WAL lacks entries that this member had acknowledged. */
   readonly lostMark: string;
   /** Exists while NOSPACE is raised because the disk is nearly full. */
-  readonly shortageMark: string;
+  readonly lowDiskMark: string;
   /** Summary of the Raft log, written only with --backup-to; see backup/lineage-file.ts. */
   readonly backupLineage: string;
   /** Exists while the database and WAL are being replaced; see file-switch.ts. */
@@ -75,9 +75,9 @@ export function memberPaths(dataDir: string, walDir: string): MemberPaths {
     walDirNote: join(memberDir, "wal-dir"),
     lockFile: join(memberDir, "lock"),
     bootstrapMark: join(memberDir, "bootstrap"),
-    mendingMark: join(memberDir, "mending"),
+    repairMark: join(memberDir, "mending"),
     lostMark: join(memberDir, "lost"),
-    shortageMark: join(memberDir, "shortage"),
+    lowDiskMark: join(memberDir, "shortage"),
     backupLineage: join(memberDir, "backup-lineage"),
     switchMark: join(memberDir, "switch"),
     asideDir: join(dataDir, "member.lost"),

@@ -23,7 +23,7 @@ import {
 import { contentsOf, isUnfinished } from "./directory-contents.js";
 import { makeDirDurably, writeDurably } from "./durable-files.js";
 import { finishSwitch, switchFiles } from "./file-switch.js";
-import { memberPaths, type DataFolders, type MemberPaths } from "./member-paths.js";
+import { memberPaths, type DataDirs, type MemberPaths } from "./member-paths.js";
 
 /** A restore or conversion cannot be done as requested. Nothing was changed. */
 export class RestoreError extends Error {
@@ -39,9 +39,9 @@ export const quotaFor = (fileBytes: number): number => Math.max(quotaBytesMin, f
  * Has `build` write a member's files into staging directories, and moves them to `folders`. Throws RestoreError if
  * these are in use. After any error the directories are as they were.
  */
-export async function makeFolders<T>(folders: DataFolders, build: (staging: DataFolders) => Promise<T>): Promise<T> {
-  const paths = memberPaths(folders.dataDir, folders.walDir);
-  refuseUsed(paths);
+export async function createDataDir<T>(dirs: DataDirs, build: (staging: DataDirs) => Promise<T>): Promise<T> {
+  const paths = memberPaths(dirs.dataDir, dirs.walDir);
+  checkUnused(paths);
   const created = [paths.walDir, paths.dataDir].filter((path) => !existsSync(path));
   const isRepeated = isUnfinished(paths);
   try {
@@ -50,11 +50,11 @@ export async function makeFolders<T>(folders: DataFolders, build: (staging: Data
     if (!isRepeated) removeUnfinished(paths, created);
     throw new RestoreError(`cannot write to ${paths.dataDir}: ${(error as Error).message}`, { cause: error });
   }
-  const held = holdDataDir(folders, silentLogger);
+  const held = holdDataDir(dirs, silentLogger);
   try {
     rmSync(paths.makingDir, { recursive: true, force: true });
     finishSwitch(paths);
-    refuseUsedWal(paths);
+    checkWalDirUnused(paths);
     removeWal(paths);
     noteWalDir(paths);
     return await switchFiles(paths, null, build);
@@ -70,12 +70,12 @@ export async function makeFolders<T>(folders: DataFolders, build: (staging: Data
  * Stricter in etcd's tools, which reject a volume's `lost+found` and any existing --wal-dir, and so every mount point.
  * The remains of an interrupted run do not count either.
  */
-function refuseUsed(paths: MemberPaths): void {
+function checkUnused(paths: MemberPaths): void {
   const { dataDir } = paths;
   if (existsSync(dataDir) && !(statSync(dataDir).isDirectory() && isVacant(paths)))
     throw new RestoreError(`data-dir "${dataDir}" not empty or could not be read`);
   // A repeated run may find its own segments there, which it removes before it checks again.
-  if (!isUnfinished(paths)) refuseUsedWal(paths);
+  if (!isUnfinished(paths)) checkWalDirUnused(paths);
 }
 
 function isVacant(paths: MemberPaths): boolean {
@@ -85,7 +85,7 @@ function isVacant(paths: MemberPaths): boolean {
   );
 }
 
-function refuseUsedWal(paths: MemberPaths): void {
+function checkWalDirUnused(paths: MemberPaths): void {
   const { hasOwnWal, hasEtcdWal } = contentsOf(paths);
   if (hasOwnWal || hasEtcdWal)
     throw new RestoreError(`wal-dir "${paths.walDir}" exists and holds a WAL: move its files away first`);
@@ -110,7 +110,7 @@ function removeUnfinished({ memberDir, makingDir, walDir }: MemberPaths, created
 }
 
 /** Has `write` create the database and the WAL of an etcd-ts member in staging directories. */
-export async function makeMember(staging: DataFolders, write: (held: HeldDataDir) => Promise<void>): Promise<void> {
+export async function makeMember(staging: DataDirs, write: (held: HeldDataDir) => Promise<void>): Promise<void> {
   const held = holdDataDir(staging, silentLogger);
   try {
     await write(held);
@@ -120,7 +120,7 @@ export async function makeMember(staging: DataFolders, write: (held: HeldDataDir
 }
 
 /** Creates a member's WAL. Each of `steps` appends with the token that it is given, and is durable before the next. */
-export async function makeLog(
+export async function createMemberWal(
   { paths, logShares }: HeldDataDir,
   identity: MemberIdentity,
   steps: Iterable<(wal: Wal, token: number) => void>,

@@ -5,7 +5,7 @@
  */
 import { existsSync, rmSync, writeFileSync } from "node:fs";
 
-export class ShortageMark {
+export class LowDiskMark {
   readonly #path: string;
   #isSet: boolean;
 

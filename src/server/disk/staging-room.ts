@@ -3,9 +3,9 @@ import { statSync } from "node:fs";
 import { dirname } from "node:path";
 import { bytesText } from "../../platform/base/index.js";
 import type { BoltFile } from "../../storage/bolt/index.js";
-import { buckets, rebuildRoom, spaceOf, volumeShares } from "../../storage/backend/index.js";
+import { buckets, freeBytesForRebuild, volumeSpaceSync, volumeShares } from "../../storage/backend/index.js";
 import { entriesOf } from "../../storage/snap/index.js";
-import type { DataFolders } from "./member-paths.js";
+import type { DataDirs } from "./member-paths.js";
 import { RestoreError } from "./new-folder.js";
 
 /** A new WAL starts with one segment in use and one prepared. */
@@ -18,8 +18,8 @@ const pageOverhead = 2;
 const ampleBytes = 2 ** 30;
 
 /** Estimates the size of the database built from a file. The file may be mostly free pages, which are not copied. */
-export function estimatedBytes(file: BoltFile, fileBytes: number, staging: DataFolders): number {
-  if (spaceOf(dirname(staging.dataDir)).freeBytes > fileBytes + ampleBytes) return fileBytes;
+export function estimatedBytes(file: BoltFile, fileBytes: number, staging: DataDirs): number {
+  if (volumeSpaceSync(dirname(staging.dataDir)).freeBytes > fileBytes + ampleBytes) return fileBytes;
   let bytes = 0;
   for (const bucket of buckets)
     for (const { key, value } of entriesOf(file, bucket)) bytes += key.length + value.length;
@@ -27,21 +27,21 @@ export function estimatedBytes(file: BoltFile, fileBytes: number, staging: DataF
 }
 
 /** Throws RestoreError unless a converted member would still have the space that it needs to accept writes. */
-export function requireRoomToConvert(staging: DataFolders, databaseBytes: number): void {
-  requireRoom(staging, rebuildRoom(databaseBytes, spaceOf(dirname(staging.dataDir)).volumeBytes));
+export function requireSpaceToConvert(staging: DataDirs, databaseBytes: number): void {
+  requireSpace(staging, freeBytesForRebuild(databaseBytes, volumeSpaceSync(dirname(staging.dataDir)).volumeBytes));
 }
 
 /** Throws RestoreError unless there is room for a database of this size and a new WAL. */
-export function requireRoom(staging: DataFolders, databaseBytes: number): void {
+export function requireSpace(staging: DataDirs, databaseBytes: number): void {
   const [snapDir, walDir] = [dirname(staging.dataDir), dirname(staging.walDir)];
-  const walBytes = walSegments * volumeShares(spaceOf(walDir).volumeBytes).segmentBytes;
+  const walBytes = walSegments * volumeShares(volumeSpaceSync(walDir).volumeBytes).segmentBytes;
   const isOneVolume = statSync(snapDir).dev === statSync(walDir).dev;
   const needs = [
     [snapDir, emptyDatabaseBytes + databaseBytes + (isOneVolume ? walBytes : 0)],
     [walDir, walBytes],
   ] as const;
   for (const [directory, needed] of needs) {
-    const { freeBytes } = spaceOf(directory);
+    const { freeBytes } = volumeSpaceSync(directory);
     if (freeBytes >= needed) continue;
     throw new RestoreError(
       `not enough disk space: at least ${bytesText(needed)} are needed in ${directory}, ${bytesText(freeBytes)} are free`,

@@ -8,41 +8,41 @@
  */
 import type { Barriers } from "../requests/barriers.js";
 
-export class DoubtedLeases {
+export class UnconfirmedLeaseLookups {
   readonly #barriers: Pick<Barriers, "linearizable">;
-  readonly #passed: () => void;
+  readonly #onBarrierDone: () => void;
   /** They wait for the next barrier. */
-  #doubted = new Set<bigint>();
+  #queued = new Set<bigint>();
   /** Those of the barrier under way; null: there is none. */
-  #asked: ReadonlySet<bigint> | null = null;
+  #inFlight: ReadonlySet<bigint> | null = null;
   /** Those of the barrier that has just passed. */
-  #certain: ReadonlySet<bigint> = new Set();
+  #confirmed: ReadonlySet<bigint> = new Set();
 
   /** `passed`: questions may come again. */
-  constructor(barriers: Pick<Barriers, "linearizable">, passed: () => void) {
+  constructor(barriers: Pick<Barriers, "linearizable">, onBarrierDone: () => void) {
     this.#barriers = barriers;
-    this.#passed = passed;
+    this.#onBarrierDone = onBarrierDone;
   }
 
   /** Whether a lease that is not known here is certainly not there; false: the question is to come again in `passed`. */
-  isGone(id: bigint): boolean {
-    if (this.#certain.has(id)) return true;
-    this.#doubted.add(id);
-    this.#begin();
+  confirmMissing(id: bigint): boolean {
+    if (this.#confirmed.has(id)) return true;
+    this.#queued.add(id);
+    this.#startBarrier();
     return false;
   }
 
-  #begin(): void {
-    if (this.#asked !== null || this.#doubted.size === 0) return;
-    const asked = this.#doubted;
-    this.#asked = asked;
-    this.#doubted = new Set();
+  #startBarrier(): void {
+    if (this.#inFlight !== null || this.#queued.size === 0) return;
+    const ids = this.#queued;
+    this.#inFlight = ids;
+    this.#queued = new Set();
     this.#barriers.linearizable((error) => {
-      this.#asked = null;
-      if (error === null) this.#certain = asked;
-      this.#passed();
-      this.#certain = new Set();
-      this.#begin();
+      this.#inFlight = null;
+      if (error === null) this.#confirmed = ids;
+      this.#onBarrierDone();
+      this.#confirmed = new Set();
+      this.#startBarrier();
     });
   }
 }

@@ -7,7 +7,7 @@
  * none of a former leader is ever taken for a new leader's; at most `revokesMax` are on their way, so that leases that
  * end together do not push aside what clients ask for.
  */
-import { appliedBefore, JudgedCallWriter, JudgedOp, readLeaseEvents } from "../../apply/index.js";
+import { appliedBefore, InternalCallWriter, InternalOp, readLeaseEvents } from "../../apply/index.js";
 import type { Prng } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
 import type { EtcdError } from "../../proto/errors/index.js";
@@ -21,7 +21,7 @@ import {
 } from "../../proto/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Barriers } from "../requests/barriers.js";
-import { DoubtedLeases } from "./doubted-leases.js";
+import { UnconfirmedLeaseLookups } from "./doubted-leases.js";
 import type { LeaderCall, LeaderCalls } from "../requests/leader-calls.js";
 import type { ErrorSink } from "../requests/replies.js";
 import type { Requests } from "../requests/requests.js";
@@ -39,9 +39,9 @@ const lateTicks = 3;
  * it does. A next leader may be there right behind the answers (a transfer asks nobody to wait), and gives leases one
  * election timeout of its clock: half of one here is less even if this clock runs at half the other's rate.
  */
-const confirmedFor = 0.5;
+const confirmationValidTimeouts = 0.5;
 /** Of that time: a renewal that comes later has the question asked anew, so that those behind it need not wait. */
-const freshFor = 0.5;
+const confirmationRefreshRatio = 0.5;
 /** Checkpoints in one entry, of which a tick writes one at most (etcd: 1,000). */
 const checkpointsMax = 1_000;
 
@@ -54,11 +54,11 @@ interface LeaseKeeperOptions {
   readonly raft: Pick<RaftLoop, "commitIndex" | "isLeader" | "lastIndex">;
   readonly requests: Pick<
     Requests,
-    "calls" | "confirmLeadership" | "flush" | "gatherOwn" | "proposeOwn" | "readLinearizable"
+    "calls" | "confirmLeadership" | "flush" | "enqueueInternal" | "proposeInternal" | "readLinearizable"
   >;
   readonly barriers: Pick<Barriers, "linearizable">;
   readonly leaderCalls: LeaderCalls;
-  readonly network: Pick<PeerNetwork, "ask">;
+  readonly network: Pick<PeerNetwork, "sendRequest">;
   readonly apply: {
     /** Takes what apply has told of leases up to now. */
     poll?(): void;
@@ -101,33 +101,33 @@ export class LeaseKeeper {
   readonly #clock: LeaseClock;
   readonly #listeners: LeaseListener[] = [];
   /** One call that waits for a ReadIndex. */
-  readonly #question = new JudgedCallWriter();
-  readonly #doubted: DoubtedLeases;
+  readonly #readWriter = new InternalCallWriter();
+  readonly #unconfirmedLookups: UnconfirmedLeaseLookups;
   readonly #message = new Uint8Array(11);
   /** Counts the states of the clock that were sent for lists; the calls of one wake-up share one. */
   #listSequence = 0;
   /** The wake-up in which the last one was sent. */
   #listFlushCount = -1;
   /** Former leaders' entries end at or before this one. */
-  #formerIndex = 0;
+  #previousLeaderIndex = 0;
   #lastTickMs = -Infinity;
   /** When the question was asked to which a quorum last said that this member leads. */
   #confirmedMs = -Infinity;
   #isConfirming = false;
   /** A renewal waits for the question's answer. */
-  #isAwaited = false;
+  #isRenewalWaiting = false;
   /** Apply has what former leaders have written of leases: what it tells from now on is of this leadership. */
-  #isSettled = false;
+  #isCaughtUp = false;
   /** The question, of this leadership, that settles it. */
-  #settling: object | null = null;
+  #catchUpToken: object | null = null;
   /** Questions for a lease's time that wait for it; one for each open call at most. */
-  #unsettled: TimeToLiveCall[] = [];
+  #deferredTtlCalls: TimeToLiveCall[] = [];
   #expiredCount = 0;
 
   constructor(options: LeaseKeeperOptions) {
     this.#options = options;
     this.#clock = new LeaseClock(options.nowMs, options.prng.uint32(), options.checkpointIntervalMs);
-    this.#doubted = new DoubtedLeases(options.barriers, () => this.#tellListeners());
+    this.#unconfirmedLookups = new UnconfirmedLeaseLookups(options.barriers, () => this.#notifyListeners());
   }
 
   subscribe(listener: LeaseListener): void {
@@ -153,37 +153,38 @@ export class LeaseKeeper {
   }
 
   /** Takes the LEASES message that begins at `start`. */
-  events(view: DataView, start: number): void {
-    let ended = false;
+  handleEvents(view: DataView, start: number): void {
+    let anyExpired = false;
     let cleared = false;
-    const isFormer = appliedBefore(view, start) < this.#formerIndex;
+    const isFromPreviousLeader = appliedBefore(view, start) < this.#previousLeaderIndex;
     readLeaseEvents(view, start, {
-      granted: (low, high, ttl, remainingTtl) => this.#clock.granted(low, high, ttl, remainingTtl, isFormer),
+      granted: (low, high, ttl, remainingTtl) =>
+        this.#clock.granted(low, high, ttl, remainingTtl, isFromPreviousLeader),
       revoked: (low, high) => {
         if (!this.#clock.revoked(low, high)) return;
         this.#expiredCount++;
-        ended = true;
+        anyExpired = true;
       },
       checkpointed: (low, high, remainingTtl) => {
-        this.#clock.checkpointed(low, high, remainingTtl, isFormer);
+        this.#clock.checkpointed(low, high, remainingTtl, isFromPreviousLeader);
         cleared ||= remainingTtl <= 0;
       },
     });
-    if (ended) this.#revokeExpired();
-    if (ended || cleared) this.#tellListeners();
+    if (anyExpired) this.#revokeExpired();
+    if (anyExpired || cleared) this.#notifyListeners();
   }
 
   /** This member leads, or leads no longer. */
-  leadershipChanged(leads: boolean): void {
-    this.#isSettled = false;
-    this.#settling = null;
-    if (leads) {
-      this.#formerIndex = this.#options.raft.lastIndex;
+  leadershipChanged(isLeader: boolean): void {
+    this.#isCaughtUp = false;
+    this.#catchUpToken = null;
+    if (isLeader) {
+      this.#previousLeaderIndex = this.#options.raft.lastIndex;
       this.#clock.promote(this.#options.config.electionTimeout);
     } else this.#clock.demote();
     // Wherever their leader is now.
-    for (const call of this.#unsettled.splice(0)) this.timeToLive(call);
-    this.#tellListeners();
+    for (const call of this.#deferredTtlCalls.splice(0)) this.timeToLive(call);
+    this.#notifyListeners();
   }
 
   /** One heartbeat interval has passed. */
@@ -193,7 +194,7 @@ export class LeaseKeeper {
     const isLate = now - this.#lastTickMs > lateTicks * config.heartbeatInterval;
     this.#lastTickMs = now;
     if (isLate || !raft.isLeader) return;
-    if (!this.#isSettled) return this.#settle();
+    if (!this.#isCaughtUp) return this.#catchUp();
     this.#revokeExpired();
     this.#writeCheckpoints();
   }
@@ -204,7 +205,7 @@ export class LeaseKeeper {
    */
   keepAlive(callId: number, low: number, high: number): boolean {
     if (this.renew(low, high) === null) return false;
-    this.#options.requests.calls.add(this.#renewalIndex, callId, JudgedOp.KeepAlive, 0, low, high, 0);
+    this.#options.requests.calls.add(this.#renewalIndex, callId, InternalOp.KeepAlive, 0, low, high, 0);
     return true;
   }
 
@@ -219,7 +220,7 @@ export class LeaseKeeper {
    * and not certain to be gone, or the log has less than its whole time, or this member may lead no longer.
    */
   renew(low: number, high: number): number | null {
-    if (!this.#surelyLeads()) return null;
+    if (!this.#checkLeadership()) return null;
     let renewal = this.#clock.renew(low, high);
     if (renewal === Renewal.Unknown) {
       this.#options.apply.poll?.();
@@ -229,7 +230,7 @@ export class LeaseKeeper {
       case Renewal.Renewed:
         return this.#clock.ttlOf(low, high);
       case Renewal.Unknown:
-        return this.#doubted.isGone(leaseIdOf(low, high)) ? 0 : null;
+        return this.#unconfirmedLookups.confirmMissing(leaseIdOf(low, high)) ? 0 : null;
       case Renewal.Ending:
         return null;
       case Renewal.Checkpointed:
@@ -243,29 +244,29 @@ export class LeaseKeeper {
    * after `leasesChanged`.
    */
   statusOf(low: number, high: number): LeaseTimes | "gone" | null {
-    if (!this.#isSettled) {
-      this.#settle();
+    if (!this.#isCaughtUp) {
+      this.#catchUp();
       return null;
     }
     this.#options.apply.poll?.();
     const remainingMs = this.#clock.remainingMs(low, high);
     if (!Number.isNaN(remainingMs)) return { remainingMs, grantedTtl: this.#clock.ttlOf(low, high) };
-    return this.#doubted.isGone(leaseIdOf(low, high)) ? "gone" : null;
+    return this.#unconfirmedLookups.confirmMissing(leaseIdOf(low, high)) ? "gone" : null;
   }
 
   /** Passes one request of a keepalive stream on to the leader; `here`: this member leads. Returns what ends the wait. */
   renewAtLeader(
     low: number,
     high: number,
-    done: (answer: { ttl: number } | { error: EtcdError } | "here") => void,
+    done: (response: { ttl: number } | { error: EtcdError } | "here") => void,
   ): () => void {
     const { leaderCalls, network } = this.#options;
     const call: LeaderCall = {
-      here: () => done("here"),
-      there: (leader, again) =>
-        network.ask(leader, { topic: "renewLease", id: leaseIdOf(low, high) }, (answer) => {
-          if (answer === null) again();
-          else if (leaderCalls.end(call)) done("error" in answer ? answer : { ttl: answer.value ?? 0 });
+      runLocally: () => done("here"),
+      forward: (leader, retry) =>
+        network.sendRequest(leader, { topic: "renewLease", id: leaseIdOf(low, high) }, (response) => {
+          if (response === null) retry();
+          else if (leaderCalls.end(call)) done("error" in response ? response : { ttl: response.value ?? 0 });
         }),
       fail: (error) => done({ error }),
     };
@@ -274,34 +275,34 @@ export class LeaseKeeper {
   }
 
   /** Answers one request of a keepalive stream with what the leader has said. */
-  renewed(callId: number, low: number, high: number, ttl: number): void {
+  sendRenewalResponse(callId: number, low: number, high: number, ttl: number): void {
     const message = encodeLeaseKeepAliveResponse({ ID: signedLeaseIdOf(low, high), TTL: ttl });
-    this.#options.requests.calls.add(this.#renewalIndex, callId, JudgedOp.Head, 1, 0, 0, 0, message);
+    this.#options.requests.calls.add(this.#renewalIndex, callId, InternalOp.Head, 1, 0, 0, 0, message);
   }
 
   /** Ends a keepalive stream after the answers that it still gets. */
   endStream(callId: number, code: number, text: string): void {
-    this.#options.requests.calls.add(this.#renewalIndex, callId, JudgedOp.End, code, 0, 0, 0, Buffer.from(text));
+    this.#options.requests.calls.add(this.#renewalIndex, callId, InternalOp.End, code, 0, 0, 0, Buffer.from(text));
   }
 
-  timeToLive(asked: TimeToLiveCall): void {
+  timeToLive(ttlCall: TimeToLiveCall): void {
     const { leaderCalls, network, replies } = this.#options;
-    const { callId, low, high, withKeys } = asked;
+    const { callId, low, high, withKeys } = ttlCall;
     const call: LeaderCall = {
-      here: () => this.#timeToLiveHere(asked),
-      there: (leader, again) =>
-        network.ask(leader, { topic: "leaseTimeToLive", id: leaseIdOf(low, high), withKeys }, (answer) => {
-          if (answer === null) again();
+      runLocally: () => this.#timeToLiveLocally(ttlCall),
+      forward: (leader, retry) =>
+        network.sendRequest(leader, { topic: "leaseTimeToLive", id: leaseIdOf(low, high), withKeys }, (response) => {
+          if (response === null) retry();
           else if (!leaderCalls.end(call)) return;
-          else if ("error" in answer) replies.error(callId, answer.error);
-          else this.#answerAsLeader(callId, leaseIdOf(low, high), answer.value);
+          else if ("error" in response) replies.error(callId, response.error);
+          else this.#relayLeaderResponse(callId, leaseIdOf(low, high), response.value);
         }),
       fail: (error) => replies.error(callId, error),
     };
     leaderCalls.begin(call);
   }
 
-  #answerAsLeader(callId: number, id: bigint, status: LeaseStatus | null): void {
+  #relayLeaderResponse(callId: number, id: bigint, status: LeaseStatus | null): void {
     const { ttl, grantedTtl, keys } = status ?? { ttl: -1, grantedTtl: 0, keys: [] };
     const message = encodeLeaseTimeToLiveResponse({
       ID: BigInt.asIntN(64, id),
@@ -309,14 +310,14 @@ export class LeaseKeeper {
       grantedTTL: grantedTtl,
       keys,
     });
-    this.#options.requests.calls.answerWithHeader(callId, message);
+    this.#options.requests.calls.respondWithHeader(callId, message);
   }
 
   /** As `timeToLive`, for a member that leads. */
-  #timeToLiveHere(call: TimeToLiveCall): void {
-    if (!this.#isSettled) {
-      this.#unsettled.push(call);
-      this.#settle();
+  #timeToLiveLocally(call: TimeToLiveCall): void {
+    if (!this.#isCaughtUp) {
+      this.#deferredTtlCalls.push(call);
+      this.#catchUp();
       return;
     }
     const { callId, low, high, withKeys } = call;
@@ -326,13 +327,13 @@ export class LeaseKeeper {
     const operand = withKeys ? 1 : 0;
     if (!Number.isNaN(remaining)) {
       const { calls } = requests;
-      return calls.add(raft.commitIndex, callId, JudgedOp.TimeToLive, operand, low, high, remaining);
+      return calls.add(raft.commitIndex, callId, InternalOp.TimeToLive, operand, low, high, remaining);
     }
     // What this member knows to be committed may not be all.
-    const question = this.#question;
-    question.appendCall(callId, JudgedOp.TimeToLive, operand, low, high, remaining);
-    requests.readLinearizable(question.bytes, 0, question.length);
-    question.clear();
+    const writer = this.#readWriter;
+    writer.appendCall(callId, InternalOp.TimeToLive, operand, low, high, remaining);
+    requests.readLinearizable(writer.bytes, 0, writer.length);
+    writer.clear();
     requests.flush();
   }
 
@@ -341,78 +342,78 @@ export class LeaseKeeper {
     const { calls } = requests;
     apply.poll?.();
     if (this.#listFlushCount === calls.flushCount)
-      return calls.add(0, callId, JudgedOp.Leases, 0, 0, 0, this.#listSequence);
+      return calls.add(0, callId, InternalOp.Leases, 0, 0, 0, this.#listSequence);
     const { ids, ends } = this.#clock.all();
     const bytes = new Uint8Array(ids.byteLength + ends.byteLength);
     bytes.set(new Uint8Array(ids.buffer), 0);
     bytes.set(new Uint8Array(ends.buffer), ids.byteLength);
-    calls.add(0, callId, JudgedOp.Leases, 1, 0, 0, ++this.#listSequence, bytes);
+    calls.add(0, callId, InternalOp.Leases, 1, 0, 0, ++this.#listSequence, bytes);
     this.#listFlushCount = calls.flushCount;
   }
 
   /** A leader that is cut off, or stood still, does not hear that it was replaced (thesis §6.4.1). */
-  #surelyLeads(): boolean {
+  #checkLeadership(): boolean {
     const { nowMs, config, raft } = this.#options;
     if (!raft.isLeader) return false;
-    if (!this.#isSettled) {
-      this.#settle();
+    if (!this.#isCaughtUp) {
+      this.#catchUp();
       return false;
     }
-    const validMs = confirmedFor * config.electionTimeout;
+    const validMs = confirmationValidTimeouts * config.electionTimeout;
     const now = nowMs();
-    if (now - this.#confirmedMs > freshFor * validMs) this.#confirmLeadership(now);
-    this.#isAwaited = now - this.#confirmedMs > validMs;
-    return !this.#isAwaited;
+    if (now - this.#confirmedMs > confirmationRefreshRatio * validMs) this.#confirmLeadership(now);
+    this.#isRenewalWaiting = now - this.#confirmedMs > validMs;
+    return !this.#isRenewalWaiting;
   }
 
   /**
    * A former leader may have written a checkpoint that this one has yet to hear of. It would count after a renewal, this
    * leader's own checkpoint would pass over it, and a revoke would end a lease that has been renewed.
    */
-  #settle(): void {
-    if (this.#settling !== null) return;
-    const settling = {};
-    this.#settling = settling;
+  #catchUp(): void {
+    if (this.#catchUpToken !== null) return;
+    const token = {};
+    this.#catchUpToken = token;
     this.#options.barriers.linearizable((error) => {
-      if (settling !== this.#settling) return;
+      if (token !== this.#catchUpToken) return;
       // What apply has told of leases before the barrier comes another way, and may still wait to be read.
       this.#options.apply.poll?.();
-      this.#settling = null;
-      this.#isSettled = error === null;
-      for (const call of this.#unsettled.splice(0)) {
-        if (error === null) this.#timeToLiveHere(call);
+      this.#catchUpToken = null;
+      this.#isCaughtUp = error === null;
+      for (const call of this.#deferredTtlCalls.splice(0)) {
+        if (error === null) this.#timeToLiveLocally(call);
         else this.#options.replies.error(call.callId, error);
       }
-      this.#tellListeners();
+      this.#notifyListeners();
     });
   }
 
-  #confirmLeadership(askedMs: number): void {
+  #confirmLeadership(requestedMs: number): void {
     if (this.#isConfirming) return;
     this.#isConfirming = true;
     const { raft, requests } = this.#options;
     requests.confirmLeadership((isConfirmed) => {
       this.#isConfirming = false;
-      if (isConfirmed && raft.isLeader) this.#confirmedMs = askedMs;
-      if (!this.#isAwaited) return;
-      this.#isAwaited = false;
-      this.#tellListeners();
+      if (isConfirmed && raft.isLeader) this.#confirmedMs = requestedMs;
+      if (!this.#isRenewalWaiting) return;
+      this.#isRenewalWaiting = false;
+      this.#notifyListeners();
     });
   }
 
-  #tellListeners(): void {
+  #notifyListeners(): void {
     for (const listener of this.#listeners) listener.leasesChanged();
     this.#options.requests.calls.flush();
   }
 
   #revokeExpired(): void {
     const { raft, requests } = this.#options;
-    if (!raft.isLeader || !this.#isSettled) return;
+    if (!raft.isLeader || !this.#isCaughtUp) return;
     let any = false;
     this.#clock.takeExpired(revokesMax, (low, high) => {
       any = true;
       this.#message[0] = 0x08;
-      requests.gatherOwn(
+      requests.enqueueInternal(
         RequestField.LeaseRevoke,
         this.#message.subarray(0, writeVarintHalves(low, high, this.#message, 1)),
       );
@@ -430,7 +431,7 @@ export class LeaseKeeper {
       checkpoints.push({ ID: signedLeaseIdOf(low, high), remainingTTL: 0 }),
     );
     // As long as many are on their way, the log has enough of them.
-    if (this.#clock.checkpointsUnderWay < checkpointsMax || this.#clock.areCheckpointsLate) {
+    if (this.#clock.checkpointsInFlight < checkpointsMax || this.#clock.areCheckpointsLate) {
       this.#clock.takeCheckpoints(checkpointsMax - checkpoints.length, (low, high, remainingTTL) =>
         checkpoints.push({ ID: signedLeaseIdOf(low, high), remainingTTL }),
       );
@@ -451,6 +452,6 @@ export class LeaseKeeper {
 
   #proposeCheckpoints(checkpoints: readonly Checkpoint[]): void {
     if (checkpoints.length === 0) return;
-    this.#options.requests.proposeOwn(RequestField.LeaseCheckpoint, encodeLeaseCheckpointRequest({ checkpoints }));
+    this.#options.requests.proposeInternal(RequestField.LeaseCheckpoint, encodeLeaseCheckpointRequest({ checkpoints }));
   }
 }

@@ -6,7 +6,7 @@ import { callHeaderBytes, CallBatchReader } from "../../platform/native/index.js
 import { decodeLeaseCheckpointRequest } from "../../proto/index.js";
 import type { BarrierDone } from "../requests/barriers.js";
 import { LeaderCalls } from "../requests/leader-calls.js";
-import { AskedPeers } from "../cluster/asked-peers.test-support.js";
+import { FakePeers } from "../cluster/asked-peers.test-support.js";
 import { none } from "../../raft/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import { ApplyCalls } from "../requests/apply-calls.js";
@@ -22,9 +22,9 @@ interface Call {
   readonly number: number;
 }
 
-export class LeaseRig {
+export class LeaseHarness {
   now = 1000;
-  leads = true;
+  isLeader = true;
   commit = 7;
   last = 7;
   applied = 7;
@@ -33,25 +33,25 @@ export class LeaseRig {
   readonly checkpoints: [number, number][] = [];
   readonly calls: Call[] = [];
   /** Those that wait for a ReadIndex. */
-  readonly confirmedCalls: Call[] = [];
+  readonly linearizableCalls: Call[] = [];
   readonly failed: { callId: number; text: string }[] = [];
   /** Comes with the next poll. */
-  untold: (() => void) | null = null;
+  onNextPoll: (() => void) | null = null;
   /** Whom this member takes for the leader when it does not lead itself. */
   leader: Member | undefined = undefined;
   readonly barriers: BarrierDone[] = [];
   /** Questions to a quorum whether this member leads; false: it says yes at once. */
-  isCutOff = false;
+  isPartitioned = false;
   readonly confirmations: ConfirmationDone[] = [];
   /** Renewals and questions for a lease's time that are with the leader. */
-  readonly others = new AskedPeers();
+  readonly network = new FakePeers();
   /** What the keeper's listener does. */
   onLeasesChanged: () => void = () => {};
-  readonly #raft = this.#raftOf();
+  readonly #raft = this.#createRaftView();
   readonly #applyCalls = new ApplyCalls({
     raft: this.#raft,
     apply: {
-      calls: ({ minAppliedIndex }, records, length) => this.#take(this.calls, minAppliedIndex, records, length),
+      calls: ({ minAppliedIndex }, records, length) => this.#recordCalls(this.calls, minAppliedIndex, records, length),
     },
     nowMs: () => this.now,
   });
@@ -59,24 +59,24 @@ export class LeaseRig {
     nowMs: () => this.now,
     timeoutMs: 7000,
     raft: this.#raft,
-    view: { members: new Map([[other.id, other]]) },
+    view: { members: new Map([[peer.id, peer]]) },
   });
   readonly keeper: LeaseKeeper;
   readonly peers: PeerLeases;
 
   constructor({ renewsFast = true } = {}) {
-    this.keeper = this.#keeperOf(renewsFast);
+    this.keeper = this.#createKeeper(renewsFast);
     this.peers = new PeerLeases({
       leases: this.keeper,
       raft: this.#raft,
       requests: { calls: this.#applyCalls },
     });
     this.keeper.subscribe({ leasesChanged: () => this.onLeasesChanged() });
-    this.lead();
+    this.becomeLeader();
     this.keeper.tick();
   }
 
-  #keeperOf(renewsFast: boolean): LeaseKeeper {
+  #createKeeper(renewsFast: boolean): LeaseKeeper {
     return new LeaseKeeper({
       nowMs: () => this.now,
       prng: new SeededPrng(1),
@@ -85,20 +85,20 @@ export class LeaseRig {
       renewsFast,
       raft: this.#raft,
       leaderCalls: this.leaderCalls,
-      network: this.others,
+      network: this.network,
       barriers: { linearizable: (done) => void this.barriers.push(done) },
       requests: {
         calls: this.#applyCalls,
-        readLinearizable: (record, _start, length) => this.#take(this.confirmedCalls, -1, record, length),
+        readLinearizable: (record, _start, length) => this.#recordCalls(this.linearizableCalls, -1, record, length),
         confirmLeadership: (done) => {
           this.confirmations.push(done);
-          if (!this.isCutOff) done(true);
+          if (!this.isPartitioned) done(true);
         },
-        gatherOwn: (field, message) => {
+        enqueueInternal: (field, message) => {
           assert.equal(field, 9);
           this.proposed.push(copyOf(message));
         },
-        proposeOwn: (field, message) => {
+        proposeInternal: (field, message) => {
           assert.equal(field, 11);
           for (const { ID, remainingTTL } of decodeLeaseCheckpointRequest(message).checkpoints)
             this.checkpoints.push([Number(ID), remainingTTL]);
@@ -107,8 +107,8 @@ export class LeaseRig {
       },
       apply: {
         poll: () => {
-          this.untold?.();
-          this.untold = null;
+          this.onNextPoll?.();
+          this.onNextPoll = null;
         },
       },
       replies: { error: (callId, error) => void this.failed.push({ callId, text: error.message }) },
@@ -116,10 +116,10 @@ export class LeaseRig {
   }
 
   /** What this rig says of Raft at each moment. */
-  #raftOf(): Pick<RaftLoop, "commitIndex" | "isLeader" | "lastIndex" | "leader" | "term"> {
+  #createRaftView(): Pick<RaftLoop, "commitIndex" | "isLeader" | "lastIndex" | "leader" | "term"> {
     return Object.defineProperties({} as RaftLoop, {
       commitIndex: { get: () => this.commit },
-      isLeader: { get: () => this.leads },
+      isLeader: { get: () => this.isLeader },
       lastIndex: { get: () => this.last },
       leader: { get: () => this.leader?.id ?? none },
       term: { value: 1 },
@@ -136,7 +136,7 @@ export class LeaseRig {
   }
 
   /** This member leads from now on, and has heard of what former leaders have written. */
-  lead(): void {
+  becomeLeader(): void {
     this.keeper.leadershipChanged(true);
     assert.equal(this.keeper.keepAlive(1, 0, 0), false);
     this.barriers.pop()!(null);
@@ -151,11 +151,11 @@ export class LeaseRig {
     view.setUint32(16, id, true);
     view.setFloat64(24, ttl, true);
     view.setFloat64(32, remainingTtl, true);
-    this.keeper.events(view, 0);
+    this.keeper.handleEvents(view, 0);
   }
 
   /** Ticks as a member's clock does. */
-  pass(milliseconds: number): void {
+  advance(milliseconds: number): void {
     for (let i = 0; i < milliseconds; i += 100) {
       this.now += 100;
       this.leaderCalls.tick();
@@ -163,7 +163,7 @@ export class LeaseRig {
     }
   }
 
-  #take(calls: Call[], minAppliedIndex: number, records: Uint8Array, length: number): void {
+  #recordCalls(calls: Call[], minAppliedIndex: number, records: Uint8Array, length: number): void {
     const reader = new CallBatchReader();
     reader.reset(records, length);
     const view = new DataView(records.buffer);
@@ -181,4 +181,4 @@ export class LeaseRig {
 }
 
 /** Another member, which may lead. */
-export const other: Member = { id: 9n, name: "b", peerURLs: ["http://b:1"], clientURLs: [], isLearner: false };
+export const peer: Member = { id: 9n, name: "b", peerURLs: ["http://b:1"], clientURLs: [], isLearner: false };

@@ -3,8 +3,8 @@
  * it leads no longer.
  * Thread: main. Bound: `waitingMax` questions wait; one beyond is told that this member cannot answer.
  */
-import { JudgedOp } from "../../apply/index.js";
-import type { PeerAnswerDone, PeerQuestion } from "../../peer/index.js";
+import { InternalOp } from "../../apply/index.js";
+import type { PeerRpcCallback, PeerRpcRequest } from "../../peer/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { ApplyEvent } from "../requests/apply-client.js";
 import type { Requests } from "../requests/requests.js";
@@ -22,16 +22,16 @@ interface PeerLeasesOptions {
 type Attempt = () => boolean;
 
 /** The keys of a lease on their way from apply. */
-interface AskedKeys {
+interface KeysRequest {
   readonly times: LeaseTimes;
   readonly keys: Uint8Array[];
-  readonly done: PeerAnswerDone<"leaseTimeToLive">;
+  readonly done: PeerRpcCallback<"leaseTimeToLive">;
 }
 
 export class PeerLeases implements LeaseListener {
   readonly #options: PeerLeasesOptions;
   #waiting: Attempt[] = [];
-  readonly #askedKeys = new Map<number, AskedKeys>();
+  readonly #keysRequests = new Map<number, KeysRequest>();
   #token = 0;
 
   constructor(options: PeerLeasesOptions) {
@@ -39,22 +39,22 @@ export class PeerLeases implements LeaseListener {
     options.leases.subscribe(this);
   }
 
-  renew({ id }: PeerQuestion<"renewLease">, done: PeerAnswerDone<"renewLease">): void {
+  renew({ id }: PeerRpcRequest<"renewLease">, done: PeerRpcCallback<"renewLease">): void {
     const { leases } = this.#options;
-    this.#begin(done, () => {
+    this.#runOrDefer(done, () => {
       const ttl = leases.renew(lowOf(id), highOf(id));
       if (ttl !== null) done({ value: ttl === 0 ? null : ttl });
       return ttl !== null;
     });
   }
 
-  timeToLive({ id, withKeys }: PeerQuestion<"leaseTimeToLive">, done: PeerAnswerDone<"leaseTimeToLive">): void {
+  timeToLive({ id, withKeys }: PeerRpcRequest<"leaseTimeToLive">, done: PeerRpcCallback<"leaseTimeToLive">): void {
     const { leases } = this.#options;
-    this.#begin(done, () => {
+    this.#runOrDefer(done, () => {
       const times = leases.statusOf(lowOf(id), highOf(id));
       if (times === null) return false;
       if (times === "gone") done({ value: null });
-      else if (withKeys) this.#askKeys(id, { times, keys: [], done });
+      else if (withKeys) this.#requestKeys(id, { times, keys: [], done });
       else done({ value: statusOf(times, []) });
       return true;
     });
@@ -67,17 +67,17 @@ export class PeerLeases implements LeaseListener {
   }
 
   /** Apply has told keys that were asked for. */
-  keysTold({ token, keys, isLast }: Extract<ApplyEvent, { type: "leaseKeys" }>): void {
-    const asked = this.#askedKeys.get(token)!;
-    for (const key of keys) asked.keys.push(key);
+  handleLeaseKeys({ token, keys, isLast }: Extract<ApplyEvent, { type: "leaseKeys" }>): void {
+    const request = this.#keysRequests.get(token)!;
+    for (const key of keys) request.keys.push(key);
     if (!isLast) return;
-    this.#askedKeys.delete(token);
-    asked.done({ value: statusOf(asked.times, asked.keys) });
+    this.#keysRequests.delete(token);
+    request.done({ value: statusOf(request.times, request.keys) });
   }
 
-  #begin(done: (answer: null) => void, answer: Attempt): void {
+  #runOrDefer(done: (tryRespond: null) => void, tryRespond: Attempt): void {
     const attempt: Attempt = () => {
-      if (this.#options.raft.isLeader) return answer();
+      if (this.#options.raft.isLeader) return tryRespond();
       done(null);
       return true;
     };
@@ -87,11 +87,11 @@ export class PeerLeases implements LeaseListener {
   }
 
   /** Those that the lease has once apply is where this leader knows the log to be committed. */
-  #askKeys(id: bigint, asked: AskedKeys): void {
+  #requestKeys(id: bigint, request: KeysRequest): void {
     const { raft, requests } = this.#options;
     const token = ++this.#token;
-    this.#askedKeys.set(token, asked);
-    requests.calls.add(raft.commitIndex, 0, JudgedOp.Keys, 0, lowOf(id), highOf(id), token);
+    this.#keysRequests.set(token, request);
+    requests.calls.add(raft.commitIndex, 0, InternalOp.Keys, 0, lowOf(id), highOf(id), token);
     requests.calls.flush();
   }
 }

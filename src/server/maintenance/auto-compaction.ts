@@ -11,11 +11,11 @@ import type { Logger } from "../../platform/base/index.js";
 import { printDuration, type AutoCompactionRule } from "../../platform/config/index.js";
 import { ErrCorrupt, ErrTimeout, type EtcdError } from "../../proto/errors/index.js";
 import { encodeCompactionRequest, RequestField } from "../../proto/index.js";
-import { anonymous } from "../requests/callers.js";
+import { anonymousCaller } from "../requests/callers.js";
 import type { Requests } from "../requests/requests.js";
 
 const hourMs = 3_600_000;
-const notesPerInterval = 10;
+const samplesPerInterval = 10;
 const revisionIntervalMs = 5 * 60_000;
 
 /** What it goes by. */
@@ -36,97 +36,97 @@ interface AutoCompactionOptions {
 }
 
 /** One that is proposed and not applied yet. */
-interface Proposed {
+interface PendingCompaction {
   readonly revision: number;
-  readonly beganMs: number;
+  readonly startMs: number;
 }
 
 export class AutoCompaction {
   readonly #options: AutoCompactionOptions;
   /** Between notes; in mode revision, between compactions. */
   readonly #intervalMs: number;
-  readonly #notesMax: number;
-  #notes: number[] = [];
+  readonly #samplesMax: number;
+  #samples: number[] = [];
   #dueMs = -1;
   #lastMs = 0;
   #lastRevision = 0;
   /** Between compactions; the first one waits for the whole period. */
   #waitMs: number;
-  #proposed: Proposed | null = null;
+  #pending: PendingCompaction | null = null;
 
   constructor(options: AutoCompactionOptions) {
     this.#options = options;
     const { mode, retention } = options.rule;
-    const periodic = Math.min(retention, hourMs) / notesPerInterval;
+    const periodic = Math.min(retention, hourMs) / samplesPerInterval;
     this.#intervalMs = mode === "periodic" ? periodic : revisionIntervalMs;
-    this.#notesMax =
-      mode === "periodic" ? Math.floor((notesPerInterval * retention) / Math.min(retention, hourMs)) + 1 : 0;
+    this.#samplesMax =
+      mode === "periodic" ? Math.floor((samplesPerInterval * retention) / Math.min(retention, hourMs)) + 1 : 0;
     this.#waitMs = mode === "periodic" ? retention : 0;
   }
 
   tick(nowMs: number, state: CompactionState): void {
     if (this.#dueMs === -1) {
       this.#lastMs = nowMs;
-      this.#note(nowMs, state.revision);
+      this.#recordSample(nowMs, state.revision);
       return;
     }
-    if (this.#proposed !== null) this.#await(nowMs, this.#proposed, state);
+    if (this.#pending !== null) this.#checkPending(nowMs, this.#pending, state);
     if (nowMs < this.#dueMs) return;
-    if (state.isLeader && this.#proposed === null) this.#compact(nowMs, state);
-    this.#note(nowMs, state.revision);
+    if (state.isLeader && this.#pending === null) this.#compact(nowMs, state);
+    this.#recordSample(nowMs, state.revision);
   }
 
-  #note(nowMs: number, revision: number): void {
+  #recordSample(nowMs: number, revision: number): void {
     this.#dueMs = nowMs + this.#intervalMs;
     if (this.#options.rule.mode !== "periodic") return;
-    this.#notes.push(revision);
-    if (this.#notes.length > this.#notesMax) this.#notes.shift();
+    this.#samples.push(revision);
+    if (this.#samples.length > this.#samplesMax) this.#samples.shift();
   }
 
   #compact(nowMs: number, state: CompactionState): void {
     const { mode, retention } = this.#options.rule;
-    const revision = mode === "periodic" ? this.#notes[0]! : state.revision - retention;
+    const revision = mode === "periodic" ? this.#samples[0]! : state.revision - retention;
     if (revision <= 0 || revision === this.#lastRevision || nowMs - this.#lastMs < this.#waitMs) return;
     if (mode === "periodic") this.#waitMs = Math.min(retention, hourMs);
     this.#options.logger.info(`starting auto ${mode} compaction`, this.#fields(revision));
-    this.#proposed = { revision, beganMs: nowMs };
+    this.#pending = { revision, startMs: nowMs };
     // Another one has passed it, which is as good.
-    const passed = state.compactRevision >= revision;
-    let refusal: EtcdError | null = null;
-    if (state.isCorrupt) refusal = new ErrCorrupt();
-    else if (!passed) refusal = this.#propose(encodeCompactionRequest({ revision }));
-    if (refusal !== null) this.#failed(refusal.message);
-    else this.#await(nowMs, this.#proposed, state);
+    const isAlreadyCompacted = state.compactRevision >= revision;
+    let error: EtcdError | null = null;
+    if (state.isCorrupt) error = new ErrCorrupt();
+    else if (!isAlreadyCompacted) error = this.#propose(encodeCompactionRequest({ revision }));
+    if (error !== null) this.#failed(error.message);
+    else this.#checkPending(nowMs, this.#pending, state);
   }
 
   #propose(message: Uint8Array): EtcdError | null {
     const { requests } = this.#options;
-    const refusal = requests.propose(RequestField.Compaction, message, 0, message.length, 0, anonymous);
+    const error = requests.propose(RequestField.Compaction, message, 0, message.length, 0, anonymousCaller);
     requests.flush();
-    return refusal;
+    return error;
   }
 
-  #await(nowMs: number, { revision, beganMs }: Proposed, { compactRevision }: CompactionState): void {
+  #checkPending(nowMs: number, { revision, startMs }: PendingCompaction, { compactRevision }: CompactionState): void {
     const { rule, logger, timeoutMs } = this.#options;
     if (compactRevision >= revision) {
       logger.info(`completed auto ${rule.mode} compaction`, {
         ...this.#fields(revision),
-        took: printDuration(nowMs - beganMs),
+        took: printDuration(nowMs - startMs),
       });
       this.#lastRevision = revision;
       this.#lastMs = nowMs;
-      this.#proposed = null;
-    } else if (nowMs - beganMs >= timeoutMs) this.#failed(ErrTimeout.message);
+      this.#pending = null;
+    } else if (nowMs - startMs >= timeoutMs) this.#failed(ErrTimeout.message);
   }
 
   #failed(error: string): void {
     const { rule, logger } = this.#options;
     logger.warn(`failed auto ${rule.mode} compaction`, {
-      ...this.#fields(this.#proposed!.revision),
+      ...this.#fields(this.#pending!.revision),
       "retry-interval": printDuration(this.#intervalMs),
       error,
     });
-    this.#proposed = null;
+    this.#pending = null;
   }
 
   #fields(revision: number): Record<string, unknown> {

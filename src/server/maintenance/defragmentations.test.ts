@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { Defragmentations, type DefragmentEvent } from "./defragmentations.js";
 
 /** All that is heard of the events, in order. */
-function heard(...events: readonly DefragmentEvent[]): string[] {
+function traceEvents(...events: readonly DefragmentEvent[]): string[] {
   const list: string[] = [];
   const defragmentations = new Defragmentations({
     answer: (callId, message) => list.push(`answer ${callId}, ${message.length} bytes`),
@@ -17,12 +17,12 @@ function heard(...events: readonly DefragmentEvent[]): string[] {
 }
 
 test("responds only after listeners have been notified that the defragmentation ended", () => {
-  const list = heard({ type: "defragmenting" }, { type: "defragmented", callId: 7, failure: null });
+  const list = traceEvents({ type: "defragmenting" }, { type: "defragmented", callId: 7, failure: null });
   assert.deepEqual(list, ["active", "idle", "answer 7, 0 bytes", "flush"]);
 });
 
 test("reports a failed defragmentation as ended, and handles the next one", () => {
-  const list = heard(
+  const list = traceEvents(
     { type: "defragmenting" },
     { type: "defragmented", callId: 7, failure: "no space" },
     { type: "defragmenting" },

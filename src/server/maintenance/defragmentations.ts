@@ -11,9 +11,9 @@ import type { Replies } from "../requests/replies.js";
 export type DefragmentEvent = Extract<ApplyEvent, { type: "defragmenting" | "defragmented" }>;
 
 /** Maintenance.DefragmentResponse, which has nothing to tell. */
-const answer = new Uint8Array(0);
+const emptyResponse = new Uint8Array(0);
 
-type Answers = Pick<Replies, "answer" | "error" | "flush">;
+type ReplySink = Pick<Replies, "answer" | "error" | "flush">;
 
 /** Hears when a defragmentation begins, and when it has ended. */
 export interface DefragmentListener {
@@ -22,9 +22,9 @@ export interface DefragmentListener {
 
 export class Defragmentations {
   readonly #listeners: DefragmentListener[] = [];
-  readonly #replies: Answers;
+  readonly #replies: ReplySink;
 
-  constructor(replies: Answers) {
+  constructor(replies: ReplySink) {
     this.#replies = replies;
   }
 
@@ -36,7 +36,7 @@ export class Defragmentations {
     for (const listener of this.#listeners) listener.defragmenting(event.type === "defragmenting");
     if (event.type === "defragmenting") return;
     const { callId, failure } = event;
-    if (failure === null) this.#replies.answer(callId, answer);
+    if (failure === null) this.#replies.answer(callId, emptyResponse);
     else this.#replies.error(callId, new EtcdError(GrpcCode.Unknown, failure));
     this.#replies.flush();
   }

@@ -2,7 +2,7 @@
  * One member on this machine: its data folder, WAL and apply thread, the clock, and the core that runs on them.
  * Thread: main.
  */
-import { AlarmBoard, SeededPrng, type Logger, type ProfileQuestion } from "../../platform/base/index.js";
+import { AlarmBoard, SeededPrng, type Logger, type ProfileRequest } from "../../platform/base/index.js";
 import { hasFeature, type Config } from "../../platform/config/index.js";
 import { openTokens, type Tokens } from "../../state/auth/index.js";
 import { JobPool, Passwords, SnapshotClient } from "../../jobs/index.js";
@@ -10,7 +10,7 @@ import { memberIdText } from "../../state/membership/index.js";
 import { registry } from "../../platform/metrics/index.js";
 import { collectGarbage, releaseMemory } from "../../platform/native/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
-import { askSpaceOf } from "../../storage/backend/index.js";
+import { volumeSpaceAsync } from "../../storage/backend/index.js";
 import type { WalStats } from "../../storage/wal/index.js";
 import type { ApplyClient } from "../requests/apply-client.js";
 import { Defragmentations } from "../maintenance/defragmentations.js";
@@ -20,17 +20,17 @@ import { backupQueryOf } from "../backup/leader-check.js";
 import { destinationOptionsOf } from "../backup/store-options.js";
 import { DatabaseLock } from "../disk/database-lock.js";
 import { DiskSpace } from "../disk/disk-space.js";
-import { ShortageMark } from "../disk/shortage-mark.js";
+import { LowDiskMark } from "../disk/shortage-mark.js";
 import { IdleMemory } from "./idle-memory.js";
 import { CommitMonitor } from "./commit-monitor.js";
 import { MemberCore } from "./member-core.js";
 import { Replies } from "../requests/replies.js";
 import { PeerService } from "./peer-service.js";
 import { SnapshotFiles } from "../cluster/snapshot-files.js";
-import type { MemberSurroundings } from "./member-surroundings.js";
+import type { MemberDependencies } from "./member-surroundings.js";
 import { openStorage, type OpenedStorage } from "../bootstrap/storage.js";
 import { advanceFirstElection } from "../raft/first-election.js";
-import type { ServerSurroundings } from "./server-surroundings.js";
+import type { ServerDependencies } from "./server-surroundings.js";
 
 /** Time between two looks at the free disk space. */
 const spaceIntervalMs = 1000;
@@ -39,7 +39,7 @@ const memoryIntervalMs = 1000;
 
 /** What `start` has made. */
 interface ServerParts {
-  readonly surroundings: ServerSurroundings;
+  readonly dependencies: ServerDependencies;
   readonly storage: OpenedStorage;
   readonly core: MemberCore;
   readonly network: PeerNetwork;
@@ -80,39 +80,39 @@ export class EtcdServer {
   readonly #spaceTimer: NodeJS.Timeout;
   readonly #memoryTimer: NodeJS.Timeout;
   readonly #databaseLock: DatabaseLock | null;
-  readonly #endFirstElection: () => void;
+  readonly #cancelTickAdvance: () => void;
   readonly #detach: () => void;
 
   /** Opens or makes the member's data and starts it; resolves when Raft runs (not yet: when it serves). */
-  static async start(surroundings: ServerSurroundings): Promise<EtcdServer> {
+  static async start(dependencies: ServerDependencies): Promise<EtcdServer> {
     let core: MemberCore | null = null;
     let backups: Backups | undefined;
     const space = new DiskSpace({
-      ask: () => askSpaceOf(surroundings.config.dataDir),
+      querySpace: () => volumeSpaceAsync(dependencies.config.dataDir),
       flushedIndex: () => storage.apply.progress.flushedIndex,
-      failed: (error) => surroundings.logger.warn("failed to read the free disk space", { error: String(error) }),
+      failed: (error) => dependencies.logger.warn("failed to read the free disk space", { error: String(error) }),
     });
     const replies = new Replies();
     const defragmentations = new Defragmentations(replies);
-    const { config, logger, fatal, removed, network } = surroundings;
+    const { config, logger, fatal, removed, network } = dependencies;
     const tokens = openTokens(config.authToken, { ttlSeconds: config.authTokenTtl, logger });
     const destination = await destinationOptionsOf(config);
     const jobs = new JobPool({ logger, fatal });
     const storage = await openStorage(
-      { ...surroundings, jobs },
+      { ...dependencies, jobs },
       {
         durable: (token) => core?.onDurable(token),
         progress: () => {
           backups?.applied();
           core?.onProgress();
         },
-        leases: (view, start) => core?.leases.events(view, start),
+        leases: (view, start) => core?.leases.handleEvents(view, start),
         event: (event) => {
           if (event.type === "defragmenting" || event.type === "defragmented") return defragmentations.onEvent(event);
           core?.onApplyEvent(event);
           if (event.type === "installed") void files.dropUpTo(event.index);
         },
-        space: (low) => space.log(low),
+        space: (low) => space.setWalLow(low),
       },
     );
     const { dataDir, apply } = storage;
@@ -133,27 +133,27 @@ export class EtcdServer {
       logger,
     });
     if (config.backupTo !== "") {
-      const { environment = {} } = surroundings;
+      const { environment = {} } = dependencies;
       const { progress } = apply;
       backups = new Backups(
         { config, environment, destination, ...storage.identity, progress, jobs, snapshots, registry, logger },
         storage,
       );
     }
-    core = makeCore(surroundings, storage, { network, snapshots: files, replies, disk: space, backups });
+    core = makeCore(dependencies, storage, { network, snapshots: files, replies, disk: space, backups });
     void files.dropUpTo(storage.ready.consistentIndex);
     // A new member has nothing that could be wrong yet.
-    if (!storage.isNew && hasFeature(surroundings.config, "InitialCorruptCheck")) await core.corruption?.initial();
+    if (!storage.isNew && hasFeature(dependencies.config, "InitialCorruptCheck")) await core.corruption?.initial();
     const { apply: hashes, identity } = storage;
     const backsUp = backups !== undefined;
     network.attach(new PeerService({ core, identity, snapshots: files, hashes, tokens, backsUp, removed }));
-    core.begin();
-    backups?.begin(core.raft, backupQueryOf(network, core.cluster.view));
+    core.start();
+    backups?.start(core.raft, backupQueryOf(network, core.cluster.view));
     const detach = (): void => {
       core = null;
     };
     return new EtcdServer({
-      surroundings,
+      dependencies,
       storage,
       core,
       network,
@@ -170,7 +170,7 @@ export class EtcdServer {
   }
 
   private constructor({
-    surroundings,
+    dependencies,
     storage,
     core,
     network,
@@ -184,14 +184,14 @@ export class EtcdServer {
     databaseLock,
     detach,
   }: ServerParts) {
-    this.config = surroundings.config;
+    this.config = dependencies.config;
     this.memberId = storage.identity.memberId;
     this.clusterId = storage.identity.clusterId;
     this.replies = replies;
     this.defragmentations = defragmentations;
     this.#network = network;
     this.#storage = storage;
-    this.#logger = surroundings.logger;
+    this.#logger = dependencies.logger;
     this.core = core;
     this.#detach = detach;
     this.#jobs = jobs;
@@ -199,21 +199,21 @@ export class EtcdServer {
     this.tokens = tokens;
     this.passwords = new Passwords(jobs, this.config.bcryptCost);
     this.snapshots = snapshots;
-    this.commitMonitor = new CommitMonitor({ ...surroundings, raft: core.raft, progress: storage.apply.progress });
+    this.commitMonitor = new CommitMonitor({ ...dependencies, raft: core.raft, progress: storage.apply.progress });
     defragmentations.subscribe(this.commitMonitor);
     this.#ticker = setInterval(() => {
       core.tick();
       this.commitMonitor.tick();
       tokens.tick();
     }, this.config.heartbeatInterval);
-    this.#spaceTimer = setInterval(() => void space.look(), spaceIntervalMs);
+    this.#spaceTimer = setInterval(() => void space.poll(), spaceIntervalMs);
     const release = (): void => void releaseMemory();
     const memory = new IdleMemory({ intervalMs: memoryIntervalMs, cpuMs, collect: collectGarbage, release });
-    this.#memoryTimer = setInterval(() => memory.look(), memoryIntervalMs);
-    void space.look();
+    this.#memoryTimer = setInterval(() => memory.tick(), memoryIntervalMs);
+    void space.poll();
     this.#databaseLock = databaseLock;
     const { memberId, config } = this;
-    this.#endFirstElection = advanceFirstElection({ core, network, config, logger: surroundings.logger, memberId });
+    this.#cancelTickAdvance = advanceFirstElection({ core, network, config, logger: dependencies.logger, memberId });
   }
 
   /** What apply last told of its progress. */
@@ -230,8 +230,8 @@ export class EtcdServer {
   }
 
   /** A `ThreadProfile` of apply's thread as JSON; null: one is being made already. */
-  applyProfile(question: ProfileQuestion): Promise<string | null> {
-    return this.#storage.apply.profile(question);
+  applyProfile(request: ProfileRequest): Promise<string | null> {
+    return this.#storage.apply.profile(request);
   }
 
   /** `listener` hears which calls have their entries committed; 0: nobody here waits for one. */
@@ -246,15 +246,15 @@ export class EtcdServer {
 
   /** Stops in order: another member leads, others are heard no more, the log durable, apply flushed, all closed. */
   async stop(): Promise<void> {
-    await this.#leave();
+    await this.#transferLeadership();
     await this.#backups?.stop();
     clearInterval(this.#ticker);
     clearInterval(this.#spaceTimer);
     clearInterval(this.#memoryTimer);
-    this.#endFirstElection();
+    this.#cancelTickAdvance();
     this.#databaseLock?.release();
     await this.#network.close();
-    this.core.end();
+    this.core.stop();
     await this.snapshots.stop();
     await this.#storage.apply.stop();
     await this.#jobs.close();
@@ -265,9 +265,9 @@ export class EtcdServer {
   }
 
   /** Hands leadership over, if this member has it and somebody can take it. */
-  #leave(): Promise<void> {
+  #transferLeadership(): Promise<void> {
     return new Promise((resolve) => {
-      this.core.cluster.transfer.leave((error) => {
+      this.core.cluster.transfer.transferBeforeShutdown((error) => {
         const fields = { "local-member-id": memberIdText(this.memberId), error: error?.message };
         if (error !== null) this.#logger.warn("leadership transfer failed", fields);
         resolve();
@@ -283,11 +283,11 @@ function cpuMs(): number {
 }
 
 function makeCore(
-  surroundings: ServerSurroundings,
+  dependencies: ServerDependencies,
   storage: OpenedStorage,
-  parts: Pick<MemberSurroundings, "network" | "snapshots" | "replies" | "disk" | "backups">,
+  parts: Pick<MemberDependencies, "network" | "snapshots" | "replies" | "disk" | "backups">,
 ): MemberCore {
-  const { config, logger, fatal, unblocked, stateChanged, removed, leaseCheckpointMs, alarmBoard } = surroundings;
+  const { config, logger, fatal, unblocked, stateChanged, removed, leaseCheckpointMs, alarmBoard } = dependencies;
   const { identity, wal, apply, log, ready, joined, logBytesMax } = storage;
   const startMs = Date.now();
   return new MemberCore(
@@ -307,8 +307,8 @@ function makeCore(
       startMs,
       wallMs: () => Date.now(),
       fatal,
-      shortage: new ShortageMark(storage.dataDir.paths.shortageMark),
-      lostLog: () => markLost(storage.dataDir.paths),
+      shortage: new LowDiskMark(storage.dataDir.paths.lowDiskMark),
+      onLogLoss: () => markLost(storage.dataDir.paths),
       unblocked,
       stateChanged,
       removed,

@@ -11,13 +11,13 @@
  */
 
 /** Processor time of all threads in an interval, as a share of it, from which on the interval counts as work. */
-const workShareMin = 0.1;
+const busyCpuShareMin = 0.1;
 /** Intervals of work on end after which memory is given back all the same. */
-const workIntervalsMax = 60;
+const busyIntervalsMax = 60;
 /** Intervals between two collections: what works a little now and then is not held again and again. */
 const collectionIntervalsMin = 15;
 /** Intervals from the second release after work until memory is given back for the last time. */
-const restIntervals = 12;
+const finalReleaseIntervals = 12;
 
 interface IdleMemoryOptions {
   readonly intervalMs: number;
@@ -32,13 +32,13 @@ export class IdleMemory {
   readonly #options: IdleMemoryOptions;
   #cpuMs: number;
   /** Intervals of work since memory was given back. */
-  #worked = 1;
+  #busyIntervals = 1;
   /** The heaps were collected at the last look. */
   #collected = false;
   /** Looks since the last collection. */
   #sinceCollection = collectionIntervalsMin;
   /** Intervals until memory is given back once more; 0: it is not. */
-  #restLeft = 0;
+  #untilFinalRelease = 0;
 
   constructor(options: IdleMemoryOptions) {
     this.#options = options;
@@ -46,31 +46,31 @@ export class IdleMemory {
   }
 
   /** To be called once an interval. */
-  look(): void {
+  tick(): void {
     const { intervalMs, cpuMs, collect } = this.#options;
     const now = cpuMs();
-    const works = now - this.#cpuMs >= workShareMin * intervalMs;
+    const isBusy = now - this.#cpuMs >= busyCpuShareMin * intervalMs;
     this.#cpuMs = now;
     this.#sinceCollection++;
     // A collection is no work that would ask for another one.
     if (this.#collected) {
       this.#collected = false;
-      this.#restLeft = restIntervals;
+      this.#untilFinalRelease = finalReleaseIntervals;
       this.#release();
-    } else if (works) {
-      this.#restLeft = 0;
-      if (++this.#worked >= workIntervalsMax) this.#release();
-    } else if (this.#worked > 0) {
+    } else if (isBusy) {
+      this.#untilFinalRelease = 0;
+      if (++this.#busyIntervals >= busyIntervalsMax) this.#release();
+    } else if (this.#busyIntervals > 0) {
       if (this.#sinceCollection < collectionIntervalsMin) return;
       this.#sinceCollection = 0;
       this.#collected = true;
       collect();
       this.#release();
-    } else if (this.#restLeft > 0 && --this.#restLeft === 0) this.#release();
+    } else if (this.#untilFinalRelease > 0 && --this.#untilFinalRelease === 0) this.#release();
   }
 
   #release(): void {
-    this.#worked = 0;
+    this.#busyIntervals = 0;
     this.#options.release();
   }
 }

@@ -26,7 +26,7 @@ import { RequestIdGenerator } from "../requests/request-id.js";
 import { Requests, requestTimeoutMs } from "../requests/requests.js";
 import { Waiters } from "../requests/waiters.js";
 import { AutoCompaction } from "../maintenance/auto-compaction.js";
-import type { MemberCounters, MemberState, MemberSurroundings } from "./member-surroundings.js";
+import type { MemberCounters, MemberState, MemberDependencies } from "./member-surroundings.js";
 
 /** Between two checkpoints of a lease. */
 const leaseCheckpointMs = 5 * 60 * 1000;
@@ -40,7 +40,7 @@ export interface AuthListener {
 }
 
 export class MemberCore implements RaftListener {
-  readonly #surroundings: MemberSurroundings;
+  readonly #dependencies: MemberDependencies;
   readonly #waiters = new Waiters();
   /** Raft, the log, and what is committed on its way to apply. */
   readonly raft: RaftLoop;
@@ -66,34 +66,34 @@ export class MemberCore implements RaftListener {
   #held: Message[] = [];
   #heldBytes = 0;
 
-  constructor(surroundings: MemberSurroundings, state: MemberState) {
-    const { config, identity, prng, startMs } = surroundings;
+  constructor(dependencies: MemberDependencies, state: MemberState) {
+    const { config, identity, prng, startMs } = dependencies;
     const { ready, log, joined = [] } = state;
-    this.#surroundings = surroundings;
+    this.#dependencies = dependencies;
     const ids = new RequestIdGenerator(identity.memberId, startMs);
     ids.startAbove(highestOwnSequence(log.batches, ids), prng);
     const firstContext = prng.uint32() * 2 ** 20;
     const waiters = this.#waiters;
-    const raft = makeRaftLoop(surroundings, state, { waiters, ids, listener: this });
-    const requests = new Requests({ ...surroundings, raft, ids, waiters, firstContext, auth: ready.auth });
-    const parts = { ...surroundings, raft, requests, timeoutMs: requestTimeoutMs(config) };
+    const raft = makeRaftLoop(dependencies, state, { waiters, ids, listener: this });
+    const requests = new Requests({ ...dependencies, raft, ids, waiters, firstContext, auth: ready.auth });
+    const parts = { ...dependencies, raft, requests, timeoutMs: requestTimeoutMs(config) };
     this.raft = raft;
-    this.#heartbeats = new HeartbeatDelays(config.heartbeatInterval, surroundings.logger);
+    this.#heartbeats = new HeartbeatDelays(config.heartbeatInterval, dependencies.logger);
     this.requests = requests;
     this.cluster = new Cluster({ ...parts, ids }, { ...ready, joined });
     const { barriers, leaderCalls, view } = this.cluster;
     this.tenants = new TenantSettings({ ...parts, view }, ready.tenants);
-    const checkpointMs = surroundings.leaseCheckpointMs ?? leaseCheckpointMs;
+    const checkpointMs = dependencies.leaseCheckpointMs ?? leaseCheckpointMs;
     const checkpointIntervalMs = hasFeature(config, "LeaseCheckpoint") ? checkpointMs : Infinity;
     const renewsFast = hasFeature(config, "FastLeaseKeepAlive");
     this.leases = new LeaseKeeper({ ...parts, barriers, leaderCalls, checkpointIntervalMs, renewsFast });
     this.leases.restore(ready.leases);
     this.peerLeases = new PeerLeases({ leases: this.leases, raft, requests });
     this.#publisher = new Publisher(parts, ready.clusterVersion);
-    this.space = new SpaceGuard(surroundings, this.#publisher, parts.timeoutMs, ready.alarms);
+    this.space = new SpaceGuard(dependencies, this.#publisher, parts.timeoutMs, ready.alarms);
     const rule = autoCompactionRule(config);
     this.#autoCompaction = rule === null ? null : new AutoCompaction({ ...parts, rule });
-    const { hashes } = surroundings;
+    const { hashes } = dependencies;
     this.corruption =
       hashes === undefined
         ? null
@@ -149,18 +149,18 @@ export class MemberCore implements RaftListener {
     };
   }
 
-  #others(): readonly bigint[] {
+  #peerIds(): readonly bigint[] {
     const { voters, learners } = this.raft.node.confState;
-    return [...voters, ...learners].filter((id) => id !== this.#surroundings.identity.memberId);
+    return [...voters, ...learners].filter((id) => id !== this.#dependencies.identity.memberId);
   }
 
   /** Takes a message from another member. */
   receive(message: Message): StepResult {
     const result = this.raft.node.step(message);
-    if (result === "commitBeyondLog") this.#lostLog(message);
+    if (result === "commitBeyondLog") this.#failOnLogLoss(message);
     if (result === "leaderTransfer") this.#hold(message);
     this.raft.pump();
-    this.#surroundings.replies.flush();
+    this.#dependencies.replies.flush();
     return result;
   }
 
@@ -172,7 +172,7 @@ export class MemberCore implements RaftListener {
   }
 
   /** Somebody leads, or the transfer has been given up; else they are held again. */
-  #passOnHeld(): void {
+  #resubmitHeld(): void {
     if (this.#held.length === 0 || this.leader === none) return;
     const held = this.#held;
     this.#held = [];
@@ -181,12 +181,12 @@ export class MemberCore implements RaftListener {
   }
 
   /** Entries that this member has acknowledged are gone from its log. It must not vote, nor acknowledge anything again. */
-  #lostLog({ commit, from }: Message): void {
+  #failOnLogLoss({ commit, from }: Message): void {
     const { node } = this.raft;
-    this.#surroundings.lostLog?.();
-    this.#surroundings.fatal(
+    this.#dependencies.onLogLoss?.();
+    this.#dependencies.fatal(
       `tocommit(${commit}) is out of range [lastIndex(${node.lastIndex})]. Was the raft log corrupted, truncated, or lost?`,
-      { "local-member-id": memberIdText(this.#surroundings.identity.memberId), "remote-peer-id": memberIdText(from) },
+      { "local-member-id": memberIdText(this.#dependencies.identity.memberId), "remote-peer-id": memberIdText(from) },
     );
   }
 
@@ -197,98 +197,98 @@ export class MemberCore implements RaftListener {
   }
 
   /** The process of member `id` has ended. */
-  ended(id: bigint): void {
+  peerExited(id: bigint): void {
     if (id !== this.leader) return;
     this.requests.proposals.leaderLost();
-    this.raft.node.leaderEnded();
+    this.raft.node.leaderExited();
     this.raft.pump();
-    this.#surroundings.replies.flush();
+    this.#dependencies.replies.flush();
   }
 
   /** Starts: what Raft wants done at once, and an election where nobody else could lead. */
-  begin(): void {
-    this.cluster.begin();
+  start(): void {
+    this.cluster.syncMembership();
     this.raft.pump();
-    this.#campaignAlone();
+    this.#campaignIfSoleVoter();
   }
 
   /** Hands the log what no append has taken along; to be called before the log is closed. */
-  end(): void {
+  stop(): void {
     this.raft.writeCommit();
   }
 
   /** The sole voter need not wait for an election timeout: nobody else could lead. */
-  #campaignAlone(): void {
+  #campaignIfSoleVoter(): void {
     const { node } = this.raft;
     if (node.lead !== none || node.role !== Role.Follower) return;
     const { voters } = node.confState;
-    if (voters.length !== 1 || voters[0] !== this.#surroundings.identity.memberId) return;
+    if (voters.length !== 1 || voters[0] !== this.#dependencies.identity.memberId) return;
     node.campaign();
     this.raft.pump();
   }
 
   /** One heartbeat interval has passed. */
   tick(): void {
-    const now = this.#surroundings.nowMs();
+    const now = this.#dependencies.nowMs();
     const { cluster, isLeader, raft, requests, space } = this;
     const stalledMs = raft.stalledMs(now);
     // Whose disk stands still cannot lead, so it should not stand for election either.
     if (isLeader || !cluster.transfer.isStalled(stalledMs)) raft.node.tick();
     raft.pump();
-    this.#heartbeats.sent(now, isLeader ? () => this.#others() : null);
-    this.#passOnHeld();
+    this.#heartbeats.sent(now, isLeader ? () => this.#peerIds() : null);
+    this.#resubmitHeld();
     raft.writeCommitWhenIdle();
-    raft.cutLog();
+    raft.truncateLog();
     requests.reads.tick(now);
     requests.proposals.expire(now, cluster);
     this.#publisher.tick(now);
     cluster.tick(stalledMs);
-    const { progress } = this.#surroundings.apply;
+    const { progress } = this.#dependencies.apply;
     this.#autoCompaction?.tick(now, { ...progress, isLeader: this.isLeader, isCorrupt: space.isCorrupt });
     this.corruption?.tick(now);
     space.tick();
     this.tenants.tick();
     this.leases.tick();
-    this.#surroundings.replies.flush();
+    this.#dependencies.replies.flush();
     requests.checkUnblocked();
   }
 
   /** The WAL has made everything up to `token` durable. */
   onDurable(token: number): void {
     this.raft.durable(token);
-    this.#surroundings.replies.flush();
+    this.#dependencies.replies.flush();
   }
 
   /** Apply has progressed. */
   onProgress(): void {
     this.raft.applied();
     this.cluster.entriesApplied();
-    this.#campaignAlone();
+    this.#campaignIfSoleVoter();
     this.requests.checkUnblocked();
   }
 
   softStateChanged(state: SoftState, before: SoftState): void {
     const { proposals, reads } = this.requests;
-    const leads = state.role === Role.Leader;
-    if (leads !== (before.role === Role.Leader)) this.leases.leadershipChanged(leads);
-    if (before.role === Role.Leader && !leads) proposals.leaderLost();
+    const isLeader = state.role === Role.Leader;
+    if (isLeader !== (before.role === Role.Leader)) this.leases.leadershipChanged(isLeader);
+    if (before.role === Role.Leader && !isLeader) proposals.leaderLost();
     if (state.lead === before.lead) return;
-    this.#surroundings.stateChanged();
+    this.#dependencies.stateChanged();
     this.#publisher.leaderChanged(state.lead !== none);
     if (state.lead !== none) {
       this.#leaderChanges++;
       proposals.leaderElected();
-      reads.askAgain(this.#surroundings.nowMs());
+      reads.resend(this.#dependencies.nowMs());
     }
     // The Ready that told of it is still being worked off.
     queueMicrotask(() => this.#leaderChanged());
   }
 
   #leaderChanged(): void {
-    this.#passOnHeld();
-    this.#publisher.tick(this.#surroundings.nowMs());
+    this.#resubmitHeld();
+    this.#publisher.tick(this.#dependencies.nowMs());
     this.cluster.leaderChanged();
-    this.#surroundings.replies.flush();
+    this.#dependencies.replies.flush();
   }
 
   committedIn(term: number): void {
@@ -296,7 +296,7 @@ export class MemberCore implements RaftListener {
   }
 
   readIndexConfirmed({ index, context }: ReadState): void {
-    this.requests.reads.confirmed(contextNumber(context), index, this.#surroundings.nowMs());
+    this.requests.reads.confirmed(contextNumber(context), index, this.#dependencies.nowMs());
   }
 
   /** Apply tells of what it has applied. */
@@ -306,13 +306,13 @@ export class MemberCore implements RaftListener {
         this.raft.confChangeApplied(event.index, (node) => applyConfChange(node, event));
         this.cluster.applied(event);
         this.cluster.entriesApplied();
-        this.#surroundings.stateChanged();
-        this.#campaignAlone();
+        this.#dependencies.stateChanged();
+        this.#campaignIfSoleVoter();
         break;
       case "clusterVersion":
         if (isDowngrade(this.clusterVersion, event.version)) this.raft.cutUpTo(event.index);
         this.cluster.applied(event);
-        this.#surroundings.stateChanged();
+        this.#dependencies.stateChanged();
         this.#publisher.clusterVersionSet(event.version);
         break;
       case "members":
@@ -320,7 +320,7 @@ export class MemberCore implements RaftListener {
         if (event.isOwn) this.#publisher.membersChanged(event.members);
         this.cluster.applied(event);
         if (this.#publisher.isPublished && this.clusterVersion === null)
-          this.cluster.versions.check(this.#surroundings.nowMs());
+          this.cluster.versions.check(this.#dependencies.nowMs());
         break;
       case "downgrade":
       case "barrier":
@@ -328,35 +328,35 @@ export class MemberCore implements RaftListener {
         break;
       case "alarms":
         this.space.alarmsChanged(event.alarms);
-        this.#surroundings.stateChanged();
+        this.#dependencies.stateChanged();
         break;
       case "installed":
         this.#installed(event);
         break;
       case "leaseKeys":
-        this.peerLeases.keysTold(event);
+        this.peerLeases.handleLeaseKeys(event);
         break;
       case "permission":
-        this.requests.permissions.answered(event);
+        this.requests.permissions.handleResult(event);
         break;
       case "auth":
       case "credentials":
         if (event.type === "auth") {
           this.requests.callers.state = event.auth;
-          this.#surroundings.stateChanged();
+          this.#dependencies.stateChanged();
         }
         for (const listener of this.#authListeners) listener.authEvent(event);
         break;
       case "tenants":
         this.requests.callers.state = event.auth;
         this.tenants.state = event.tenants;
-        if (event.callId !== 0) this.requests.calls.answerWithHeader(event.callId, new Uint8Array(0));
+        if (event.callId !== 0) this.requests.calls.respondWithHeader(event.callId, new Uint8Array(0));
         break;
       case "noSpace":
         this.space.appliedBeyondQuota(event.callId);
         break;
     }
-    this.#surroundings.replies.flush();
+    this.#dependencies.replies.flush();
   }
 
   /** `listener` answers logins and whoever has changed users or roles. */
@@ -370,7 +370,7 @@ export class MemberCore implements RaftListener {
     this.requests.callers.state = event.auth;
     this.tenants.state = event.tenants;
     this.cluster.applied(event);
-    this.#surroundings.stateChanged();
+    this.#dependencies.stateChanged();
     if (event.clusterVersion !== null) this.#publisher.clusterVersionSet(event.clusterVersion);
     this.#publisher.membersChanged(event.members);
     this.raft.applied();

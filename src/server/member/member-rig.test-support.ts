@@ -9,7 +9,7 @@ import { NoNetwork } from "../../peer/index.js";
 import { type Message, none } from "../../raft/index.js";
 import type { WalAppend } from "../../storage/wal/index.js";
 import { firstEntries, ReplayedLog } from "../bootstrap/bootstrap.js";
-import type { MemberState, MemberSurroundings } from "./member-surroundings.js";
+import type { MemberState, MemberDependencies } from "./member-surroundings.js";
 import { emptyConfState } from "../../proto/index.js";
 import type { LogWriter } from "../raft/raft-loop.js";
 
@@ -20,17 +20,17 @@ function membersOf(count: number): Member[] {
 }
 
 /** Of member 1 of some, whose bootstrap entries are applied. */
-export class MemberRig {
+export class MemberHarness {
   now = 1000;
   readonly progress = emptyProgress();
   readonly appends: WalAppend[] = [];
   readonly sent: Message[] = [];
-  readonly handed: { readonly batch: EntryBatch; readonly callIds: readonly number[] }[] = [];
+  readonly sentToApply: { readonly batch: EntryBatch; readonly callIds: readonly number[] }[] = [];
   readonly reads: { readonly header: CallsHeader; readonly length: number }[] = [];
   readonly failed = new Map<number, EtcdError>();
   readonly fatals: string[] = [];
   readonly state: MemberState;
-  readonly surroundings: MemberSurroundings;
+  readonly dependencies: MemberDependencies;
 
   constructor(count: number, options: { readonly flags?: readonly string[]; readonly wal?: LogWriter } = {}) {
     const { config } = loadConfig([...(options.flags ?? [])], {}) as { config: Config };
@@ -40,7 +40,7 @@ export class MemberRig {
     log.hardStateRecord({ term: 1, vote: none, commit: count });
     Object.assign(this.progress, { appliedIndex: count, flushedIndex: count });
     this.state = { log, ready: readyOf(members) };
-    this.surroundings = {
+    this.dependencies = {
       config,
       identity: { memberId: 1n, clusterId: 9n },
       wal: options.wal ?? {
@@ -52,7 +52,7 @@ export class MemberRig {
       apply: {
         blocked: false,
         progress: this.progress,
-        entries: (batch, callIds) => void this.handed.push({ batch, callIds: [...callIds] }),
+        entries: (batch, callIds) => void this.sentToApply.push({ batch, callIds: [...callIds] }),
         install: () => assert.fail("unexpected snapshot"),
         caller: () => {},
         calls: (header, _records, length) => void this.reads.push({ header, length }),
@@ -85,7 +85,7 @@ export class MemberRig {
 
   /** Everything that was handed over has been applied and flushed. */
   applyAll(): void {
-    const index = Math.max(this.progress.appliedIndex, this.handed.at(-1)?.batch.lastIndex ?? 0);
+    const index = Math.max(this.progress.appliedIndex, this.sentToApply.at(-1)?.batch.lastIndex ?? 0);
     Object.assign(this.progress, { appliedIndex: index, flushedIndex: index });
   }
 }

@@ -11,7 +11,7 @@ import type { MemberHashes } from "../cluster/member-hashes.js";
 import type { Backups } from "../backup/backups.js";
 import type { MemberIdentity, ReplayedLog } from "../bootstrap/bootstrap.js";
 import type { DiskSpace } from "../disk/disk-space.js";
-import type { ShortageMark } from "../disk/shortage-mark.js";
+import type { LowDiskMark } from "../disk/shortage-mark.js";
 import type { Applier, LogWriter } from "../raft/raft-loop.js";
 import type { MemberSnapshots } from "../raft/snapshot-sender.js";
 import type { CallerTable } from "../requests/callers.js";
@@ -39,7 +39,7 @@ export interface RaftLimits {
 }
 
 /** What a member runs on. */
-export interface MemberSurroundings {
+export interface MemberDependencies {
   readonly config: Config;
   readonly identity: MemberIdentity;
   readonly wal: LogWriter;
@@ -54,7 +54,7 @@ export interface MemberSurroundings {
   readonly alarmBoard?: Pick<AlarmBoard, "read"> | undefined;
   /** Without it the disk is never full. */
   readonly disk?: DiskSpace;
-  readonly shortage?: ShortageMark;
+  readonly shortage?: LowDiskMark;
   /** Without it no backup is made. */
   readonly backups?: Backups | undefined;
   readonly prng: Prng;
@@ -70,7 +70,7 @@ export interface MemberSurroundings {
   readonly wallMs: () => number;
   readonly fatal: FatalHandler;
   /** The log lacks entries that this member has acknowledged: to be remembered before it ends. */
-  readonly lostLog?: () => void;
+  readonly onLogLoss?: () => void;
   /** More calls may be taken again, after `blocked` was true. */
   readonly unblocked: () => void;
   /** Leader, members, alarms or cluster version have changed. */

@@ -3,20 +3,20 @@ import { test } from "node:test";
 import { emptyConfState } from "../../proto/index.js";
 import { message, MessageType } from "../../raft/index.js";
 import { MemberCore } from "./member-core.js";
-import { MemberRig } from "./member-rig.test-support.js";
+import { MemberHarness } from "./member-rig.test-support.js";
 import { PeerService } from "./peer-service.js";
 
 async function* noBytes(): AsyncGenerator<Uint8Array, void> {}
 
 test("keeps the file of a snapshot received twice only until it is installed", async () => {
   const wal = { append: () => {}, appendSnapshotMark: () => {}, appendInstall: () => {}, release: () => {} };
-  const rig = new MemberRig(3, { wal });
-  const core = new MemberCore(rig.surroundings, rig.state);
-  core.begin();
+  const harness = new MemberHarness(3, { wal });
+  const core = new MemberCore(harness.dependencies, harness.state);
+  core.start();
   const dropped: number[] = [];
   const service = new PeerService({
     core,
-    identity: rig.surroundings.identity,
+    identity: harness.dependencies.identity,
     snapshots: {
       open: () => assert.fail("unexpected snapshot request"),
       keep: () => Promise.resolve(),
@@ -31,7 +31,7 @@ test("keeps the file of a snapshot received twice only until it is installed", a
   await receive();
   await receive();
   assert.deepEqual(dropped, [], "it is being installed");
-  Object.assign(rig.progress, { appliedIndex: 50, flushedIndex: 50 });
+  Object.assign(harness.progress, { appliedIndex: 50, flushedIndex: 50 });
   await receive();
   assert.deepEqual(dropped, [50]);
 });

@@ -6,18 +6,18 @@ import { Permission } from "../../apply/index.js";
 import type { Tokens } from "../../state/auth/index.js";
 import { EtcdError, ErrMemberNotFound } from "../../proto/errors/index.js";
 import { serverVersionText, type Member } from "../../state/membership/index.js";
-import type { PeerAnswerDone, PeerHandler, PeerQuestion, PeerTopic, SnapshotBytes } from "../../peer/index.js";
+import type { PeerRpcCallback, PeerHandler, PeerRpcRequest, PeerTopic, SnapshotBytes } from "../../peer/index.js";
 import { emptyConfState } from "../../proto/index.js";
 import { message as raftMessage, MessageType, type Message, type StepResult } from "../../raft/index.js";
 import type { ConfChangeOutcome } from "../cluster/conf-changes.js";
 import type { MemberHashes } from "../cluster/member-hashes.js";
 import type { MemberSnapshots } from "../raft/snapshot-sender.js";
 import type { MemberIdentity } from "../bootstrap/bootstrap.js";
-import { anonymous, impostor } from "../requests/callers.js";
+import { anonymousCaller, invalidTokenCaller } from "../requests/callers.js";
 import type { MemberCore } from "./member-core.js";
 
 /** Answers one question each. */
-type Answers = { readonly [T in PeerTopic]: (question: PeerQuestion<T>, done: PeerAnswerDone<T>) => void };
+type RpcHandlers = { readonly [T in PeerTopic]: (request: PeerRpcRequest<T>, done: PeerRpcCallback<T>) => void };
 
 export interface PeerServiceOptions {
   readonly core: MemberCore;
@@ -37,18 +37,18 @@ export class PeerService implements PeerHandler {
   readonly memberId: bigint;
   readonly clusterId: bigint;
   readonly #options: PeerServiceOptions;
-  readonly #answers: Answers = {
-    version: (_question, done) => {
+  readonly #handlers: RpcHandlers = {
+    version: (_request, done) => {
       const { backsUp = false } = this.#options;
       done({ value: { server: serverVersionText, cluster: this.#clusterVersion, knowsTenants: true, backsUp } });
     },
-    members: (_question, done) => done({ value: { clusterId: this.clusterId, members: this.#members } }),
-    hashKv: ({ revision }, done) => this.#tellHash(revision, done),
-    promote: (question, done) => this.#promote(question, done),
-    renewLease: (question, done) => this.#options.core.peerLeases.renew(question, done),
-    leaseTimeToLive: (question, done) => this.#options.core.peerLeases.timeToLive(question, done),
+    members: (_request, done) => done({ value: { clusterId: this.clusterId, members: this.#members } }),
+    hashKv: ({ revision }, done) => this.#handleHashKv(revision, done),
+    promote: (request, done) => this.#promote(request, done),
+    renewLease: (request, done) => this.#options.core.peerLeases.renew(request, done),
+    leaseTimeToLive: (request, done) => this.#options.core.peerLeases.timeToLive(request, done),
     replaceMember: ({ peerURLs }, done) => this.#replace(peerURLs, done),
-    downgradeEnabled: (_question, done) => this.#tellDowngrade(done),
+    downgradeEnabled: (_request, done) => this.#handleDowngradeEnabled(done),
   };
 
   constructor(options: PeerServiceOptions) {
@@ -91,8 +91,8 @@ export class PeerService implements PeerHandler {
     this.#options.core.unreachable(id);
   }
 
-  ended(id: bigint): void {
-    this.#options.core.ended(id);
+  peerExited(id: bigint): void {
+    this.#options.core.peerExited(id);
   }
 
   isRemoved(id: bigint): boolean {
@@ -103,9 +103,9 @@ export class PeerService implements PeerHandler {
     this.#options.removed();
   }
 
-  answer<T extends PeerTopic>(question: PeerQuestion<T>, done: PeerAnswerDone<T>): void {
-    const topic: T = question.topic;
-    this.#answers[topic](question, done);
+  handleRequest<T extends PeerTopic>(request: PeerRpcRequest<T>, done: PeerRpcCallback<T>): void {
+    const topic: T = request.topic;
+    this.#handlers[topic](request, done);
   }
 
   get #clusterVersion(): string {
@@ -117,7 +117,7 @@ export class PeerService implements PeerHandler {
     return members.toSorted((a, b) => (a.id < b.id ? -1 : 1));
   }
 
-  #promote({ id, token, needsAdmin = false }: PeerQuestion<"promote">, done: PeerAnswerDone<"promote">): void {
+  #promote({ id, token, needsAdmin = false }: PeerRpcRequest<"promote">, done: PeerRpcCallback<"promote">): void {
     const { core } = this.#options;
     const { reconfiguration } = core.cluster;
     const finish = ({ members, error }: ConfChangeOutcome): void =>
@@ -127,7 +127,7 @@ export class PeerService implements PeerHandler {
       this.#checkAdmin(token, (error) =>
         error === null ? reconfiguration.promote(id, finish, token) : done({ error }),
       );
-    else if (core.isLeader) reconfiguration.promoteHere(id, finish, () => done(null));
+    else if (core.isLeader) reconfiguration.promoteAsLeader(id, finish, () => done(null));
     else done(null);
   }
 
@@ -135,18 +135,22 @@ export class PeerService implements PeerHandler {
   #checkAdmin(token: string | undefined, done: (error: EtcdError | null) => void): void {
     const { core, tokens } = this.#options;
     // The login, or the entry that enabled authentication, may not have been applied here yet.
-    core.cluster.barriers.applied((late) => {
-      if (late !== null) return done(late);
+    core.cluster.barriers.applied((error) => {
+      if (error !== null) return done(error);
       const { callers, permissions } = core.requests;
       const owner = token === undefined ? undefined : tokens?.find(token);
       const caller =
-        owner === undefined ? anonymous : owner === null ? impostor : callers.ofUser(owner.user, owner.revision);
-      permissions.ask(caller, Permission.Administration, 0, 0, done);
+        owner === undefined
+          ? anonymousCaller
+          : owner === null
+            ? invalidTokenCaller
+            : callers.ofUser(owner.user, owner.revision);
+      permissions.check(caller, Permission.Administration, 0, 0, done);
     });
   }
 
   /** As a client's `member remove` and `member add`, with the same checks. */
-  #replace(peerURLs: readonly string[], done: PeerAnswerDone<"replaceMember">): void {
+  #replace(peerURLs: readonly string[], done: PeerRpcCallback<"replaceMember">): void {
     const { reconfiguration, view } = this.#options.core.cluster;
     const add = (): void => {
       reconfiguration.add(peerURLs, true, ({ error }, added) =>
@@ -154,24 +158,24 @@ export class PeerService implements PeerHandler {
       );
     };
     const urls = peerURLs.toSorted().join();
-    const former = [...view.members.values()].find((member) => member.peerURLs.toSorted().join() === urls);
-    if (former === undefined) return add();
-    reconfiguration.remove(former.id, ({ error }) => {
+    const previous = [...view.members.values()].find((member) => member.peerURLs.toSorted().join() === urls);
+    if (previous === undefined) return add();
+    reconfiguration.remove(previous.id, ({ error }) => {
       // Another attempt may have got so far.
       if (error === null || error instanceof ErrMemberNotFound) add();
       else done({ error });
     });
   }
 
-  #tellHash(revision: number, answer: PeerAnswerDone<"hashKv">): void {
+  #handleHashKv(revision: number, done: PeerRpcCallback<"hashKv">): void {
     const { hashes } = this.#options;
-    if (hashes === undefined) return answer(null);
-    void hashes.hashAt(revision).then((hash) => answer(hash instanceof EtcdError ? { error: hash } : { value: hash }));
+    if (hashes === undefined) return done(null);
+    void hashes.hashAt(revision).then((hash) => done(hash instanceof EtcdError ? { error: hash } : { value: hash }));
   }
 
   /** Of what was committed anywhere before the question. */
-  #tellDowngrade(done: PeerAnswerDone<"downgradeEnabled">): void {
+  #handleDowngradeEnabled(done: PeerRpcCallback<"downgradeEnabled">): void {
     const { barriers, view } = this.#options.core.cluster;
-    barriers.linearizable((late) => done(late === null ? { value: view.downgrade.enabled } : null));
+    barriers.linearizable((error) => done(error === null ? { value: view.downgrade.enabled } : null));
   }
 }

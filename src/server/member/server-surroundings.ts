@@ -4,7 +4,7 @@ import type { Config } from "../../platform/config/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 
 /** What the server needs of its surroundings. */
-export interface ServerSurroundings {
+export interface ServerDependencies {
   readonly config: Config;
   /** Paths of the edge's methods, by method index. */
   readonly methods: readonly string[];

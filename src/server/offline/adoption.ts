@@ -12,17 +12,17 @@ import { memberIdText } from "../../state/membership/index.js";
 import { ProtoError } from "../../proto/index.js";
 import { EtcdLogError } from "../../storage/etcd-log/index.js";
 import { checkDigest, databaseBytes, hasDigest, SnapshotFileError } from "../../storage/snap/index.js";
-import { foundCluster, initialMembers } from "../bootstrap/bootstrap.js";
+import { planFoundingMember, initialMembers } from "../bootstrap/bootstrap.js";
 import { isEtcdMember, removeOwnMarkers, switchFromEtcd } from "./conversion.js";
 import type { CopyProgress } from "./converted.js";
 import { DataDirError } from "../disk/data-access.js";
 import { lockEtcdDatabase, noteWalDir, type HeldDataDir } from "../disk/data-dir.js";
-import { contentsOf, refuseMisplacedWal } from "../disk/directory-contents.js";
+import { contentsOf, checkWalNotMisplaced } from "../disk/directory-contents.js";
 import { keepName, retireFiles, switchFiles } from "../disk/file-switch.js";
-import { directoryFlags, type DataFolders, type MemberPaths } from "../disk/member-paths.js";
+import { directoryFlags, type DataDirs, type MemberPaths } from "../disk/member-paths.js";
 import { makeMember, RestoreError } from "../disk/new-folder.js";
 import { writeNewCluster } from "../recovery/restore.js";
-import { requireRoom } from "../disk/staging-room.js";
+import { requireSpace } from "../disk/staging-room.js";
 import { boltCopyOf } from "./to-etcd.js";
 
 export type AdoptionConfig = Pick<
@@ -32,7 +32,7 @@ export type AdoptionConfig = Pick<
 
 const progressIntervalMs = 5000;
 /** Longest time that the copy keeps the main thread from handling a signal. */
-const turnMs = 50;
+const yieldIntervalMs = 50;
 
 /** Errors that describe the files, not a bug. */
 const inputErrors = [RestoreError, EtcdLogError, SnapshotFileError, BoltError, ProtoError];
@@ -57,7 +57,7 @@ export async function adoptDataDir(held: HeldDataDir, config: AdoptionConfig, lo
 function hasOnlyDatabase(paths: MemberPaths): boolean {
   const { database, hasOwnWal, hasEtcdWal } = contentsOf(paths);
   if (hasEtcdWal) return false;
-  if (!hasOwnWal) refuseMisplacedWal(paths);
+  if (!hasOwnWal) checkWalNotMisplaced(paths);
   return database === "bbolt" || (database === "lmdb" && !hasOwnWal && !existsSync(paths.bootstrapMark));
 }
 
@@ -74,7 +74,7 @@ function adoptionDisabled(paths: MemberPaths, isMember: boolean): DataDirError {
 async function adoptMember(held: HeldDataDir, logger: Logger): Promise<void> {
   const { paths } = held;
   logger.info("adopting the data directory of an etcd member", { "data-dir": paths.dataDir, "wal-dir": paths.walDir });
-  const began = performance.now();
+  const startMs = performance.now();
   const adopted = await switchFromEtcd(held, loggedProgress(logger));
   if (adopted.torn !== null)
     logger.warn("ignored an unacknowledged torn write at the end of etcd's WAL", { ...adopted.torn });
@@ -83,7 +83,7 @@ async function adoptMember(held: HeldDataDir, logger: Logger): Promise<void> {
     "local-member-id": memberIdText(adopted.memberId),
     "cluster-id": memberIdText(adopted.clusterId),
     "cluster-version": adopted.clusterVersion,
-    took: `${((performance.now() - began) / 1000).toFixed(1)}s`,
+    took: `${((performance.now() - startMs) / 1000).toFixed(1)}s`,
     "original-files": keptDirectories(paths, adopted.keptAs),
     rollback:
       `stop this member and run "etcdutl convert --to etcd ${directoryFlags(paths)}". Do not move the original files ` +
@@ -94,7 +94,7 @@ async function adoptMember(held: HeldDataDir, logger: Logger): Promise<void> {
 /** Builds a new one-member cluster from the database file, as `snapshot restore` would. */
 async function adoptDatabase(paths: MemberPaths, config: AdoptionConfig, logger: Logger): Promise<void> {
   const { self } = initialMembers(config);
-  const identity = foundCluster([self], self);
+  const identity = planFoundingMember([self], self);
   const progress = loggedProgress(logger);
   logger.warn("starting a new cluster from a database without its WAL", { path: paths.dbPath });
   const lock = lockEtcdDatabase(paths);
@@ -128,9 +128,9 @@ async function adoptDatabase(paths: MemberPaths, config: AdoptionConfig, logger:
 }
 
 /** Returns the path of a verified bbolt file with the database's content. */
-async function boltFileOf(paths: MemberPaths, staging: DataFolders, progress: CopyProgress): Promise<string> {
+async function boltFileOf(paths: MemberPaths, staging: DataDirs, progress: CopyProgress): Promise<string> {
   const isBolt = contentsOf(paths).database === "bbolt";
-  requireRoom(staging, databaseBytes(paths.dbPath) * (isBolt ? 1 : 2));
+  requireSpace(staging, databaseBytes(paths.dbPath) * (isBolt ? 1 : 2));
   if (!isBolt) return boltCopyOf(paths.dbPath, staging.dataDir, progress.onProgress);
   if (hasDigest(paths.dbPath)) checkDigest(paths.dbPath);
   return paths.dbPath;
@@ -150,7 +150,7 @@ function loggedProgress(logger: Logger): CopyProgress {
       logger.info("converting the database", { done: bytesText(bytes), total: bytesText(total) });
     },
     turn: () => {
-      if (performance.now() - yieldedAt < turnMs) return undefined;
+      if (performance.now() - yieldedAt < yieldIntervalMs) return undefined;
       yieldedAt = performance.now();
       return nextTurn();
     },

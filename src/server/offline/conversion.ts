@@ -3,20 +3,25 @@ import { existsSync, rmSync } from "node:fs";
 import { silentLogger } from "../../platform/base/index.js";
 import type { Converted, CopyProgress, ProgressListener } from "./converted.js";
 import { holdDataDir, lockEtcdDatabase, noteWalDir, recoverDataDir, type HeldDataDir } from "../disk/data-dir.js";
-import { contentsOf, refuseIncomplete, refuseMisplacedWal, refuseUnfinished } from "../disk/directory-contents.js";
+import {
+  contentsOf,
+  checkDataDirComplete,
+  checkWalNotMisplaced,
+  checkNotUnfinished,
+} from "../disk/directory-contents.js";
 import { keepName, switchFiles } from "../disk/file-switch.js";
 import { stageFromEtcd } from "./from-etcd.js";
-import { refuseOverwrittenLegacy } from "../disk/legacy-layout.js";
-import { locateDatabase, memberPaths, type DataFolders, type MemberPaths } from "../disk/member-paths.js";
-import { makeFolders, RestoreError } from "../disk/new-folder.js";
-import { holdMember, refuseUnsettled } from "./stopped-member.js";
+import { checkLegacyNotOverwritten } from "../disk/legacy-layout.js";
+import { locateDatabase, memberPaths, type DataDirs, type MemberPaths } from "../disk/member-paths.js";
+import { createDataDir, RestoreError } from "../disk/new-folder.js";
+import { lockStoppedMember, checkNoBootstrapOrRepair } from "./stopped-member.js";
 import { stageForEtcd } from "./to-etcd.js";
 
 /** The server whose format a data directory has. */
 type DataFormat = "etcd" | "etcd-ts";
 
 export interface Conversion {
-  readonly from: DataFolders;
+  readonly from: DataDirs;
   readonly format: DataFormat;
   readonly onProgress: ProgressListener;
 }
@@ -28,15 +33,15 @@ interface ConvertedInPlace extends Converted {
 }
 
 /** Leaves the source as it is. Throws RestoreError, DataDirError or the error of a corrupt file, and then leaves nothing. */
-export async function convertInto(to: DataFolders, { from, format, onProgress }: Conversion): Promise<Converted> {
+export async function convertInto(to: DataDirs, { from, format, onProgress }: Conversion): Promise<Converted> {
   if (format === "etcd-ts") {
     const paths = memberPaths(from.dataDir, from.walDir);
-    refuseNotEtcd(paths);
-    return makeFolders(to, (staging) => stageFromEtcd(paths, staging, { onProgress }));
+    requireEtcdDataDir(paths);
+    return createDataDir(to, (staging) => stageFromEtcd(paths, staging, { onProgress }));
   }
-  const held = holdMember(from);
+  const held = lockStoppedMember(from);
   try {
-    return await makeFolders(to, (staging) => stageForEtcd(held, staging, onProgress));
+    return await createDataDir(to, (staging) => stageForEtcd(held, staging, onProgress));
   } finally {
     held.release();
   }
@@ -45,15 +50,15 @@ export async function convertInto(to: DataFolders, { from, format, onProgress }:
 /** Returns null if the directory already has that format. Throws as `convertInto` does, and then has changed nothing. */
 export async function convertInPlace({ from, format, onProgress }: Conversion): Promise<ConvertedInPlace | null> {
   const paths = memberPaths(from.dataDir, from.walDir);
-  refuseUnfinished(paths);
+  checkNotUnfinished(paths);
   if (!existsSync(locateDatabase(paths).dbPath))
     throw new RestoreError(`${from.dataDir} is not a member's data directory: it has no ${paths.dbPath}`);
-  if (!existsSync(paths.walDir)) refuseIncomplete(paths);
+  if (!existsSync(paths.walDir)) checkDataDirComplete(paths);
   const held = holdDataDir(from, silentLogger);
   try {
     recoverDataDir(held, silentLogger);
     if (isEtcdMember(paths)) return format === "etcd" ? null : await switchFromEtcd(held, { onProgress });
-    refuseIncomplete(paths);
+    checkDataDirComplete(paths);
     return format === "etcd-ts" ? null : await switchToEtcd(held, onProgress);
   } finally {
     held.release();
@@ -81,26 +86,26 @@ export async function switchFromEtcd({ paths }: HeldDataDir, copying: CopyProgre
 }
 
 /** Markers left by an earlier run of etcd-ts describe files that are gone, and would harm those that replace them. */
-export function removeOwnMarkers({ bootstrapMark, mendingMark, lostMark, rejoinMark }: MemberPaths): void {
-  for (const path of [bootstrapMark, mendingMark, lostMark, rejoinMark]) rmSync(path, { force: true });
+export function removeOwnMarkers({ bootstrapMark, repairMark, lostMark, rejoinMark }: MemberPaths): void {
+  for (const path of [bootstrapMark, repairMark, lostMark, rejoinMark]) rmSync(path, { force: true });
 }
 
 async function switchToEtcd(held: HeldDataDir, onProgress: ProgressListener): Promise<ConvertedInPlace> {
-  refuseUnsettled(held.paths);
+  checkNoBootstrapOrRepair(held.paths);
   const keptAs = keepName("etcd-ts");
   const converted = await switchFiles(held.paths, keptAs, (staging) => stageForEtcd(held, staging, onProgress));
   return { ...converted, keptAs };
 }
 
-function refuseNotEtcd(paths: MemberPaths): void {
-  refuseUnfinished(paths);
-  refuseOverwrittenLegacy(paths);
+function requireEtcdDataDir(paths: MemberPaths): void {
+  checkNotUnfinished(paths);
+  checkLegacyNotOverwritten(paths);
   const { database, hasEtcdWal } = contentsOf(locateDatabase(paths));
   const notEtcd = (reason: string): RestoreError =>
     new RestoreError(`${paths.dataDir} is not a data directory of etcd: ${reason}`);
   if (database === null) throw notEtcd(`it has no ${paths.dbPath}`);
   if (database === "lmdb") throw notEtcd("it already has the format of etcd-ts. Use --to etcd to convert it back");
   if (hasEtcdWal) return;
-  refuseMisplacedWal(paths);
+  checkWalNotMisplaced(paths);
   throw notEtcd(`it has no WAL in ${paths.walDir}`);
 }

@@ -2,7 +2,7 @@
 import { EntryType } from "../../platform/base/index.js";
 import { memberIdText, parseConfChangeContext, type Member } from "../../state/membership/index.js";
 import { ConfChangeType, decodeRaftConfChange, type ConfState } from "../../proto/index.js";
-import { entriesBehind, type EtcdLogHead } from "../../storage/etcd-log/index.js";
+import { entriesAfter, type EtcdLogHead } from "../../storage/etcd-log/index.js";
 
 /** A committed or uncommitted configuration change. */
 interface LoggedChange {
@@ -15,7 +15,7 @@ interface LoggedChange {
 /** Returns the configuration changes in the WAL after index `after`, up to and including index `upTo`. */
 export function confChangesIn(walDir: string, after: number, upTo: number): readonly LoggedChange[] {
   let changes: LoggedChange[] = [];
-  for (const batch of entriesBehind(walDir, after)) {
+  for (const batch of entriesAfter(walDir, after)) {
     // Entries that are written again replace the earlier ones.
     changes = changes.filter(({ index }) => index < batch.firstIndex);
     for (let index = batch.firstIndex; index <= Math.min(batch.lastIndex, upTo); index++) {
@@ -46,7 +46,7 @@ export function restoredMembers(walDir: string, { snapshots, lastIndex, hardStat
  * store; their database can keep removed members and promoted learners. `changes` are those applied since `snapshot`.
  * Some of them may have been rejected, so only what no outcome explains is reported.
  */
-export function membershipFault(
+export function membershipMismatch(
   members: readonly Member[],
   snapshot: ConfState,
   changes: readonly Pick<LoggedChange, "type" | "nodeId">[],

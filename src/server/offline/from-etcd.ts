@@ -21,16 +21,16 @@ import {
   tenantsKey,
   type SmallBucket,
 } from "../../storage/backend/index.js";
-import { entriesBehind, readEtcdLog, type EtcdLogHead } from "../../storage/etcd-log/index.js";
+import { entriesAfter, readEtcdLog, type EtcdLogHead } from "../../storage/etcd-log/index.js";
 import { copyFile, databaseBytes, entriesOf, snapshotPath, valueOf } from "../../storage/snap/index.js";
 import type { Wal } from "../../storage/wal/index.js";
 import type { Converted, CopyProgress } from "./converted.js";
 import type { HeldDataDir } from "../disk/data-dir.js";
-import { confChangesIn, membershipFault, restoredMembers } from "./etcd-membership.js";
-import type { DataFolders, MemberPaths } from "../disk/member-paths.js";
-import { makeLog, makeMember, quotaFor, RestoreError } from "../disk/new-folder.js";
+import { confChangesIn, membershipMismatch, restoredMembers } from "./etcd-membership.js";
+import type { DataDirs, MemberPaths } from "../disk/member-paths.js";
+import { createMemberWal, makeMember, quotaFor, RestoreError } from "../disk/new-folder.js";
 import { writeNewCluster } from "../recovery/restore.js";
-import { estimatedBytes, requireRoomToConvert } from "../disk/staging-room.js";
+import { estimatedBytes, requireSpaceToConvert } from "../disk/staging-room.js";
 
 /** The files of the etcd member. */
 interface Source {
@@ -41,11 +41,7 @@ interface Source {
 }
 
 /** Throws RestoreError, EtcdLogError, SnapshotFileError or BoltError. */
-export async function stageFromEtcd(
-  from: MemberPaths,
-  staging: DataFolders,
-  progress: CopyProgress,
-): Promise<Converted> {
+export async function stageFromEtcd(from: MemberPaths, staging: DataDirs, progress: CopyProgress): Promise<Converted> {
   const { walDir } = from;
   const head = readEtcdLog(walDir);
   const path = databasePath(from, head);
@@ -54,7 +50,7 @@ export async function stageFromEtcd(
     const source = { file, fileBytes: databaseBytes(path), walDir, head };
     const { index } = positionOf(file);
     checkLog(source, index);
-    requireRoomToConvert(staging, estimatedBytes(file, source.fileBytes, staging));
+    requireSpaceToConvert(staging, estimatedBytes(file, source.fileBytes, staging));
     const hardState = { ...head.hardState, commit: Math.max(head.hardState.commit, index) };
     const restored = index === head.lastIndex ? restoredMembers(walDir, head) : null;
     await makeMember(staging, (held) =>
@@ -130,7 +126,7 @@ async function copyMember(
 ): Promise<void> {
   const mark = stateOf(source);
   await copyDatabase(source, held.paths.dbPath, mark, progress);
-  await makeLog(held, source.head, logSteps(source.walDir, mark, hardState));
+  await createMemberWal(held, source.head, logSteps(source.walDir, mark, hardState));
 }
 
 /**
@@ -159,10 +155,10 @@ function checkMembers({ file, walDir, head }: Source, members: readonly Member[]
   const snapshot = head.snapshots.at(-1);
   // Snapshot records of etcd 3.4 have no configuration.
   if (snapshot === undefined || (snapshot.index > 0 && snapshot.confState.voters.length === 0)) return;
-  const fault = membershipFault(members, snapshot.confState, confChangesIn(walDir, snapshot.index, index));
-  if (fault === null) return;
+  const mismatch = membershipMismatch(members, snapshot.confState, confChangesIn(walDir, snapshot.index, index));
+  if (mismatch === null) return;
   throw new RestoreError(
-    `the member list in ${file.path} contradicts the WAL: ${fault}. Early releases of etcd 3.5 have this bug. ` +
+    `the member list in ${file.path} contradicts the WAL: ${mismatch}. Early releases of etcd 3.5 have this bug. ` +
       "Run the latest 3.5 release on this member first, which repairs the list",
   );
 }
@@ -171,15 +167,16 @@ async function copyDatabase(
   { file, fileBytes }: Source,
   dbPath: string,
   { index, confState }: SnapshotMark,
-  { onProgress, turn }: CopyProgress,
+  { onProgress, turn: maybeYield }: CopyProgress,
 ): Promise<void> {
   const { into } = await copyFile({
     from: file,
     dbPath,
     quotaBytes: quotaFor(fileBytes),
-    takes: (bucket: SmallBucket, key: Uint8Array) => bucket !== Bucket.Cluster || Buffer.compare(key, tenantsKey) !== 0,
+    filter: (bucket: SmallBucket, key: Uint8Array) =>
+      bucket !== Bucket.Cluster || Buffer.compare(key, tenantsKey) !== 0,
     onProgress: (done) => onProgress(done, fileBytes),
-    turn,
+    maybeYield,
   });
   try {
     if (index > 0) into.put(Bucket.Meta, metaKey.confState, formatConfState(confState), false);
@@ -207,7 +204,7 @@ type LogStep = (wal: Wal, token: number) => void;
 function* logSteps(walDir: string, mark: SnapshotMark, hardState: HardState): Generator<LogStep> {
   const first = { ...hardState, commit: mark.index };
   if (mark.index > 0) yield (wal, token) => wal.appendInstall(mark, first, token);
-  for (const batch of entriesBehind(walDir, mark.index))
+  for (const batch of entriesAfter(walDir, mark.index))
     yield (wal, token) => wal.append({ batches: [batch], hardState: null, token });
   yield (wal, token) => wal.append({ batches: [], hardState, token });
 }

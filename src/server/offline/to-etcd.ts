@@ -5,40 +5,40 @@
 import { constants, copyFileSync, chmodSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { join } from "node:path";
-import { syncPath, writePieces } from "../../platform/base/index.js";
-import { drive } from "../../storage/bolt/index.js";
+import { syncPath, writeChunks } from "../../platform/base/index.js";
+import { runToCompletion } from "../../storage/bolt/index.js";
 import { parseConfState } from "../../state/membership/index.js";
 import { crc32c } from "../../platform/native/index.js";
 import { encodeRaftSnapshot, encodeSnapFile, type SnapshotMark } from "../../proto/index.js";
-import { checkEnvironment, environmentFileFault, PinnedReader } from "../../storage/backend/index.js";
+import { checkEnvironment, environmentFileProblem, PinnedReader } from "../../storage/backend/index.js";
 import { writeEtcdLog } from "../../storage/etcd-log/index.js";
 import { SnapshotFileWriter, type SnapshotState } from "../../storage/snap/index.js";
 import { v2StoreOf } from "../cluster/snapshot-files.js";
 import type { ReplayedLog } from "../bootstrap/bootstrap.js";
 import type { Converted, ProgressListener } from "./converted.js";
-import { refuseLost, type HeldDataDir } from "../disk/data-dir.js";
-import { checkHalvesFit } from "../recovery/halves.js";
-import { memberPaths, type DataFolders } from "../disk/member-paths.js";
+import { checkNotMarkedLost, type HeldDataDir } from "../disk/data-dir.js";
+import { verifyWalMatchesBackend } from "../recovery/halves.js";
+import { memberPaths, type DataDirs } from "../disk/member-paths.js";
 import { RestoreError } from "../disk/new-folder.js";
-import { requireRoomToConvert } from "../disk/staging-room.js";
+import { requireSpaceToConvert } from "../disk/staging-room.js";
 import { readMemberLog } from "./stopped-member.js";
 
 /** Throws RestoreError, DataDirError, WalError or StoreDamagedError. */
 export async function stageForEtcd(
   from: HeldDataDir,
-  staging: DataFolders,
+  staging: DataDirs,
   onProgress: ProgressListener,
 ): Promise<Converted> {
-  refuseLost(from.paths);
+  checkNotMarkedLost(from.paths);
   const { identity, log } = await readMemberLog(from);
   checkEnvironment(from.paths.dbPath);
   const { snapDir, walDir, dbPath } = memberPaths(staging.dataDir, staging.walDir);
   mkdirSync(snapDir, { recursive: true, mode: 0o700 });
   const state = await writeBoltFile(from.paths.dbPath, dbPath, onProgress, (bytes) =>
-    requireRoomToConvert(staging, bytes),
+    requireSpaceToConvert(staging, bytes),
   );
   const mark = markOf(state);
-  checkHalvesFit(from, log, { consistentIndex: mark.index, term: mark.term });
+  verifyWalMatchesBackend(from, log, { consistentIndex: mark.index, term: mark.term });
   if (state.hasTenants && log.lastIndex > mark.index) throw new RestoreError(unappliedTenantEntries);
   log.snapshotMark(mark);
   const hardState = hardStateOf(log);
@@ -89,10 +89,10 @@ export async function boltCopyOf(
   try {
     copyFileSync(path, copy, constants.COPYFILE_FICLONE);
     chmodSync(copy, 0o600);
-    const fault = environmentFileFault(copy);
-    if (fault !== undefined) {
+    const problem = environmentFileProblem(copy);
+    if (problem !== undefined) {
       throw new RestoreError(
-        `${name} cannot be used: ${fault}. A file that was copied or read while its member was writing can be torn: ` +
+        `${name} cannot be used: ${problem}. A file that was copied or read while its member was writing can be torn: ` +
           "use etcdctl snapshot save, or stop the member first",
       );
     }
@@ -114,7 +114,7 @@ export async function writeBoltFile(
   const read = reader.pin();
   try {
     const writer = new SnapshotFileWriter(read);
-    const layout = drive(writer.size());
+    const layout = runToCompletion(writer.size());
     checkSize?.(layout.fileBytes);
     await writeFile(path, writer.write(layout), (done) => onProgress(done, layout.fileBytes));
     return writer.stateOf(layout.fileBytes);
@@ -126,12 +126,12 @@ export async function writeBoltFile(
 
 async function writeFile(
   path: string,
-  pieces: Iterable<Uint8Array | null>,
+  chunks: Iterable<Uint8Array | null>,
   onProgress: (bytes: number) => void,
 ): Promise<void> {
   const file = await open(path, "wx", 0o600);
   try {
-    await writePieces(file, pieces, onProgress);
+    await writeChunks(file, chunks, onProgress);
     await file.sync();
   } finally {
     await file.close();

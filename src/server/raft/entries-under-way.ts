@@ -5,7 +5,7 @@
  */
 import type { EntryBatch } from "../../platform/base/index.js";
 
-export class EntriesUnderWay {
+export class UnappliedBytes {
   /** Consecutive; those before `#first` are with apply. */
   readonly #batches: EntryBatch[] = [];
   #first = 0;
@@ -26,7 +26,7 @@ export class EntriesUnderWay {
   }
 
   /** Apply has got everything up to `index`. */
-  handedTo(index: number): void {
+  releaseUpTo(index: number): void {
     for (; this.#first < this.#batches.length; this.#first++) {
       const batch = this.#batches[this.#first]!;
       if (batch.firstIndex > index) break;

@@ -10,8 +10,8 @@ import { none } from "../../raft/index.js";
 import type { MemberCore } from "../member/member-core.js";
 
 /** As in etcd, which looks for 5 s. */
-const lookMs = 50;
-const looksMax = 100;
+const pollIntervalMs = 50;
+const pollsMax = 100;
 /** What is left of the timeout. */
 const ticksLeft = 2;
 
@@ -31,11 +31,11 @@ export function advanceFirstElection({ core, network, config, logger, memberId }
     logger.info("skipping initial election tick advance", fields);
     return () => {};
   }
-  let looks = 0;
+  let polls = 0;
   const timer = setInterval(() => {
-    const others = [...core.cluster.view.members.keys()].filter((id) => id !== memberId);
-    const active = others.filter((id) => network.activeSince(id) !== null).length;
-    if (++looks === looksMax || core.leader !== none) clearInterval(timer);
+    const peers = [...core.cluster.view.members.keys()].filter((id) => id !== memberId);
+    const active = peers.filter((id) => network.activeSince(id) !== null).length;
+    if (++polls === pollsMax || core.leader !== none) clearInterval(timer);
     else if (active > 1) {
       clearInterval(timer);
       logger.info("initialized peer connections; fast-forwarding election ticks", {
@@ -47,7 +47,7 @@ export function advanceFirstElection({ core, network, config, logger, memberId }
       for (let i = 0; i < electionTicks - ticksLeft; i++) core.raft.node.tick();
       core.raft.pump();
     }
-  }, lookMs);
+  }, pollIntervalMs);
   timer.unref();
   return () => clearInterval(timer);
 }

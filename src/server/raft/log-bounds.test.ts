@@ -10,7 +10,7 @@ import { test, type TestContext } from "node:test";
 import { EntryBatch, EntryType } from "../../platform/base/index.js";
 import { message, MessageType, Role } from "../../raft/index.js";
 import { Wal } from "../../storage/wal/index.js";
-import { MemberRig } from "../member/member-rig.test-support.js";
+import { MemberHarness } from "../member/member-rig.test-support.js";
 import type { RaftLoop } from "./raft-loop.js";
 import { makeRaftLoop } from "./raft-node.js";
 import { RequestIdGenerator } from "../requests/request-id.js";
@@ -24,52 +24,52 @@ const rounds = 500;
 const segmentBytes = 64 << 10;
 
 /** A leader of three on a real log; the others answer as the test says. */
-class Leader extends MemberRig {
-  readonly #folder: string;
+class Leader extends MemberHarness {
+  readonly #dir: string;
   readonly loop: RaftLoop;
   #wake: () => void = () => {};
   #failure: Error | null = null;
 
   static async start(t: TestContext): Promise<Leader> {
-    const folder = mkdtempSync(join(tmpdir(), "etcd-ts-log-bounds-"));
+    const tempDir = mkdtempSync(join(tmpdir(), "etcd-ts-log-bounds-"));
     let leader: Leader | null = null;
-    const dir = join(folder, "wal");
+    const dir = join(tempDir, "wal");
     const onDurable = (token: number): void => leader?.durable(token);
-    const onFatal = (error: Error): void => leader?.logFailed(error);
+    const onFatal = (error: Error): void => leader?.walFailed(error);
     const wal = await Wal.create({ dir, segmentBytes, unsafeNoFsync: true, onDurable, onFatal }, new Uint8Array(8));
     t.after(async () => {
       await wal.close();
-      rmSync(folder, { recursive: true, force: true });
+      rmSync(tempDir, { recursive: true, force: true });
     });
     leader = new Leader(dir, wal);
     const { batches, hardState } = leader.state.log;
     wal.append({ batches, hardState, token: 0 });
-    await leader.#lead();
+    await leader.#becomeLeader();
     return leader;
   }
 
-  private constructor(folder: string, wal: Wal) {
+  private constructor(dir: string, wal: Wal) {
     super(3, { wal, flags: [`--snapshot-count=${snapshotCount}`, `--snapshot-catchup-entries=${catchupEntries}`] });
-    this.#folder = folder;
+    this.#dir = dir;
     const listener = { softStateChanged: () => {}, readIndexConfirmed: () => {}, committedIn: () => {} };
     const parts = { waiters: new Waiters(), ids: new RequestIdGenerator(1n, 1), listener };
-    this.loop = makeRaftLoop(this.surroundings, this.state, parts);
+    this.loop = makeRaftLoop(this.dependencies, this.state, parts);
   }
 
-  async #lead(): Promise<void> {
+  async #becomeLeader(): Promise<void> {
     this.loop.node.campaign();
     for (const term of [1, 2]) {
       this.loop.pump();
-      await this.stored();
+      await this.waitUntilDurable();
       const type = term === 1 ? MessageType.PreVoteResp : MessageType.VoteResp;
       for (const from of [2n, 3n]) this.loop.node.step(message({ type, to: 1n, from, term: 2 }));
       this.loop.pump();
     }
-    await this.stored();
+    await this.waitUntilDurable();
     assert.equal(this.loop.node.role, Role.Leader);
   }
 
-  logFailed(error: Error): void {
+  walFailed(error: Error): void {
     this.#failure = error;
     this.#wake();
   }
@@ -80,7 +80,7 @@ class Leader extends MemberRig {
   }
 
   /** The log has all that it was given. */
-  async stored(): Promise<void> {
+  async waitUntilDurable(): Promise<void> {
     while (!this.loop.allDurable) {
       await new Promise<void>((resolve) => (this.#wake = resolve));
       if (this.#failure !== null) throw this.#failure;
@@ -123,8 +123,8 @@ class Leader extends MemberRig {
 
   get bytesOnDisk(): number {
     // Another thread removes and renames segments meanwhile.
-    const sizeOf = (name: string): number => statSync(join(this.#folder, name), { throwIfNoEntry: false })?.size ?? 0;
-    return readdirSync(this.#folder).reduce((sum, name) => sum + sizeOf(name), 0);
+    const sizeOf = (name: string): number => statSync(join(this.#dir, name), { throwIfNoEntry: false })?.size ?? 0;
+    return readdirSync(this.#dir).reduce((sum, name) => sum + sizeOf(name), 0);
   }
 
   /** Waits until the log's other thread has removed what it may. */
@@ -156,14 +156,14 @@ const followers: readonly [string, (leader: Leader, round: number) => void][] = 
   ],
   ["keep up, except for one that is down", (leader) => leader.acknowledge(2n)],
 ];
-for (const [how, answer] of followers) {
-  test(`the Raft log and WAL stay bounded while the followers ${how}`, async (t) => {
+for (const [behavior, respond] of followers) {
+  test(`the Raft log and WAL stay bounded while the followers ${behavior}`, async (t) => {
     const leader = await Leader.start(t);
     let entries = 0;
     for (let round = 0; round < rounds; round++) {
       leader.propose();
-      await leader.stored();
-      answer(leader, round);
+      await leader.waitUntilDurable();
+      respond(leader, round);
       leader.applied();
       entries = Math.max(entries, leader.entriesInMemory);
       await leader.shrinksTo(bytesMax);

@@ -13,7 +13,7 @@ interface Work {
   readonly startMs: number;
 }
 
-export class Outstanding {
+export class PendingWork {
   readonly #work: Work[] = [];
 
   /** Pieces of work under way. */
@@ -39,12 +39,12 @@ export class Outstanding {
       return;
     }
     for (const response of responses) {
-      if (!last.responses.some((other) => saysTheSame(response, other))) last.responses.push(response);
+      if (!last.responses.some((other) => isSameResponse(response, other))) last.responses.push(response);
     }
   }
 
   /** Everything up to `until` is done: gives each response to `deliver`. */
-  done(until: number, deliver: (response: Message) => void): void {
+  complete(until: number, deliver: (response: Message) => void): void {
     let count = 0;
     while (count < this.#work.length && this.#work[count]!.until <= until) count++;
     if (count === 0) return;
@@ -53,10 +53,10 @@ export class Outstanding {
   }
 }
 
-function saysTheSame(a: Message, b: Message): boolean {
+function isSameResponse(a: Message, b: Message): boolean {
   const isSameKind = a.type === b.type && a.to === b.to && a.from === b.from && a.term === b.term;
-  const isSamePlace = a.index === b.index && a.logTerm === b.logTerm && a.entries === b.entries;
+  const isSamePosition = a.index === b.index && a.logTerm === b.logTerm && a.entries === b.entries;
   return (
-    isSameKind && isSamePlace && a.reject === b.reject && a.rejectHint === b.rejectHint && a.snapshot === b.snapshot
+    isSameKind && isSamePosition && a.reject === b.reject && a.rejectHint === b.rejectHint && a.snapshot === b.snapshot
   );
 }

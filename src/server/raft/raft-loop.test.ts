@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { nobodysCall } from "../../apply/index.js";
+import { noWaiterCallId } from "../../apply/index.js";
 import { EntryType, SeededPrng, silentLogger, type EntryBatch } from "../../platform/base/index.js";
 import { message, MessageType, none, RawNode, Role, type Message, type Status } from "../../raft/index.js";
 import type { WalAppend } from "../../storage/wal/index.js";
 import { firstEntries } from "../bootstrap/bootstrap.js";
 import { LogTruncation } from "../disk/log-truncation.js";
-import { anonymous, Callers } from "../requests/callers.js";
+import { anonymousCaller, Callers } from "../requests/callers.js";
 import { ProposalBuilder } from "../requests/proposal-builder.js";
 import { RaftLoop, raftStatusOf } from "./raft-loop.js";
 import { RequestIdGenerator } from "../requests/request-id.js";
@@ -15,11 +15,11 @@ import { type ConfState, emptyConfState, encodeRaftConfChange } from "../../prot
 
 const self = 0x77n;
 /** Of whom only a snapshot tells. */
-const other = 0x99n;
+const peer = 0x99n;
 const proposedMs = 5;
 
 /** A member alone whose WAL and apply do their work only when the test says so, or whose quick disk does it at once. */
-function rig(isQuick = false) {
+function createHarness(isDiskFast = false) {
   const entries = firstEntries([{ id: self, name: "a", peerURLs: ["http://a:1"], clientURLs: [], isLearner: false }]);
   const hardState = { term: 1, vote: none, commit: 1 };
   const node = new RawNode({
@@ -44,7 +44,7 @@ function rig(isQuick = false) {
     },
   });
   const appends: WalAppend[] = [];
-  const here: WalAppend[] = [];
+  const syncAppends: WalAppend[] = [];
   const marks: { index: number }[] = [];
   const installMarks: { index: number; token: number }[] = [];
   const installed: number[] = [];
@@ -66,7 +66,7 @@ function rig(isQuick = false) {
       node,
       wal: {
         append: (work) => void appends.push(work),
-        ...(isQuick ? { appendHere: (work: WalAppend) => here.push(work) > 0 } : {}),
+        ...(isDiskFast ? { appendInline: (work: WalAppend) => syncAppends.push(work) > 0 } : {}),
         appendSnapshotMark: (mark) => void marks.push(mark),
         appendInstall: ({ index }, _hardState, token) => void installMarks.push({ index, token }),
         release: () => {},
@@ -80,7 +80,7 @@ function rig(isQuick = false) {
       snapshots: { send: () => assert.fail("unexpected snapshot"), neededIndex: () => Infinity, logCut: () => {} },
       network: {
         send: (messages) => {
-          assert.ok(isQuick || messages.every(({ to }) => to === other), "unexpected recipient");
+          assert.ok(isDiskFast || messages.every(({ to }) => to === peer), "unexpected recipient");
           sent.push(...messages);
         },
       },
@@ -102,7 +102,7 @@ function rig(isQuick = false) {
     loop,
     node,
     appends,
-    here,
+    here: syncAppends,
     marks,
     installMarks,
     installed,
@@ -110,7 +110,7 @@ function rig(isQuick = false) {
     applied,
     progress,
     lines,
-    pass: (ms: number) => void (now += ms),
+    advance: (ms: number) => void (now += ms),
     /** The WAL has written and synced all it was given. */
     sync: () => loop.durable(appends[appends.length - 1]!.token),
     /** Apply has done all it was given. */
@@ -119,18 +119,18 @@ function rig(isQuick = false) {
       loop.applied();
     },
     propose: (...callIds: number[]) => {
-      for (const callId of callIds) builder.addRequest(4, Uint8Array.of(1, 2, 3), 0, 3, callId, anonymous);
-      const taken = builder.take()!;
-      waiters.registerGroup(taken.firstSequence, taken.callIds, proposedMs, 1e9);
-      assert.equal(node.propose(taken.batch), "ok");
+      for (const callId of callIds) builder.addRequest(4, Uint8Array.of(1, 2, 3), 0, 3, callId, anonymousCaller);
+      const proposals = builder.takeBatch()!;
+      waiters.registerGroup(proposals.firstSequence, proposals.callIds, proposedMs, 1e9);
+      assert.equal(node.propose(proposals.batch), "ok");
       loop.pump();
     },
   };
 }
 
 /** Applies the first conf change and makes the member leader. */
-function lead(isQuick = false): ReturnType<typeof rig> {
-  const member = rig(isQuick);
+function createLeader(isDiskFast = false): ReturnType<typeof createHarness> {
+  const member = createHarness(isDiskFast);
   member.loop.pump();
   member.loop.confChangeApplied(1, (node): ConfState =>
     node.applyConfChange({ transition: 0, changes: [{ type: 0, nodeId: self }] }, 1),
@@ -145,29 +145,29 @@ function lead(isQuick = false): ReturnType<typeof rig> {
 }
 
 test("passes an entry and its call ID to the apply thread only once it is durable", () => {
-  const member = lead();
+  const member = createLeader();
   const before = member.applied.length;
   member.propose(11, 0, 12);
   assert.equal(member.applied.length, before, "written, not yet synced");
   member.sync();
-  assert.deepEqual(member.applied[before]!.callIds, [11, nobodysCall, 12]);
+  assert.deepEqual(member.applied[before]!.callIds, [11, noWaiterCallId, 12]);
   assert.equal(member.applied[before]!.startMs, proposedMs);
 });
 
 test("logs leader changes and WAL writes slower than a second with etcd's messages", () => {
-  const member = lead();
+  const member = createLeader();
   assert.deepEqual(member.lines, ["raft.node: 77 elected leader 77 at term 2 {}"]);
   member.propose(11);
-  member.pass(1000);
+  member.advance(1000);
   member.sync();
   member.propose(12);
-  member.pass(1001);
+  member.advance(1001);
   member.sync();
   assert.deepEqual(member.lines.slice(1), ['slow fdatasync {"took":"1.001s","expected-duration":"1s"}']);
 });
 
 test("proposals of several wake-ups wait for one sync and are applied in order", () => {
-  const member = lead();
+  const member = createLeader();
   const before = member.applied.length;
   member.propose(1);
   member.propose(2);
@@ -181,7 +181,7 @@ test("proposals of several wake-ups wait for one sync and are applied in order",
 });
 
 test("writes a single request synchronously, and batches of several on the WAL thread", () => {
-  const member = lead(true);
+  const member = createLeader(true);
   const before = member.applied.length;
   const written = member.here.length;
   member.propose(7);
@@ -200,7 +200,7 @@ test("writes a single request synchronously, and batches of several on the WAL t
 });
 
 test("a leader with a learner never writes the WAL synchronously", () => {
-  const member = lead(true);
+  const member = createLeader(true);
   member.node.applyConfChange({ transition: 0, changes: [{ type: 3, nodeId: 0x88n }] }, member.node.lastIndex);
   const written = member.here.length;
   member.propose(7);
@@ -208,7 +208,7 @@ test("a leader with a learner never writes the WAL synchronously", () => {
 });
 
 test("defers writing the commit index until the next append", () => {
-  const member = lead();
+  const member = createLeader();
   const before = member.appends.length;
   member.propose(1);
   member.sync();
@@ -225,7 +225,7 @@ test("defers writing the commit index until the next append", () => {
 });
 
 test("the leader's vote and term are durable before it leads (figure 2)", () => {
-  const member = rig();
+  const member = createHarness();
   member.loop.pump();
   member.loop.confChangeApplied(1, (node) =>
     node.applyConfChange({ transition: 0, changes: [{ type: 0, nodeId: self }] }, 1),
@@ -241,9 +241,9 @@ test("the leader's vote and term are durable before it leads (figure 2)", () => 
 });
 
 test("accepts a conf change once the previous one is applied, even if later entries are not", () => {
-  const member = lead();
+  const member = createLeader();
   const change = (): number => {
-    const data = encodeRaftConfChange({ id: 1n, type: 1, nodeId: other });
+    const data = encodeRaftConfChange({ id: 1n, type: 1, nodeId: peer });
     assert.equal(member.node.proposeConfChange(EntryType.ConfChange, data), "ok");
     member.loop.pump();
     return member.node.lastIndex;
@@ -263,7 +263,7 @@ test("accepts a conf change once the previous one is applied, even if later entr
 });
 
 test("truncates the Raft log up to the flushed index, and retains no catch-up entries without peers", () => {
-  const member = lead();
+  const member = createLeader();
   for (let i = 0; i < 20; i++) {
     member.propose(1);
     member.sync();
@@ -280,7 +280,7 @@ test("truncates the Raft log up to the flushed index, and retains no catch-up en
 });
 
 test("does not truncate the Raft log within a partly applied batch, even if its start is flushed", () => {
-  const member = lead();
+  const member = createLeader();
   member.propose(...new Array<number>(30).fill(0));
   member.sync();
   const { firstIndex } = member.applied[member.applied.length - 1]!.batch;
@@ -295,15 +295,15 @@ test("does not truncate the Raft log within a partly applied batch, even if its 
 });
 
 test("installs and acknowledges a snapshot only once its mark is durable", () => {
-  const member = rig();
+  const member = createHarness();
   member.loop.pump();
   member.loop.confChangeApplied(1, (node): ConfState =>
     node.applyConfChange({ transition: 0, changes: [{ type: 0, nodeId: self }] }, 1),
   );
   member.apply();
-  const confState = { ...emptyConfState, voters: [self, other] };
+  const confState = { ...emptyConfState, voters: [self, peer] };
   const snapshot = { index: 50, term: 3, confState, data: new Uint8Array(0) };
-  member.node.step(message({ type: MessageType.Snap, to: self, from: other, term: 3, snapshot }));
+  member.node.step(message({ type: MessageType.Snap, to: self, from: peer, term: 3, snapshot }));
   member.loop.pump();
   const tokens = member.installMarks.map(({ index, token }) => [index, token]);
   assert.equal(tokens.length, 1);

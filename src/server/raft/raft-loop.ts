@@ -29,8 +29,8 @@ import { isConfChange, type LogTruncation } from "../disk/log-truncation.js";
 import { ownSequenceOf } from "../requests/request-header.js";
 import type { RequestIdGenerator } from "../requests/request-id.js";
 import type { Waiters } from "../requests/waiters.js";
-import { EntriesUnderWay } from "./entries-under-way.js";
-import { Outstanding } from "./outstanding.js";
+import { UnappliedBytes } from "./entries-under-way.js";
+import { PendingWork } from "./outstanding.js";
 import type { SnapshotSender } from "./snapshot-sender.js";
 
 /** Entries of a leader's log that have not come to apply yet, in bytes; above it no more calls are taken. */
@@ -47,7 +47,7 @@ interface LogWork {
 export interface LogWriter {
   append(work: LogWork): void;
   /** May write at once, on this thread; true: all is durable up to the token, and nothing else tells of it. */
-  appendHere?(work: LogWork): boolean;
+  appendInline?(work: LogWork): boolean;
   appendSnapshotMark(mark: SnapshotMark, token: number): void;
   /** Notes that a snapshot is to be installed: all earlier entries are void. */
   appendInstall(mark: SnapshotMark, hardState: HardState, token: number): void;
@@ -99,9 +99,9 @@ const slowSyncMs = 1000;
 export class RaftLoop {
   readonly #options: RaftLoopOptions;
   readonly #node: RawNode;
-  readonly #appends = new Outstanding();
-  readonly #applies = new Outstanding();
-  readonly #underWay = new EntriesUnderWay();
+  readonly #appends = new PendingWork();
+  readonly #applies = new PendingWork();
+  readonly #unapplied = new UnappliedBytes();
   /** Snapshots to install once their mark is durable. */
   readonly #installs: { readonly until: number; readonly index: number; readonly term: number }[] = [];
   /** Indexes of conf changes that are with apply, whose outcome Raft must hear of first. */
@@ -156,7 +156,7 @@ export class RaftLoop {
   }
   /** No more calls should be taken for now. What a follower's log gets is not its own clients' doing alone. */
   get full(): boolean {
-    return (this.isLeader && this.#underWay.bytes > pendingBytesMax) || this.#options.apply.blocked;
+    return (this.isLeader && this.#unapplied.bytes > pendingBytesMax) || this.#options.apply.blocked;
   }
   /** The snapshot of entry `index` is to be installed: the store does not hold it yet. */
   needsSnapshot(index: number): boolean {
@@ -218,15 +218,15 @@ export class RaftLoop {
     this.#durableToken = token;
     const tookMs = this.stalledMs(this.#options.nowMs());
     if (tookMs > slowSyncMs) {
-      const about = { took: printDuration(tookMs), "expected-duration": printDuration(slowSyncMs) };
-      this.#options.logger.warn("slow fdatasync", about);
+      const fields = { took: printDuration(tookMs), "expected-duration": printDuration(slowSyncMs) };
+      this.#options.logger.warn("slow fdatasync", fields);
     }
     // The log no longer has what the snapshot holds: the installation is repeated, should it be cut short.
     while (this.#installs.length > 0 && this.#installs[0]!.until <= token) {
       const { index, term } = this.#installs.shift()!;
       this.#options.apply.install(index, term);
     }
-    this.#appends.done(token, (response) => this.#deliver(response));
+    this.#appends.complete(token, (response) => this.#deliver(response));
     this.pump();
   }
 
@@ -235,9 +235,9 @@ export class RaftLoop {
     const known = Math.max(this.#options.apply.progress.appliedIndex, this.#confChangedIndex);
     const until = Math.min(known, (this.#confChanges[0] ?? Infinity) - 1);
     this.#node.confChangesApplied(until);
-    this.#applies.done(until, (response) => this.#deliver(response));
+    this.#applies.complete(until, (response) => this.#deliver(response));
     this.pump();
-    this.cutLog();
+    this.truncateLog();
   }
 
   /** Apply has judged the conf change at `index`; `apply` puts its outcome in force. */
@@ -253,7 +253,7 @@ export class RaftLoop {
 
   /** Members may join to whom entries up to `index` are not to be sent: of an older version, or of etcd. */
   cutUpTo(index: number): void {
-    this.#options.truncation.cutUpTo(index);
+    this.#options.truncation.forceTruncationTo(index);
   }
 
   /** Writes the commit index that no append has taken along; before a stop. */
@@ -283,7 +283,7 @@ export class RaftLoop {
     if (message.snapshot !== null) this.#install(message.snapshot);
     if (message.entries.length === 0 && !voteChanged && message.responses.length === 0) return;
     for (const batch of message.entries) {
-      this.#underWay.appended(batch);
+      this.#unapplied.appended(batch);
       this.#options.truncation.appended(batch.bytes.length);
       this.#options.disk?.appended(batch);
     }
@@ -295,8 +295,8 @@ export class RaftLoop {
   #write(batches: readonly EntryBatch[]): void {
     const work = { batches, hardState: this.#hardState(), token: ++this.#token };
     const { wal } = this.#options;
-    if (wal.appendHere === undefined || !this.#mayWait(batches)) wal.append(work);
-    else if (wal.appendHere(work)) this.#durableToken = work.token;
+    if (wal.appendInline === undefined || !this.#mayWriteSynchronously(batches)) wal.append(work);
+    else if (wal.appendInline(work)) this.#durableToken = work.token;
   }
 
   /** The hard state, to be written now. */
@@ -309,12 +309,12 @@ export class RaftLoop {
    * Whether this thread may wait for the disk: for a request that is alone, where there is no other member to whom a
    * heartbeat could come late. Then nothing else has to be done meanwhile, and two changes of threads are saved.
    */
-  #mayWait(batches: readonly EntryBatch[]): boolean {
-    return this.#isLone && batches.length === 1 && batches[0]!.count === 1;
+  #mayWriteSynchronously(batches: readonly EntryBatch[]): boolean {
+    return this.#isOnlyMember && batches.length === 1 && batches[0]!.count === 1;
   }
 
   /** Whether there is no other member. */
-  get #isLone(): boolean {
+  get #isOnlyMember(): boolean {
     const { voters, learners, votersOutgoing } = this.#node.confState;
     return voters.length === 1 && learners.length === 0 && votersOutgoing.length === 0;
   }
@@ -325,7 +325,7 @@ export class RaftLoop {
     this.#commit(index);
     this.#options.wal.appendInstall({ index, term, confState }, this.#hardState(), ++this.#token);
     this.#options.truncation.installed({ index, confState });
-    this.#underWay.clear();
+    this.#unapplied.clear();
     this.#installIndex = index;
     this.#installs.push({ until: this.#token, index, term });
   }
@@ -362,7 +362,7 @@ export class RaftLoop {
       lastIndex = batch.lastIndex;
       lastTerm = batch.term;
     }
-    this.#underWay.handedTo(lastIndex);
+    this.#unapplied.releaseUpTo(lastIndex);
     if (lastTerm > this.#committedTerm) {
       this.#committedTerm = lastTerm;
       listener.committedIn(lastTerm);
@@ -379,12 +379,12 @@ export class RaftLoop {
    * Drops what LMDB holds durably from the log in memory and on disk. To be called now and then, too: followers may catch
    * up while there is nothing to apply.
    */
-  cutLog(): void {
+  truncateLog(): void {
     const { apply, truncation, snapshots, wal, logger } = this.#options;
     const node = this.#node;
     // Apply may be in the midst of a batch, or ahead of a conf change whose outcome is not known here yet.
     const flushedIndex = Math.min(apply.progress.flushedIndex, node.appliedIndex);
-    const followers = { areNone: this.#isLone, neededIndex: snapshots.neededIndex(node) };
+    const followers = { areNone: this.#isOnlyMember, neededIndex: snapshots.neededIndex(node) };
     const cut = truncation.next(flushedIndex, node, followers);
     if (cut === null) return;
     snapshots.logCut(cut.compactIndex);

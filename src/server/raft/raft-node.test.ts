@@ -5,20 +5,20 @@ import type { PeerNetwork } from "../../peer/index.js";
 import { message, MessageType, type Message, type RawNode } from "../../raft/index.js";
 import type { WalAppend } from "../../storage/wal/index.js";
 import { MemberCore } from "../member/member-core.js";
-import { MemberRig } from "../member/member-rig.test-support.js";
-import { anonymous } from "../requests/callers.js";
+import { MemberHarness } from "../member/member-rig.test-support.js";
+import { anonymousCaller } from "../requests/callers.js";
 import type { MemberSnapshots } from "./snapshot-sender.js";
 
 const putField = 4;
 
 /** One of three members, with a disk that is quick. */
-class Rig extends MemberRig {
+class Harness extends MemberHarness {
   readonly core: MemberCore;
 
   constructor(flags: readonly string[] = [], logBytesMax?: number) {
     super(3, { flags });
-    this.core = new MemberCore(this.surroundings, { ...this.state, logBytesMax });
-    this.core.begin();
+    this.core = new MemberCore(this.dependencies, { ...this.state, logBytesMax });
+    this.core.start();
   }
 
   override appended(work: WalAppend): void {
@@ -31,32 +31,32 @@ class Rig extends MemberRig {
   }
 
   /** Ticks until it asks for votes. */
-  stands(): MessageType {
-    const asks = ({ type }: Message): boolean => type === MessageType.PreVote || type === MessageType.Vote;
-    for (let i = 0; i < 20 && !this.sent.some(asks); i++) this.core.tick();
-    return this.sent.find(asks)!.type;
+  tickUntilCampaign(): MessageType {
+    const isVoteRequest = ({ type }: Message): boolean => type === MessageType.PreVote || type === MessageType.Vote;
+    for (let i = 0; i < 20 && !this.sent.some(isVoteRequest); i++) this.core.tick();
+    return this.sent.find(isVoteRequest)!.type;
   }
 
   /** Member 2 votes for it and has all of its log. */
-  async leads(): Promise<void> {
-    this.stands();
+  async becomeLeader(): Promise<void> {
+    this.tickUntilCampaign();
     await settled();
     this.receive({ type: MessageType.PreVoteResp, term: this.core.term + 1 });
     await settled();
     this.receive({ type: MessageType.VoteResp });
     await settled();
     assert.ok(this.core.isLeader);
-    await this.acknowledges();
+    await this.acknowledgeAll();
   }
 
   /** Member 2 takes what it is sent, until it has all; returns the appends with entries. */
-  async acknowledges(): Promise<Message[]> {
-    const taken: Message[] = [];
+  async acknowledgeAll(): Promise<Message[]> {
+    const acknowledged: Message[] = [];
     for (let n = 0; ; n++) {
       assert.ok(n < 1000, "appends never stop");
       const appends = this.takeAppends().filter(({ entries }) => entries.length > 0);
-      if (appends.length === 0) return taken;
-      taken.push(...appends);
+      if (appends.length === 0) return acknowledged;
+      acknowledged.push(...appends);
       for (const { entries } of appends) this.receive({ type: MessageType.AppResp, index: entries.at(-1)!.lastIndex });
       await settled();
     }
@@ -64,7 +64,7 @@ class Rig extends MemberRig {
 
   propose(bytes: number): void {
     const request = new Uint8Array(bytes);
-    assert.equal(this.core.requests.propose(putField, request, 0, request.length, 0, anonymous), null);
+    assert.equal(this.core.requests.propose(putField, request, 0, request.length, 0, anonymousCaller), null);
   }
 
   /** The appends that member 2 was sent since. */
@@ -78,22 +78,22 @@ class Rig extends MemberRig {
 async function* noBytes(): AsyncGenerator<Uint8Array, void> {}
 
 /** A leader whose log is cut at each write. Member 3 was sent a snapshot. */
-class Sender extends Rig {
+class Sender extends Harness {
   sentIndex = 0;
 
   static async start(logBytesMax: number): Promise<Sender> {
-    const rig = new Sender([], logBytesMax);
+    const harness = new Sender([], logBytesMax);
     const open: MemberSnapshots["open"] = (wanted, opened) =>
       opened({ message: wanted, bytes: noBytes(), size: 0, drop: () => {} });
     const sendSnapshot: PeerNetwork["sendSnapshot"] = (_message, _file, done) => queueMicrotask(() => done(null));
-    Object.assign(rig.surroundings.snapshots, { open });
-    Object.assign(rig.surroundings.network, { sendSnapshot });
-    await rig.leads();
-    await rig.write();
-    rig.sentIndex = rig.node.lastIndex;
-    rig.receive({ type: MessageType.HeartbeatResp, from: 3n });
+    Object.assign(harness.dependencies.snapshots, { open });
+    Object.assign(harness.dependencies.network, { sendSnapshot });
+    await harness.becomeLeader();
+    await harness.write();
+    harness.sentIndex = harness.node.lastIndex;
+    harness.receive({ type: MessageType.HeartbeatResp, from: 3n });
     await settled();
-    return rig;
+    return harness;
   }
 
   get node(): RawNode {
@@ -105,7 +105,7 @@ class Sender extends Rig {
     for (let i = 0; i < 20; i++) this.propose(1000);
     this.core.requests.flush();
     if (acknowledged !== undefined) this.receive({ type: MessageType.AppResp, from: 3n, index: acknowledged });
-    await this.acknowledges();
+    await this.acknowledgeAll();
     this.applyAll();
     this.core.onProgress();
   }
@@ -119,25 +119,25 @@ test("--pre-vote: a campaign starts with a pre-vote unless disabled (thesis §9.
     [[], MessageType.PreVote],
     [["--pre-vote=false"], MessageType.Vote],
   ] as const) {
-    const rig = new Rig(flags);
-    assert.equal(rig.stands(), type);
+    const harness = new Harness(flags);
+    assert.equal(harness.tickUntilCampaign(), type);
     await settled();
   }
 });
 
 test("a leader steps down after two election timeouts without responses (thesis §6.2)", async () => {
-  const rig = new Rig();
-  await rig.leads();
-  for (let i = 0; i < 20; i++) rig.core.tick();
-  assert.equal(rig.core.isLeader, false);
+  const harness = new Harness();
+  await harness.becomeLeader();
+  for (let i = 0; i < 20; i++) harness.core.tick();
+  assert.equal(harness.core.isLeader, false);
 });
 
 test("limits an append to 1 MiB of entries", async () => {
-  const rig = new Rig();
-  await rig.leads();
-  for (let i = 0; i < 40; i++) rig.propose(100_000);
-  rig.core.requests.flush();
-  const appends = await rig.acknowledges();
+  const harness = new Harness();
+  await harness.becomeLeader();
+  for (let i = 0; i < 40; i++) harness.propose(100_000);
+  harness.core.requests.flush();
+  const appends = await harness.acknowledgeAll();
   const sizes = appends.map(({ entries }) => entries.reduce((sum, batch) => sum + batch.bytes.length, 0));
   const total = sizes.reduce((a, b) => a + b);
   assert.ok(total > 40 * 100_000, `${total} bytes sent`);
@@ -146,44 +146,44 @@ test("limits an append to 1 MiB of entries", async () => {
 });
 
 test("limits in-flight appends to 512 per follower", async () => {
-  const rig = new Rig();
-  await rig.leads();
+  const harness = new Harness();
+  await harness.becomeLeader();
   for (let i = 0; i < 600; i++) {
-    rig.propose(10);
-    rig.core.requests.flush();
+    harness.propose(10);
+    harness.core.requests.flush();
   }
-  const appends = rig.takeAppends().filter(({ entries }) => entries.length > 0);
+  const appends = harness.takeAppends().filter(({ entries }) => entries.length > 0);
   assert.equal(appends.length, 512);
-  rig.receive({ type: MessageType.AppResp, index: appends[0]!.entries.at(-1)!.lastIndex });
-  assert.equal(rig.takeAppends().length, 1);
+  harness.receive({ type: MessageType.AppResp, index: appends[0]!.entries.at(-1)!.lastIndex });
+  assert.equal(harness.takeAppends().length, 1);
 });
 
 test("probes an unreachable follower with one append at a time until it responds (§5.3)", async () => {
-  const rig = new Rig();
-  await rig.leads();
+  const harness = new Harness();
+  await harness.becomeLeader();
   const appendsOfThree = (): number => {
     for (let i = 0; i < 3; i++) {
-      rig.propose(10);
-      rig.core.requests.flush();
+      harness.propose(10);
+      harness.core.requests.flush();
     }
-    return rig.takeAppends().filter(({ entries }) => entries.length > 0).length;
+    return harness.takeAppends().filter(({ entries }) => entries.length > 0).length;
   };
   assert.equal(appendsOfThree(), 3);
-  rig.core.unreachable(2n);
+  harness.core.unreachable(2n);
   assert.equal(appendsOfThree(), 1);
 });
 
 test("does not send another snapshot to a receiver that lacks a few large entries", async () => {
-  const rig = await Sender.start(10_000);
-  await rig.write(rig.sentIndex);
-  assert.equal(rig.node.firstIndex, rig.sentIndex + 1);
+  const harness = await Sender.start(10_000);
+  await harness.write(harness.sentIndex);
+  assert.equal(harness.node.firstIndex, harness.sentIndex + 1);
 });
 
 test("drops the entries retained for a snapshot receiver once it has caught up, even without writes", async () => {
-  const rig = await Sender.start(10_000);
-  await rig.write();
-  assert.equal(rig.node.firstIndex, rig.sentIndex + 1, "the receiver resumes after the snapshot");
-  rig.receive({ type: MessageType.AppResp, from: 3n, index: rig.node.lastIndex });
-  rig.core.tick();
-  assert.equal(rig.node.firstIndex, rig.node.lastIndex + 1);
+  const harness = await Sender.start(10_000);
+  await harness.write();
+  assert.equal(harness.node.firstIndex, harness.sentIndex + 1, "the receiver resumes after the snapshot");
+  harness.receive({ type: MessageType.AppResp, from: 3n, index: harness.node.lastIndex });
+  harness.core.tick();
+  assert.equal(harness.node.firstIndex, harness.node.lastIndex + 1);
 });

@@ -6,7 +6,7 @@ import { fail } from "../../platform/base/index.js";
 import { ConfChangeTransition, none, RawNode, type ConfChangeV2, type Snapshot } from "../../raft/index.js";
 import type { ApplyEvent } from "../requests/apply-client.js";
 import { LogTruncation } from "../disk/log-truncation.js";
-import type { MemberState, MemberSurroundings, RaftLimits } from "../member/member-surroundings.js";
+import type { MemberState, MemberDependencies, RaftLimits } from "../member/member-surroundings.js";
 import { RaftLoop, type RaftLoopOptions } from "./raft-loop.js";
 import type { ConfChangeType, ConfState } from "../../proto/index.js";
 import { SnapshotSender } from "./snapshot-sender.js";
@@ -15,10 +15,10 @@ import { SnapshotSender } from "./snapshot-sender.js";
 const raftLimits: RaftLimits = { maxSizePerMessage: 1 << 20, maxInflightMessages: 512, maxApplyingSize: 64 << 20 };
 
 /** The log, in bytes, at which it is cut early. */
-const wholeLogBytesMax = 256 << 20;
+const defaultLogBytesMax = 256 << 20;
 /** The log in memory, for those who receive a snapshot while writes go on: up to a quarter of what the process may have. */
 const memoryBytes = Math.min(totalmem(), process.constrainedMemory() || Infinity);
-const receiversBytesMax = Math.max(wholeLogBytesMax, Math.min(2 ** 31, memoryBytes / 4));
+const receiversBytesMax = Math.max(defaultLogBytesMax, Math.min(2 ** 31, memoryBytes / 4));
 /**
  * Bytes of entries that a leader has not applied; proposals beyond are dropped. etcd has no such limit: what other
  * members pass on to a leader whose apply stands still would fill its memory.
@@ -27,30 +27,30 @@ const maxUncommittedSize = 256 << 20;
 
 /** The Ready loop with all that it needs. */
 export function makeRaftLoop(
-  surroundings: MemberSurroundings,
+  dependencies: MemberDependencies,
   state: MemberState,
   parts: Pick<RaftLoopOptions, "waiters" | "ids" | "listener">,
 ): RaftLoop {
-  const { config, identity, logger, apply, limits } = surroundings;
+  const { config, identity, logger, apply, limits } = dependencies;
   const { snapshotCount, snapshotCatchupEntries: catchupEntries } = config;
-  const { log, ready, logBytesMax = wholeLogBytesMax } = state;
+  const { log, ready, logBytesMax = defaultLogBytesMax } = state;
   const truncation = new LogTruncation(
     { snapshotCount, catchupEntries, logBytesMax, receiversBytesMax: limits?.receiversBytesMax ?? receiversBytesMax },
     log.mark,
   );
   // The store may have applied changes behind the mark.
   if (ready.confState !== null) truncation.confChanged(ready.consistentIndex, ready.confState);
-  const node: RawNode = makeRawNode(surroundings, state, () =>
+  const node: RawNode = makeRawNode(dependencies, state, () =>
     truncation.snapshotAt(Math.min(apply.progress.flushedIndex, node.appliedIndex), node),
   );
   const report = (id: bigint, delivered: boolean): void => {
     node.reportSnapshot(id, delivered);
     loop.pump();
   };
-  const snapshots = new SnapshotSender({ ...surroundings, report, truncation, graceMs: limits?.snapshotGraceMs });
+  const snapshots = new SnapshotSender({ ...dependencies, report, truncation, graceMs: limits?.snapshotGraceMs });
   const hardState = log.hardState ?? { term: 0, vote: none, commit: 0 };
   const loop: RaftLoop = new RaftLoop(
-    { ...surroundings, ...parts, id: identity.memberId, node, truncation, snapshots, logger: logger.named("raft") },
+    { ...dependencies, ...parts, id: identity.memberId, node, truncation, snapshots, logger: logger.named("raft") },
     { ...hardState, commit: Math.max(hardState.commit, ready.consistentIndex) },
   );
   truncation.appended(log.batches.reduce((sum, { bytes }) => sum + bytes.length, 0));
@@ -58,7 +58,7 @@ export function makeRaftLoop(
 }
 
 function makeRawNode(
-  { config, identity, logger, prng, limits = raftLimits }: MemberSurroundings,
+  { config, identity, logger, prng, limits = raftLimits }: MemberDependencies,
   { log, ready }: MemberState,
   snapshot: () => Snapshot | null,
 ): RawNode {
@@ -67,7 +67,7 @@ function makeRawNode(
     electionTicks: Math.floor(config.electionTimeout / config.heartbeatInterval),
     heartbeatTicks: 1,
     preVote: config.preVote,
-    takesTurns: config.preVote,
+    staggerElections: config.preVote,
     checkQuorum: true,
     ...limits,
     maxUncommittedSize,

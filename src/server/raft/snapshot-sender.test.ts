@@ -11,7 +11,7 @@ interface Sending {
 
 async function* noBytes(): AsyncGenerator<Uint8Array, void> {}
 
-function rig() {
+function createHarness() {
   const sending: Sending[] = [];
   const reports: [bigint, boolean][] = [];
   const dropped: bigint[] = [];
@@ -28,7 +28,7 @@ function rig() {
   });
   const snapshot = { index: 3 } as Snapshot;
   const send = (to: bigint): void => sender.send({ type: MessageType.Snap, to, snapshot } as Message);
-  return { sender, sending, dropped, reports, send, pass: (ms: number) => (now += ms) };
+  return { sender, sending, dropped, reports, send, advance: (ms: number) => (now += ms) };
 }
 
 const log = { lastIndex: 100, indexBeforeNewest: () => 0 };
@@ -36,7 +36,7 @@ const log = { lastIndex: 100, indexBeforeNewest: () => 0 };
 const settled = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 test("reports the outcome of each snapshot transfer to Raft", () => {
-  const { sending, dropped, reports, send } = rig();
+  const { sending, dropped, reports, send } = createHarness();
   send(2n);
   send(3n);
   sending[0]!.done(new Error("connection reset"));
@@ -49,18 +49,18 @@ test("reports the outcome of each snapshot transfer to Raft", () => {
 });
 
 test("retains the entries that a receiver needs until it has caught up or been silent for 30 s", () => {
-  const { sender, sending, send, pass } = rig();
+  const { sender, sending, send, advance } = createHarness();
   const needed = (match: number, recentActive = true): number => {
     const progress = [{ id: 2n, match, recentActive }] as unknown as readonly Progress[];
     return sender.neededIndex({ ...log, status: () => ({ progress }) as Status });
   };
   assert.equal(needed(0), Infinity);
   send(2n);
-  pass(60_000);
+  advance(60_000);
   assert.equal(needed(0, false), 3, "it is still being sent");
   sending[0]!.done(null);
   assert.equal(needed(0, false), 3);
-  pass(30_000);
+  advance(30_000);
   assert.equal(needed(0, false), 3);
   assert.equal(needed(50), 50);
   assert.equal(needed(90), Infinity, "it is within the normal catch-up distance");
@@ -68,12 +68,12 @@ test("retains the entries that a receiver needs until it has caught up or been s
   send(2n);
   sending[1]!.done(null);
   assert.equal(needed(50, false), 50);
-  pass(30_001);
+  advance(30_001);
   assert.equal(needed(50, false), Infinity);
 });
 
 test("retains nothing after a failed transfer, or once the Raft log is truncated past the receiver", () => {
-  const { sender, sending, send } = rig();
+  const { sender, sending, send } = createHarness();
   const progress = [{ id: 2n, match: 0, recentActive: true }] as unknown as readonly Progress[];
   const needed = (): number => sender.neededIndex({ ...log, status: () => ({ progress }) as Status });
   send(2n);
@@ -87,7 +87,7 @@ test("retains nothing after a failed transfer, or once the Raft log is truncated
 });
 
 test("drops a snapshot beyond 16 in flight, and reports that to Raft after the current Ready", async () => {
-  const { sending, reports, send } = rig();
+  const { sending, reports, send } = createHarness();
   for (let to = 1n; to <= 17n; to++) send(to);
   assert.equal(sending.length, 16);
   assert.deepEqual(reports, []);

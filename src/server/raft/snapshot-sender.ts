@@ -50,9 +50,9 @@ interface SnapshotSenderOptions {
 interface Receiver {
   /** It goes on behind this entry. */
   index: number;
-  isUnderWay: boolean;
+  isSending: boolean;
   /** When it was last heard from, or sent some of the snapshot. */
-  heardMs: number;
+  lastActiveMs: number;
 }
 
 export class SnapshotSender {
@@ -75,12 +75,12 @@ export class SnapshotSender {
     let needed = Infinity;
     for (const [id, receiver] of this.#receivers) {
       const member = progress.find((each) => each.id === id);
-      if (receiver.isUnderWay || member?.recentActive === true) receiver.heardMs = nowMs();
+      if (receiver.isSending || member?.recentActive === true) receiver.lastActiveMs = nowMs();
       const match = member?.match ?? 0;
       const hasCaughtUp = match >= receiver.index && truncation.isNearEnd(match, node);
       // Who does not lead knows of nobody's progress, and may lead again.
       const isRemoved = member === undefined && progress.length > 0;
-      const isGone = isRemoved || nowMs() - receiver.heardMs > graceMs;
+      const isGone = isRemoved || nowMs() - receiver.lastActiveMs > graceMs;
       receiver.index = Math.max(receiver.index, match);
       if (hasCaughtUp || isGone) this.#receivers.delete(id);
       else needed = Math.min(needed, receiver.index);
@@ -110,28 +110,28 @@ export class SnapshotSender {
       return;
     }
     this.#inFlight++;
-    const receiver = { index: message.snapshot!.index, isUnderWay: true, heardMs: this.#options.nowMs() };
+    const receiver = { index: message.snapshot!.index, isSending: true, lastActiveMs: this.#options.nowMs() };
     this.#receivers.set(message.to, receiver);
     snapshots.open(message, (snapshot) => {
-      if (snapshot instanceof Error) return this.#ended(message.to, receiver, snapshot);
-      const about = {
+      if (snapshot instanceof Error) return this.#finishTransfer(message.to, receiver, snapshot);
+      const fields = {
         "snapshot-index": snapshot.message.snapshot!.index,
         "remote-peer-id": memberIdText(message.to),
         bytes: snapshot.size,
       };
-      logger.info("sending database snapshot", about);
+      logger.info("sending database snapshot", fields);
       network.sendSnapshot(snapshot.message, snapshot.bytes, (error) => {
         snapshot.drop();
-        if (error === null) logger.info("sent database snapshot", about);
-        this.#ended(message.to, receiver, error);
+        if (error === null) logger.info("sent database snapshot", fields);
+        this.#finishTransfer(message.to, receiver, error);
       });
     });
   }
 
-  #ended(to: bigint, receiver: Receiver, error: Error | null): void {
+  #finishTransfer(to: bigint, receiver: Receiver, error: Error | null): void {
     const { report, logger } = this.#options;
     this.#inFlight--;
-    receiver.isUnderWay = false;
+    receiver.isSending = false;
     if (error !== null) {
       // Raft will send another one, which may be newer.
       if (this.#receivers.get(to) === receiver) this.#receivers.delete(to);

@@ -28,8 +28,8 @@ export function forceNewCluster(
     );
   }
   const members = confStateAt(log, committed, { confState: confState ?? log.mark.confState, index: consistentIndex });
-  const changes = changesToOne(members, localId);
-  log.cutAfter(committed);
+  const changes = changesForSingleMember(members, localId);
+  log.truncateAfter(committed);
   const entries = changes.length === 0 ? null : confChangeEntries({ term, firstIndex: committed + 1 }, changes);
   if (entries !== null) log.entriesRecord(entries);
   log.hardStateRecord({ term, vote, commit: log.lastIndex });
@@ -58,15 +58,15 @@ function confStateAt(
   return confState;
 }
 
-function changesToOne({ voters, learners }: ConfState, localId: bigint): readonly Uint8Array[] {
+function changesForSingleMember({ voters, learners }: ConfState, localId: bigint): readonly Uint8Array[] {
   if (!voters.includes(localId) && !learners.includes(localId)) {
     throw new DataDirError(
       "this member was removed from its cluster, and its ID cannot be reused: restore a snapshot of its database " +
         "into a new data directory instead (docs/backup.md). Nothing was changed.",
     );
   }
-  const others = [...voters, ...learners].filter((id) => id !== localId).toSorted((a, b) => (a < b ? -1 : 1));
-  const removals = others.map((nodeId) => encodeRaftConfChange({ type: ConfChangeType.RemoveNode, nodeId }));
+  const peers = [...voters, ...learners].filter((id) => id !== localId).toSorted((a, b) => (a < b ? -1 : 1));
+  const removals = peers.map((nodeId) => encodeRaftConfChange({ type: ConfChangeType.RemoveNode, nodeId }));
   if (voters.includes(localId)) return removals;
   // A real etcd ends by a panic here: the last voter would be gone.
   const context = formatPromoteContext(localId);

@@ -5,7 +5,7 @@ import { DataDirError, LogLossError } from "../disk/data-access.js";
 import type { HeldDataDir } from "../disk/data-dir.js";
 
 /** The backend never runs ahead of the durable log, nor behind what the log still holds. */
-export function checkHalvesFit(
+export function verifyWalMatchesBackend(
   { paths }: HeldDataDir,
   log: ReplayedLog,
   ready: { readonly consistentIndex: number; readonly term: number },

@@ -10,17 +10,17 @@ import type { Member } from "../../state/membership/index.js";
 import { NoNetwork, type PeerNetwork } from "../../peer/index.js";
 import { emptyConfState } from "../../proto/index.js";
 import { ReplayedLog } from "../bootstrap/bootstrap.js";
-import { goOnFrom, takeState } from "./mend.js";
+import { reconcileWal, restoreFromPeer } from "./mend.js";
 
 /** Entries 11 to 20 of term 3 behind a mark at 10; the member has voted in term 4. */
 function log(): ReplayedLog {
-  const made = new ReplayedLog();
-  made.snapshotMark({ index: 10, term: 2, confState: emptyConfState });
+  const replayed = new ReplayedLog();
+  replayed.snapshotMark({ index: 10, term: 2, confState: emptyConfState });
   const types = new Uint8Array(10);
   const ends = Uint32Array.from({ length: 10 }, (_, i) => i + 1);
-  made.entriesRecord(new EntryBatch({ term: 3, firstIndex: 11, types, ends, bytes: new Uint8Array(10) }));
-  made.hardStateRecord({ term: 4, vote: 7n, commit: 12 });
-  return made;
+  replayed.entriesRecord(new EntryBatch({ term: 3, firstIndex: 11, types, ends, bytes: new Uint8Array(10) }));
+  replayed.hardStateRecord({ term: 4, vote: 7n, commit: 12 });
+  return replayed;
 }
 const initialCluster = (members: readonly Member[]): string =>
   members.map(({ name, peerURLs }) => `${name}=${peerURLs.join()}`).join();
@@ -29,23 +29,23 @@ const mark = (index: number, term: number) => ({ index, term, confState: emptyCo
 test("keeps the vote and the entries after the snapshot, which may have been acknowledged", () => {
   for (const index of [10, 15, 20]) {
     const member = log();
-    const taken = goOnFrom(member, mark(index, index === 10 ? 2 : 3));
-    assert.equal(taken.restart, null, `snapshot at ${index}`);
+    const restored = reconcileWal(member, mark(index, index === 10 ? 2 : 3));
+    assert.equal(restored.resetTo, null, `snapshot at ${index}`);
     assert.deepEqual([member.mark.index, member.lastIndex], [index, 20]);
     assert.deepEqual(member.hardState, { term: 4, vote: 7n, commit: Math.max(12, index) });
   }
 });
 
 test("resets a WAL that lacks the snapshot's last entry, and keeps the vote unless the term advances", () => {
-  const behind = log();
-  assert.deepEqual(goOnFrom(behind, mark(30, 4)).restart, { term: 4, vote: 7n, commit: 30 });
-  assert.deepEqual([behind.mark.index, behind.lastIndex], [30, 30]);
+  const lagging = log();
+  assert.deepEqual(reconcileWal(lagging, mark(30, 4)).resetTo, { term: 4, vote: 7n, commit: 30 });
+  assert.deepEqual([lagging.mark.index, lagging.lastIndex], [30, 30]);
   const later = log();
-  assert.deepEqual(goOnFrom(later, mark(30, 6)).restart, { term: 6, vote: 0n, commit: 30 });
+  assert.deepEqual(reconcileWal(later, mark(30, 6)).resetTo, { term: 6, vote: 0n, commit: 30 });
   // Entry 15 was another one here, never committed, and with it all that came later.
-  const other = log();
-  assert.deepEqual(goOnFrom(other, mark(15, 4)).restart, { term: 4, vote: 7n, commit: 15 });
-  assert.equal(other.lastIndex, 15);
+  const diverged = log();
+  assert.deepEqual(reconcileWal(diverged, mark(15, 4)).resetTo, { term: 4, vote: 7n, commit: 15 });
+  assert.equal(diverged.lastIndex, 15);
 });
 
 test("tries responsive peers first, because an unresponsive one may be waiting for this member's snapshot", async (t) => {
@@ -55,25 +55,25 @@ test("tries responsive peers first, because an unresponsive one may be waiting f
     const [peerURLs, clientURLs] = [[`http://127.0.0.1:${id}`], ["http://127.0.0.1:9"]];
     return { id, name: `m${id}`, peerURLs, clientURLs, isLearner: false };
   });
-  const asked: bigint[] = [];
-  const ask: PeerNetwork["ask"] = ({ peerURLs }, { topic }, done) => {
+  const fetchedFrom: bigint[] = [];
+  const sendRequest: PeerNetwork["sendRequest"] = ({ peerURLs }, { topic }, done) => {
     const value = topic === "members" ? { clusterId: 9n, members } : {};
     done(peerURLs[0] === members[1]!.peerURLs[0] ? null : ({ value } as Parameters<typeof done>[0]));
   };
   const fetchStore: PeerNetwork["fetchStore"] = ({ id }) => {
-    asked.push(id);
+    fetchedFrom.push(id);
     return Promise.reject(new Error("snapshot unavailable"));
   };
-  const mending = {
+  const options = {
     config: makeConfig(new Map([["name", "m1"] as const, ["initial-cluster", initialCluster(members)] as const])),
-    network: Object.assign(new NoNetwork(silentLogger), { ask, fetchStore }),
+    network: Object.assign(new NoNetwork(silentLogger), { sendRequest, fetchStore }),
     jobs: { checkSnapshot: () => assert.fail("unexpected snapshot check") },
     logger: silentLogger,
     identity: { memberId: 1n, clusterId: 9n },
     snapDir,
   };
   writeFileSync(join(snapDir, "mending.snap.db.tmp-4711"), "left by an interrupted attempt");
-  await assert.rejects(takeState(mending, log()), /no peer provided a snapshot/);
-  assert.deepEqual(asked, [3n, 2n]);
+  await assert.rejects(restoreFromPeer(options, log()), /no peer provided a snapshot/);
+  assert.deepEqual(fetchedFrom, [3n, 2n]);
   assert.deepEqual(readdirSync(snapDir), []);
 });

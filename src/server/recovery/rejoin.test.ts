@@ -15,23 +15,28 @@ const member = (id: bigint, fields: Partial<Member> = {}): Member => ({
   isLearner: false,
   ...fields,
 });
-const surroundings = { config: makeConfig(new Map()), logger: silentLogger, network: new NoNetwork(silentLogger) };
+const dependencies = { config: makeConfig(new Map()), logger: silentLogger, network: new NoNetwork(silentLogger) };
 const unstarted = { name: "", clientURLs: [] };
 const self = member(1n, { clientURLs: [] });
 
 test("a late initial member bootstraps normally, and an added member that never started joins under its new ID", async () => {
-  const ask = (...members: Member[]) => rejoin({ clusterId: 9n, members }, self, surroundings);
+  const rejoinWith = (...members: Member[]) => rejoin({ clusterId: 9n, members }, self, dependencies);
   assert.equal(
-    await ask(member(1n, { clientURLs: [] }), member(2n, { clientURLs: [] })),
+    await rejoinWith(member(1n, { clientURLs: [] }), member(2n, { clientURLs: [] })),
     null,
     "no member has started",
   );
-  assert.equal(await ask(member(1n, { clientURLs: [] }), member(2n)), null, "it is an initial member");
+  assert.equal(await rejoinWith(member(1n, { clientURLs: [] }), member(2n)), null, "it is an initial member");
   const added = member(7n, { ...unstarted, peerURLs: self.peerURLs, isLearner: true });
-  assert.deepEqual(await ask(added, member(2n)), { founders: [], joined: [member(2n)], memberId: 7n, clusterId: 9n });
+  assert.deepEqual(await rejoinWith(added, member(2n)), {
+    founders: [],
+    joined: [member(2n)],
+    memberId: 7n,
+    clusterId: 9n,
+  });
 });
 
 test("fails if there is no voter to request the membership change from", async () => {
   const other = member(2n, { clientURLs: ["http://127.0.0.1:1"], isLearner: true });
-  await assert.rejects(rejoin({ clusterId: 9n, members: [member(1n), other] }, self, surroundings), /cannot rejoin/);
+  await assert.rejects(rejoin({ clusterId: 9n, members: [member(1n), other] }, self, dependencies), /cannot rejoin/);
 });

@@ -9,13 +9,13 @@ import { GrpcClient } from "../../client/index.js";
 import type { Config } from "../../platform/config/index.js";
 import { ErrMemberNotFound, ErrUnhealthy } from "../../proto/errors/index.js";
 import { memberIdText, type Member } from "../../state/membership/index.js";
-import type { ClusterMembers, PeerAnswer, PeerNetwork } from "../../peer/index.js";
+import type { ClusterMembers, PeerRpcResponse, PeerNetwork } from "../../peer/index.js";
 import { decodeMemberAddResponse, encodeMemberAddRequest, encodeMemberRemoveRequest } from "../../proto/index.js";
 import { memberClientOptions } from "../../platform/tls/index.js";
 import { BootstrapError, type NewMember } from "../bootstrap/bootstrap.js";
 
 /** How long another member may take for a change of membership. */
-const changeMsMax = 10_000;
+const changeTimeoutMs = 10_000;
 /** Members refuse changes until they have been connected with each other for five seconds. */
 const unhealthyMsMax = 30_000;
 const retryMs = 1000;
@@ -24,35 +24,38 @@ const urlsOf = ({ peerURLs }: Member): string => peerURLs.toSorted().join();
 /** It has told the cluster of itself, and so may have voted. */
 export const hasStarted = ({ name, clientURLs }: Member): boolean => name !== "" && clientURLs.length > 0;
 
-interface Surroundings {
+interface Dependencies {
   readonly config: Config;
   readonly logger: Logger;
-  readonly network: Pick<PeerNetwork, "ask">;
+  readonly network: Pick<PeerNetwork, "sendRequest">;
 }
 
 /** Who `self`, which has no data, is to be in a cluster that is there; null: that is only being founded. */
 export async function rejoin(
   { clusterId, members }: ClusterMembers,
   self: Member,
-  { config, logger, network }: Surroundings,
+  { config, logger, network }: Dependencies,
 ): Promise<NewMember | null> {
-  const others = members.filter((member) => urlsOf(member) !== urlsOf(self) && hasStarted(member));
-  if (others.length === 0) return null;
-  const former = members.find((member) => urlsOf(member) === urlsOf(self));
+  const peers = members.filter((member) => urlsOf(member) !== urlsOf(self) && hasStarted(member));
+  if (peers.length === 0) return null;
+  const previous = members.find((member) => urlsOf(member) === urlsOf(self));
   // A founder that starts late, or one that was added and waits to be started.
-  if (former !== undefined && !hasStarted(former))
-    return former.id === self.id ? null : { founders: [], joined: others, memberId: former.id, clusterId };
+  if (previous !== undefined && !hasStarted(previous))
+    return previous.id === self.id ? null : { founders: [], joined: peers, memberId: previous.id, clusterId };
   const failures: string[] = [];
-  const voters = others.filter(({ isLearner }) => !isLearner);
+  const voters = peers.filter(({ isLearner }) => !isLearner);
   for (const { other, url } of voters.flatMap((each) => each.clientURLs.map((one) => ({ other: each, url: one })))) {
-    const client = new GrpcClient(url, changeMsMax, memberClientOptions(config));
+    const client = new GrpcClient(url, changeTimeoutMs, memberClientOptions(config));
     try {
-      const memberId = await whenHealthy(
-        async () => (await replaceAsMember(network, other, self)) ?? replaceAsClient(client, former, self),
+      const memberId = await retryWhileUnhealthy(
+        async () => (await replaceAsMember(network, other, self)) ?? replaceAsClient(client, previous, self),
       );
-      const ids = { "former-member-id": former && memberIdText(former.id), "local-member-id": memberIdText(memberId) };
+      const ids = {
+        "former-member-id": previous && memberIdText(previous.id),
+        "local-member-id": memberIdText(memberId),
+      };
       logger.warn("rejoining the cluster as a learner with a new member ID", ids);
-      return { founders: [], joined: others, memberId, clusterId };
+      return { founders: [], joined: peers, memberId, clusterId };
     } catch (error) {
       failures.push(`${url}: ${(error as Error).message}`);
     } finally {
@@ -63,7 +66,7 @@ export async function rejoin(
 }
 
 /** Tries again while the cluster says that it is not healthy, which it does for a while after a member has ended. */
-async function whenHealthy<T>(change: () => Promise<T>): Promise<T> {
+async function retryWhileUnhealthy<T>(change: () => Promise<T>): Promise<T> {
   const untilMs = performance.now() + unhealthyMsMax;
   for (;;) {
     try {
@@ -77,22 +80,26 @@ async function whenHealthy<T>(change: () => Promise<T>): Promise<T> {
 
 /** Returns the new member's ID; null: `other` is of etcd, and takes such wishes from clients alone. */
 async function replaceAsMember(
-  network: Pick<PeerNetwork, "ask">,
-  other: Member,
+  network: Pick<PeerNetwork, "sendRequest">,
+  peer: Member,
   { peerURLs }: Member,
 ): Promise<bigint | null> {
-  const answer = await new Promise<PeerAnswer<"replaceMember">>((resolve) =>
-    network.ask(other, { topic: "replaceMember", peerURLs }, resolve),
+  const response = await new Promise<PeerRpcResponse<"replaceMember">>((resolve) =>
+    network.sendRequest(peer, { topic: "replaceMember", peerURLs }, resolve),
   );
-  if (answer === null) return null;
-  if ("error" in answer) throw answer.error;
-  return answer.value;
+  if (response === null) return null;
+  if ("error" in response) throw response.error;
+  return response.value;
 }
 
 /** Returns the new member's ID. While users are on, this is refused, unless the certificate names an administrator. */
-async function replaceAsClient(client: GrpcClient, former: Member | undefined, { peerURLs }: Member): Promise<bigint> {
-  if (former !== undefined) {
-    const removal = encodeMemberRemoveRequest({ ID: former.id });
+async function replaceAsClient(
+  client: GrpcClient,
+  previous: Member | undefined,
+  { peerURLs }: Member,
+): Promise<bigint> {
+  if (previous !== undefined) {
+    const removal = encodeMemberRemoveRequest({ ID: previous.id });
     await client.unary("/etcdserverpb.Cluster/MemberRemove", removal).catch((error: unknown) => {
       // Another attempt may have got so far.
       if (!(error instanceof ErrMemberNotFound)) throw error;

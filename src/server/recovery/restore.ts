@@ -20,15 +20,15 @@ import { copyFile, valueOf, type CopiedFile } from "../../storage/snap/index.js"
 import {
   checkAdvertised,
   firstEntries,
-  foundCluster,
+  planFoundingMember,
   initialMembers,
   type MemberIdentity,
 } from "../bootstrap/bootstrap.js";
 import type { HeldDataDir } from "../disk/data-dir.js";
-import type { DataFolders } from "../disk/member-paths.js";
-import { makeFolders, makeLog, makeMember, quotaFor, RestoreError } from "../disk/new-folder.js";
-import { StartupNames } from "../bootstrap/peer-url-match.js";
-import { estimatedBytes, requireRoom } from "../disk/staging-room.js";
+import type { DataDirs } from "../disk/member-paths.js";
+import { createDataDir, createMemberWal, makeMember, quotaFor, RestoreError } from "../disk/new-folder.js";
+import { StartupResolver } from "../bootstrap/peer-url-match.js";
+import { estimatedBytes, requireSpace } from "../disk/staging-room.js";
 
 /** The file of a snapshot, open, and the token of the cluster that is made of it. */
 interface OpenSnapshotFile {
@@ -38,9 +38,9 @@ interface OpenSnapshotFile {
 }
 
 /** Gives `use` a snapshot for as long as that takes. What it makes for it may be in `folder`, which is removed. */
-export type SnapshotSource = (folder: string, use: (snapshot: OpenSnapshotFile) => Promise<void>) => Promise<void>;
+export type SnapshotSource = (scratchDir: string, use: (snapshot: OpenSnapshotFile) => Promise<void>) => Promise<void>;
 
-interface RestoreOptions extends DataFolders, CopyOptions {
+interface RestoreOptions extends DataDirs, CopyOptions {
   readonly name: string;
   readonly initialCluster: string;
   /** Peer URLs of this member: those that the cluster knows it by. */
@@ -72,16 +72,16 @@ export async function restoreMember(snapshot: SnapshotSource, options: RestoreOp
   await checkAdvertised(
     { initialAdvertisePeerUrls: advertisedOf(options) },
     clusterOf("").self,
-    new StartupNames(silentLogger),
+    new StartupResolver(silentLogger),
   );
-  await makeFolders(options, (making) => {
+  await createDataDir(options, (staging) => {
     // The source may write files of its own before the snapshot's size is known.
-    requireRoom(making, 0);
-    return snapshot(join(making.dataDir, "snapshot"), async ({ file, fileBytes, token }) => {
-      requireRoom(making, estimatedBytes(file, fileBytes, making));
+    requireSpace(staging, 0);
+    return snapshot(join(staging.dataDir, "snapshot"), async ({ file, fileBytes, token }) => {
+      requireSpace(staging, estimatedBytes(file, fileBytes, staging));
       const { members, self } = clusterOf(token);
-      const cluster = { identity: foundCluster(members, self), members };
-      await makeMember(making, (held) => writeNewCluster(held, { file, fileBytes }, cluster, options));
+      const cluster = { identity: planFoundingMember(members, self), members };
+      await makeMember(staging, (held) => writeNewCluster(held, { file, fileBytes }, cluster, options));
     });
   });
 }
@@ -126,19 +126,19 @@ async function writeDatabase(
   fileBytes: number,
   { paths }: HeldDataDir,
   members: readonly Member[],
-  { bumpRevision, onProgress, turn }: CopyOptions,
+  { bumpRevision, onProgress, turn: maybeYield }: CopyOptions,
 ): Promise<void> {
   const meta = newMeta(members);
   const copied = await copyFile({
     from: file,
     dbPath: paths.dbPath,
     quotaBytes: quotaFor(fileBytes),
-    takes: (bucket: SmallBucket, key: Uint8Array) =>
+    filter: (bucket: SmallBucket, key: Uint8Array) =>
       bucket !== Bucket.Members &&
       bucket !== Bucket.MembersRemoved &&
       !(bucket === Bucket.Meta && meta.has(textOf(key))),
     onProgress,
-    turn,
+    maybeYield,
   });
   const { into } = copied;
   try {
@@ -172,7 +172,7 @@ function writeLog(held: HeldDataDir, { identity, members }: NewCluster): Promise
   const index = members.length;
   const hardState = { term: firstTerm, vote: 0n, commit: index };
   const mark = { index, term: firstTerm, confState: confStateOf(members) };
-  return makeLog(held, identity, [
+  return createMemberWal(held, identity, [
     (wal, token) => wal.append({ batches: [firstEntries(members)], hardState, token }),
     (wal, token) => wal.appendSnapshotMark(mark, token),
   ]);

@@ -3,9 +3,9 @@
  * Raft.
  * Thread: main.
  */
-import { JudgedCallWriter, JudgedOp, type CallsHeader } from "../../apply/index.js";
+import { InternalCallWriter, InternalOp, type CallsHeader } from "../../apply/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
-import { anonymous } from "./callers.js";
+import { anonymousCaller } from "./callers.js";
 
 export interface ApplyCallsOptions {
   readonly raft: Pick<RaftLoop, "term" | "commitIndex" | "leader">;
@@ -19,8 +19,8 @@ export interface ApplyCallsOptions {
 export class ApplyCalls {
   readonly #options: ApplyCallsOptions;
   /** What main has judged; `add` gathers it. */
-  readonly #judged = new JudgedCallWriter();
-  #judgedIndex = 0;
+  readonly #queued = new InternalCallWriter();
+  #queuedMinAppliedIndex = 0;
   /** Wake-ups so far. */
   flushCount = 0;
 
@@ -39,30 +39,30 @@ export class ApplyCalls {
   add(
     minAppliedIndex: number,
     callId: number,
-    op: JudgedOp,
+    op: InternalOp,
     operand: number,
     idLow: number,
     idHigh: number,
     number: number,
     tail?: Uint8Array,
-    caller = anonymous,
+    caller = anonymousCaller,
   ): void {
-    if (minAppliedIndex !== this.#judgedIndex) this.flush();
-    this.#judgedIndex = minAppliedIndex;
-    this.#judged.appendCall(callId, op, operand, idLow, idHigh, number, tail, caller);
+    if (minAppliedIndex !== this.#queuedMinAppliedIndex) this.flush();
+    this.#queuedMinAppliedIndex = minAppliedIndex;
+    this.#queued.appendCall(callId, op, operand, idLow, idHigh, number, tail, caller);
   }
 
   /** Ends a call with a response that begins with a header; `fields` are its others. */
-  answerWithHeader(callId: number, fields: Uint8Array): void {
-    this.add(0, callId, JudgedOp.Head, 0, 0, 0, 0, fields);
+  respondWithHeader(callId: number, fields: Uint8Array): void {
+    this.add(0, callId, InternalOp.Head, 0, 0, 0, 0, fields);
     this.flush();
   }
 
   /** Sends what was gathered. */
   flush(): void {
     this.flushCount++;
-    if (this.#judged.length === 0) return;
-    this.send(this.#judgedIndex, this.#judged.bytes, this.#judged.length);
-    this.#judged.clear();
+    if (this.#queued.length === 0) return;
+    this.send(this.#queuedMinAppliedIndex, this.#queued.bytes, this.#queued.length);
+    this.#queued.clear();
   }
 }

@@ -16,16 +16,16 @@ import {
   type ApplyProgress,
   type FromApply,
   type CallsHeader,
-  type ProfileAnswer,
+  type ProfileResponse,
   type RebuildRequest,
   type ToApplyWorker,
 } from "../../apply/index.js";
-import { copyOf, type EntryBatch, type Logger, type ProfileQuestion, takeThread } from "../../platform/base/index.js";
+import { copyOf, type EntryBatch, type Logger, type ProfileRequest, acquireThread } from "../../platform/base/index.js";
 import { ErrCompacted, ErrFutureRevision, type EtcdError } from "../../proto/errors/index.js";
 import type { JobPool } from "../../jobs/index.js";
 import { InboxBuffer, Mailbox, mailboxPrefixBytes } from "../../platform/native/index.js";
 import type { PeerHash } from "../../peer/index.js";
-import { StoreDamagedError } from "../../storage/backend/index.js";
+import { StoreCorruptError } from "../../storage/backend/index.js";
 import { RevisionStatus, type KeyValueHash } from "../../storage/mvcc/index.js";
 import type { MemberHashes } from "../cluster/member-hashes.js";
 
@@ -51,7 +51,7 @@ interface ApplyHooks {
   leases(view: DataView, start: number): void;
   event(event: ApplyEvent): void;
   /** The worker cannot go on, or has died: the process must end. */
-  fatal(message: string, stack: string, isDamage?: boolean): void;
+  fatal(message: string, stack: string, isCorruption?: boolean): void;
 }
 
 export class ApplyClient implements MemberHashes {
@@ -67,10 +67,10 @@ export class ApplyClient implements MemberHashes {
   readonly #writer = new ApplyMessageWriter();
   readonly #inbox = new InboxBuffer();
   readonly #held: Uint8Array[] = [];
-  readonly #metricsAsked = new Map<number, (text: string) => void>();
-  readonly #profilesAsked = new Map<number, (profile: string | null) => void>();
+  readonly #pendingMetrics = new Map<number, (text: string) => void>();
+  readonly #pendingProfiles = new Map<number, (profile: string | null) => void>();
   readonly #flushes = new Map<number, () => void>();
-  readonly #hashesAsked = new Map<number, (hashes: HashesMessage) => void>();
+  readonly #pendingHashes = new Map<number, (hashes: HashesMessage) => void>();
   #metricsId = 0;
   #profileId = 0;
   #flushId = 0;
@@ -92,9 +92,9 @@ export class ApplyClient implements MemberHashes {
     this.#toMain = new Mailbox(toMainBytesMax);
     this.#toMain.onWake(() => this.#received());
     const task: ApplyInit = { ...init, toApply: this.#toApply.handle, toMain: this.#toMain.handle };
-    const { worker, start } = takeThread("apply/apply.worker.js", "apply");
+    const { worker, start } = acquireThread("apply/apply.worker.js", "apply");
     this.#worker = worker;
-    this.#worker.on("message", (message: FromApply | RebuildRequest | ProfileAnswer) => this.#onMessage(message));
+    this.#worker.on("message", (message: FromApply | RebuildRequest | ProfileResponse) => this.#onMessage(message));
     this.#worker.on("error", (error: Error) => hooks.fatal(error.message, error.stack ?? ""));
     this.#worker.on("exit", (code) => {
       if (this.#stopped === null) hooks.fatal(`the apply thread exited with code ${code}`, "");
@@ -116,9 +116,9 @@ export class ApplyClient implements MemberHashes {
           progress: () => hooks.progress(),
           leases: (view, start) => hooks.leases(view, start),
           event: (event) => hooks.event(event),
-          fatal: (message, stack, isDamage) => {
+          fatal: (message, stack, isCorruption) => {
             if (client.#ready === null) hooks.fatal(message, stack);
-            else reject(isDamage === true ? new StoreDamagedError(message) : new Error(message));
+            else reject(isCorruption === true ? new StoreCorruptError(message) : new Error(message));
           },
         },
         logger,
@@ -167,17 +167,17 @@ export class ApplyClient implements MemberHashes {
   metrics(): Promise<string> {
     const id = ++this.#metricsId;
     return new Promise((resolve) => {
-      this.#metricsAsked.set(id, resolve);
+      this.#pendingMetrics.set(id, resolve);
       this.#worker.postMessage({ type: "metrics", id });
     });
   }
 
   /** A `ThreadProfile` of the worker as JSON; null: one is being made already. */
-  profile(question: ProfileQuestion): Promise<string | null> {
+  profile(request: ProfileRequest): Promise<string | null> {
     const id = ++this.#profileId;
     return new Promise((resolve) => {
-      this.#profilesAsked.set(id, resolve);
-      this.#worker.postMessage({ type: "profile", id, question } satisfies ToApplyWorker);
+      this.#pendingProfiles.set(id, resolve);
+      this.#worker.postMessage({ type: "profile", id, question: request } satisfies ToApplyWorker);
     });
   }
 
@@ -187,27 +187,27 @@ export class ApplyClient implements MemberHashes {
   }
 
   async hashNow(): Promise<PeerHash> {
-    const { currentRevision, hashes } = await this.#askHashes({ type: "hashAt", revision: 0 });
+    const { currentRevision, hashes } = await this.#requestHashes({ type: "hashAt", revision: 0 });
     return { ...hashes[0]!, currentRevision };
   }
 
   async hashAt(revision: number): Promise<PeerHash | EtcdError> {
-    const { currentRevision, hashes, status } = await this.#askHashes({ type: "hashAt", revision });
+    const { currentRevision, hashes, status } = await this.#requestHashes({ type: "hashAt", revision });
     if (status === RevisionStatus.Ok) return { ...hashes[0]!, currentRevision };
     return status === RevisionStatus.Future ? new ErrFutureRevision() : new ErrCompacted();
   }
 
   async keptHashes(): Promise<readonly KeyValueHash[]> {
-    return (await this.#askHashes({ type: "keptHashes" })).hashes;
+    return (await this.#requestHashes({ type: "keptHashes" })).hashes;
   }
 
-  #askHashes(
-    question: { readonly type: "hashAt"; readonly revision: number } | { readonly type: "keptHashes" },
+  #requestHashes(
+    request: { readonly type: "hashAt"; readonly revision: number } | { readonly type: "keptHashes" },
   ): Promise<HashesMessage> {
     const id = ++this.#hashesId;
     return new Promise((resolve) => {
-      this.#hashesAsked.set(id, resolve);
-      this.#worker.postMessage({ ...question, id });
+      this.#pendingHashes.set(id, resolve);
+      this.#worker.postMessage({ ...request, id });
     });
   }
 
@@ -264,12 +264,12 @@ export class ApplyClient implements MemberHashes {
     if (this.#receiving) return false;
     this.#receiving = true;
     const inbox = this.#inbox;
-    let any = false;
+    let hasProgress = false;
     for (;;) {
       const length = inbox.receive((into) => this.#toMain.receive(into));
       if (length === 0) {
         this.#receiving = false;
-        return any;
+        return hasProgress;
       }
       const { view } = inbox;
       for (let at = 0; at < length; at += mailboxPrefixBytes + Math.ceil(view.getUint32(at, true) / 8) * 8) {
@@ -277,14 +277,14 @@ export class ApplyClient implements MemberHashes {
           this.#hooks.leases(view, at + mailboxPrefixBytes);
         } else {
           readProgress(view, at + mailboxPrefixBytes, this.progress);
-          any = true;
+          hasProgress = true;
         }
       }
       inbox.done(length);
     }
   }
 
-  #onMessage(message: FromApply | RebuildRequest | ProfileAnswer): void {
+  #onMessage(message: FromApply | RebuildRequest | ProfileResponse): void {
     switch (message.type) {
       case "ready":
         this.#ready?.(message);
@@ -293,16 +293,16 @@ export class ApplyClient implements MemberHashes {
         this.#jobs.rebuild(message.init, message.port);
         return;
       case "metrics":
-        this.#metricsAsked.get(message.id)?.(message.text);
-        this.#metricsAsked.delete(message.id);
+        this.#pendingMetrics.get(message.id)?.(message.text);
+        this.#pendingMetrics.delete(message.id);
         return;
       case "profile":
-        this.#profilesAsked.get(message.id)?.(message.profile);
-        this.#profilesAsked.delete(message.id);
+        this.#pendingProfiles.get(message.id)?.(message.profile);
+        this.#pendingProfiles.delete(message.id);
         return;
       case "hashes":
-        this.#hashesAsked.get(message.id)?.(message);
-        this.#hashesAsked.delete(message.id);
+        this.#pendingHashes.get(message.id)?.(message);
+        this.#pendingHashes.delete(message.id);
         return;
       case "flushed":
         this.#flushes.get(message.id)?.();
@@ -312,7 +312,7 @@ export class ApplyClient implements MemberHashes {
         this.#logger.named(message.logger)[message.level](message.message, message.fields);
         return;
       case "fatal":
-        this.#hooks.fatal(message.message, message.stack, message.isDamage);
+        this.#hooks.fatal(message.message, message.stack, message.isCorruption);
         return;
       case "stopped":
         this.#stopped?.();

@@ -3,7 +3,7 @@
  * back by the same way as apply's events, behind those of every entry before it.
  * Thread: main.
  */
-import { JudgedCallWriter, JudgedOp } from "../../apply/index.js";
+import { InternalCallWriter, InternalOp } from "../../apply/index.js";
 import { ErrTimeout, ErrTimeoutWaitAppliedIndex, type EtcdError } from "../../proto/errors/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Requests } from "./requests.js";
@@ -22,12 +22,12 @@ interface BarriersOptions {
 interface Waiting {
   readonly done: BarrierDone;
   readonly deadlineMs: number;
-  readonly late: EtcdError;
+  readonly timeoutError: EtcdError;
 }
 
 export class Barriers {
   readonly #options: BarriersOptions;
-  readonly #writer = new JudgedCallWriter();
+  readonly #writer = new InternalCallWriter();
   readonly #waiting = new Map<number, Waiting>();
   #token = 0;
 
@@ -62,17 +62,17 @@ export class Barriers {
   /** Gives up what has waited too long. */
   tick(): void {
     const now = this.#options.nowMs();
-    for (const [token, { done, deadlineMs, late }] of this.#waiting) {
+    for (const [token, { done, deadlineMs, timeoutError }] of this.#waiting) {
       if (deadlineMs > now) return;
       this.#waiting.delete(token);
-      done(late);
+      done(timeoutError);
     }
   }
 
-  #add(done: BarrierDone, late: EtcdError): void {
+  #add(done: BarrierDone, timeoutError: EtcdError): void {
     const { nowMs, timeoutMs } = this.#options;
     const token = ++this.#token;
-    this.#waiting.set(token, { done, deadlineMs: nowMs() + timeoutMs, late });
-    this.#writer.appendCall(0, JudgedOp.Barrier, 0, 0, 0, token);
+    this.#waiting.set(token, { done, deadlineMs: nowMs() + timeoutMs, timeoutError });
+    this.#writer.appendCall(0, InternalOp.Barrier, 0, 0, 0, token);
   }
 }

@@ -3,9 +3,9 @@
  * as a name in the entry of a write, which every member judges alike.
  * Thread: main. Bound: `callersMax` are known at a time; one that was not used for long gets another number.
  */
-import { anonymous, type AuthState, callersMax, impostor } from "../../apply/index.js";
+import { anonymousCaller, type AuthState, callersMax, invalidTokenCaller } from "../../apply/index.js";
 
-export { anonymous, impostor };
+export { anonymousCaller, invalidTokenCaller };
 
 /** Whom an entry names. */
 export interface Identity {
@@ -20,7 +20,7 @@ export interface CallerTable {
   caller(number: number, user: Uint8Array, revision: number): void;
 }
 
-const nobody: Identity = { user: new Uint8Array(0), authRevision: 0 };
+const anonymousIdentity: Identity = { user: new Uint8Array(0), authRevision: 0 };
 const encoder = new TextEncoder();
 const rootName = "root";
 
@@ -28,9 +28,9 @@ export class Callers {
   readonly #apply: CallerTable;
   /** By name, of those known by the permissions of now; others by revision and name. */
   readonly #numbers = new Map<string, number>();
-  readonly #dated = new Map<string, number>();
+  readonly #numbersByRevision = new Map<string, number>();
   readonly #identities = new Map<number, Identity>();
-  #newest = impostor;
+  #newest = invalidTokenCaller;
   #state: AuthState;
 
   constructor(apply: CallerTable, state: AuthState) {
@@ -52,12 +52,12 @@ export class Callers {
 
   /** Of the member itself. */
   get own(): number {
-    return this.isAuthOn ? this.ofUser(rootName) : anonymous;
+    return this.isAuthOn ? this.ofUser(rootName) : anonymousCaller;
   }
 
   /** The number of the user `name`, known by a token of that auth revision; 0: by the permissions of now. */
   ofUser(name: string, authRevision = 0): number {
-    const numbers = authRevision === 0 ? this.#numbers : this.#dated;
+    const numbers = authRevision === 0 ? this.#numbers : this.#numbersByRevision;
     const key = authRevision === 0 ? name : `${authRevision}:${name}`;
     const known = numbers.get(key);
     if (known !== undefined && this.isFresh(known)) return known;
@@ -68,7 +68,7 @@ export class Callers {
     numbers.set(key, number);
     this.#identities.set(number, identity);
     this.#apply.caller(number, identity.user, authRevision);
-    this.#forget(number - callersMax);
+    this.#evict(number - callersMax);
     return number;
   }
 
@@ -78,12 +78,12 @@ export class Callers {
   }
 
   identityOf(caller: number): Identity {
-    return caller === anonymous ? nobody : (this.#identities.get(caller) ?? nobody);
+    return caller === anonymousCaller ? anonymousIdentity : (this.#identities.get(caller) ?? anonymousIdentity);
   }
 
-  #forget(number: number): void {
+  #evict(number: number): void {
     if (!this.#identities.delete(number)) return;
-    for (const numbers of [this.#numbers, this.#dated]) {
+    for (const numbers of [this.#numbers, this.#numbersByRevision]) {
       const [oldest] = numbers;
       if (oldest?.[1] === number) numbers.delete(oldest[0]);
     }

@@ -8,13 +8,13 @@ import type { Member, Membership } from "../../state/membership/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 
 /** Between two attempts with the same leader, as etcd's. */
-const pauseMs = 50;
+const retryDelayMs = 50;
 
 export interface LeaderCall {
   /** This member leads: the call ends here, or goes its own way. */
-  here(): void;
+  runLocally(): void;
   /** Asks the leader; then calls `again` if no answer came. True answers end the call by `LeaderCalls.end`. */
-  there(leader: Member, again: () => void): void;
+  forward(leader: Member, retry: () => void): void;
   fail(error: EtcdError): void;
 }
 
@@ -59,7 +59,7 @@ export class LeaderCalls {
     const now = this.#options.nowMs();
     const waitingNow = [...this.#waiting.values()];
     for (const waiting of waitingNow) {
-      if (waiting.deadlineMs <= now) this.#giveUp(waiting);
+      if (waiting.deadlineMs <= now) this.#timeOut(waiting);
       else if (waiting.nextMs <= now) this.#try(waiting, now);
     }
   }
@@ -70,7 +70,7 @@ export class LeaderCalls {
     return view.members.get(raft.leader);
   }
 
-  #giveUp({ call }: Waiting): void {
+  #timeOut({ call }: Waiting): void {
     this.#waiting.delete(call);
     call.fail(this.#leader === undefined ? new ErrNoLeader() : new ErrTimeout());
   }
@@ -79,12 +79,12 @@ export class LeaderCalls {
     const { call } = waiting;
     if (this.#options.raft.isLeader) {
       this.#waiting.delete(call);
-      call.here();
+      call.runLocally();
       return;
     }
     const leader = this.#leader;
     if (leader === undefined) return;
     waiting.nextMs = Number.POSITIVE_INFINITY;
-    call.there(leader, () => (waiting.nextMs = Math.max(now, this.#options.nowMs()) + pauseMs));
+    call.forward(leader, () => (waiting.nextMs = Math.max(now, this.#options.nowMs()) + retryDelayMs));
   }
 }

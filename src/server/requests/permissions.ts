@@ -3,14 +3,14 @@
  * touches the clock of leases. With auth off nothing is asked, and the answer is there at once.
  * Thread: main.
  */
-import { JudgedOp, type Permission } from "../../apply/index.js";
+import { InternalOp, type Permission } from "../../apply/index.js";
 import { type EtcdError, errorOf, type GrpcCode } from "../../proto/errors/index.js";
 import type { ApplyCalls } from "./apply-calls.js";
 import type { Callers } from "./callers.js";
 import type { ApplyEvent } from "./apply-client.js";
 
 /** Hears why not, or null. */
-type PermissionDone = (refusal: EtcdError | null) => void;
+type PermissionDone = (error: EtcdError | null) => void;
 
 export class Permissions {
   readonly #calls: Pick<ApplyCalls, "add" | "flush">;
@@ -24,18 +24,18 @@ export class Permissions {
   }
 
   /** Asks in the caller's name; the lease, if it is about one, in two halves. */
-  ask(caller: number, what: Permission, low: number, high: number, done: PermissionDone): void {
+  check(caller: number, permission: Permission, low: number, high: number, done: PermissionDone): void {
     if (!this.#callers.isAuthOn) return done(null);
     const token = ++this.#token;
     this.#waiting.set(token, done);
-    this.#calls.add(0, 0, JudgedOp.Permission, what, low, high, token, undefined, caller);
+    this.#calls.add(0, 0, InternalOp.Permission, permission, low, high, token, undefined, caller);
     this.#calls.flush();
   }
 
   /** Apply has answered. */
-  answered({ token, refusal }: Extract<ApplyEvent, { type: "permission" }>): void {
+  handleResult({ token, rejection }: Extract<ApplyEvent, { type: "permission" }>): void {
     const done = this.#waiting.get(token);
     this.#waiting.delete(token);
-    done?.(refusal && errorOf(refusal.code as GrpcCode, refusal.message));
+    done?.(rejection && errorOf(rejection.code as GrpcCode, rejection.message));
   }
 }

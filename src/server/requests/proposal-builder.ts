@@ -18,14 +18,14 @@ const bytesKept = 1 << 20;
 const countMin = 64;
 
 /** Batches of few entries share their types, which are all the same. */
-const fewNormal = Array.from({ length: countMin }, (_, count) => new Uint8Array(count).fill(EntryType.Normal));
+const sharedNormalTypes = Array.from({ length: countMin }, (_, count) => new Uint8Array(count).fill(EntryType.Normal));
 
 function normalTypes(count: number): Uint8Array {
-  return fewNormal[count] ?? new Uint8Array(count).fill(EntryType.Normal);
+  return sharedNormalTypes[count] ?? new Uint8Array(count).fill(EntryType.Normal);
 }
 
 /** What `take` hands over. */
-export interface TakenProposals {
+export interface ProposalBatch {
   /** Term 0 and index 0: it has no place in the log yet. */
   readonly batch: EntryBatch;
   /** Sequence of the first entry's request ID; the others follow one by one. */
@@ -39,7 +39,7 @@ export class ProposalBuilder {
   readonly #callers: Callers;
   readonly #requestBytesMax: number;
   /** The log keeps thousands of batches; at a moderate load each is one short request. */
-  readonly #kept = new ByteSlab();
+  readonly #slab = new ByteSlab();
   #bytes = new Uint8Array(bytesMin);
   #ends = new Uint32Array(countMin);
   #callIds = new Uint32Array(countMin);
@@ -75,7 +75,7 @@ export class ProposalBuilder {
     if (sequence !== this.#firstSequence + this.#count) {
       fail("request IDs are not consecutive", { sequence, first: this.#firstSequence, count: this.#count });
     }
-    if (field === RequestField.TenantChange) this.#writeNothing();
+    if (field === RequestField.TenantChange) this.#writeNoOp();
     if (field > RequestField.Header) this.#writeHeader(sequence, identity);
     this.#writeTag(field);
     this.#writeVarint(end - start);
@@ -89,15 +89,15 @@ export class ProposalBuilder {
   }
 
   /** The batch so far, or null when it is empty. The builder starts over. */
-  take(): TakenProposals | null {
+  takeBatch(): ProposalBatch | null {
     if (this.#count === 0) return null;
-    const taken = {
+    const proposals = {
       batch: new EntryBatch({
         term: 0,
         firstIndex: 0,
         types: normalTypes(this.#count),
         ends: this.#ends.slice(0, this.#count),
-        bytes: this.#kept.copy(this.#bytes, this.#length),
+        bytes: this.#slab.copy(this.#bytes, this.#length),
       }),
       firstSequence: this.#firstSequence,
       callIds: this.#callIds.slice(0, this.#count),
@@ -105,13 +105,13 @@ export class ProposalBuilder {
     this.#length = 0;
     this.#count = 0;
     if (this.#bytes.length > bytesKept * 4) this.#bytes = new Uint8Array(bytesKept);
-    return taken;
+    return proposals;
   }
 
   /** A batch's IDs are consecutive, so a refused request must not use one up. */
   #undo(from: number): false {
     this.#length = from;
-    this.#ids.giveBack();
+    this.#ids.rollBack();
     return false;
   }
 
@@ -140,7 +140,7 @@ export class ProposalBuilder {
   }
 
   /** A request that changes nothing. Members of etcd would end at an entry that has none that they know. */
-  #writeNothing(): void {
+  #writeNoOp(): void {
     this.#writeTag(RequestField.LeaseCheckpoint);
     this.#writeVarint(0);
   }
@@ -152,7 +152,7 @@ export class ProposalBuilder {
     this.#length = this.#ids.writeVarint(sequence, this.#bytes, this.#length);
     if (user.length > 0) this.#writeUser(user, authRevision);
     const length = this.#length - lengthAt - 1;
-    if (length >= 0x80) this.#moveUp(lengthAt + 1, length);
+    if (length >= 0x80) this.#widenHeaderLength(lengthAt + 1, length);
     else this.#bytes[lengthAt] = length;
   }
 
@@ -165,7 +165,7 @@ export class ProposalBuilder {
   }
 
   /** A long user name: the header's length takes more than the one byte left for it. */
-  #moveUp(at: number, length: number): void {
+  #widenHeaderLength(at: number, length: number): void {
     const end = this.#length;
     const shift = sizeVarint(length) - 1;
     this.#bytes.copyWithin(at + shift, at, end);

@@ -4,7 +4,7 @@
  *
  * Thread: main. Bound: once `isFull`, the caller refuses further ones.
  */
-import { nobodysCall } from "../../apply/index.js";
+import { noWaiterCallId } from "../../apply/index.js";
 import {
   ErrContextDeadlineExceeded,
   ErrProposalDropped,
@@ -13,7 +13,7 @@ import {
   type EtcdError,
 } from "../../proto/errors/index.js";
 import { none, type RawNode } from "../../raft/index.js";
-import type { TakenProposals } from "./proposal-builder.js";
+import type { ProposalBatch } from "./proposal-builder.js";
 import type { ErrorSink } from "./replies.js";
 import type { Waiters } from "./waiters.js";
 
@@ -28,19 +28,19 @@ interface ProposalsOptions {
 }
 
 /** Says why a proposal was not applied in time: ClusterSide. */
-export interface LateErrors {
+export interface TimeoutErrorSource {
   lateError(startMs: number): EtcdError;
 }
 
 /** Proposals that no leader could take yet. */
-interface Leaderless {
-  readonly taken: TakenProposals;
+interface PendingBatch {
+  readonly proposals: ProposalBatch;
   readonly startMs: number;
 }
 
 export class Proposals {
   readonly #options: ProposalsOptions;
-  #leaderless: Leaderless[] = [];
+  #leaderless: PendingBatch[] = [];
   #leaderlessBytes = 0;
   #failedCount = 0;
   /** The term in which the last proposal was made. */
@@ -64,10 +64,10 @@ export class Proposals {
   }
 
   /** Proposes what a wake-up has gathered, or holds it until there is a leader. */
-  propose(taken: TakenProposals, startMs: number): void {
-    if (this.#options.node.lead !== none) return this.#propose({ taken, startMs });
-    this.#leaderless.push({ taken, startMs });
-    this.#leaderlessBytes += taken.batch.bytes.length;
+  propose(proposals: ProposalBatch, startMs: number): void {
+    if (this.#options.node.lead !== none) return this.#propose({ proposals, startMs });
+    this.#leaderless.push({ proposals, startMs });
+    this.#leaderlessBytes += proposals.batch.bytes.length;
   }
 
   /** There is a leader to take what was held. */
@@ -92,35 +92,36 @@ export class Proposals {
     if (this.#lostBefore === 0 || term <= this.#lostTerm) return;
     const before = this.#lostBefore;
     this.#lostBefore = 0;
-    this.#options.waiters.giveUpBefore(before, (callId) => this.#giveUp(callId, new ErrTimeoutDueToLeaderFail()));
+    this.#options.waiters.failBefore(before, (callId) => this.#failCall(callId, new ErrTimeoutDueToLeaderFail()));
   }
 
   /** Gives up what has waited too long. What was proposed may be applied all the same. */
-  expire(nowMs: number, cluster: LateErrors): void {
+  expire(nowMs: number, cluster: TimeoutErrorSource): void {
     const { waiters, timeoutMs } = this.#options;
-    waiters.expire(nowMs, (callId, startMs) => this.#giveUp(callId, cluster.lateError(startMs)));
+    waiters.expire(nowMs, (callId, startMs) => this.#failCall(callId, cluster.lateError(startMs)));
     while (this.#leaderless.length > 0 && this.#leaderless[0]!.startMs + timeoutMs <= nowMs) {
-      const { taken } = this.#leaderless.shift()!;
-      this.#leaderlessBytes -= taken.batch.bytes.length;
+      const { proposals } = this.#leaderless.shift()!;
+      this.#leaderlessBytes -= proposals.batch.bytes.length;
       // Without a leader the server's own limit ends a proposal with the bare context error, as in etcd.
-      for (const callId of taken.callIds) if (callId !== 0) this.#giveUp(callId, new ErrContextDeadlineExceeded());
+      for (const callId of proposals.callIds)
+        if (callId !== 0) this.#failCall(callId, new ErrContextDeadlineExceeded());
     }
   }
 
-  #propose({ taken, startMs }: Leaderless): void {
+  #propose({ proposals, startMs }: PendingBatch): void {
     const { node, waiters, timeoutMs } = this.#options;
     this.#term = node.term;
-    waiters.registerGroup(taken.firstSequence, taken.callIds, startMs, startMs + timeoutMs);
-    const result = node.propose(taken.batch);
+    waiters.registerGroup(proposals.firstSequence, proposals.callIds, startMs, startMs + timeoutMs);
+    const result = node.propose(proposals.batch);
     if (result === "ok") return;
-    for (let i = 0; i < taken.callIds.length; i++) {
-      const callId = waiters.resolve(taken.firstSequence + i);
-      if (callId === nobodysCall) continue;
-      this.#giveUp(callId, result === "uncommittedLimit" ? new ErrTooManyRequests() : new ErrProposalDropped());
+    for (let i = 0; i < proposals.callIds.length; i++) {
+      const callId = waiters.resolve(proposals.firstSequence + i);
+      if (callId === noWaiterCallId) continue;
+      this.#failCall(callId, result === "uncommittedLimit" ? new ErrTooManyRequests() : new ErrProposalDropped());
     }
   }
 
-  #giveUp(callId: number, error: EtcdError): void {
+  #failCall(callId: number, error: EtcdError): void {
     this.#failedCount++;
     this.#options.replies.error(callId, error);
   }

@@ -12,8 +12,8 @@ function record(callId: number): Uint8Array {
   return bytes;
 }
 
-function rig(timeoutMs = 7000, firstContext = 0) {
-  const asked: number[] = [];
+function createHarness(timeoutMs = 7000, firstContext = 0) {
+  const requested: number[] = [];
   const released: { index: number; calls: number[] }[] = [];
   const timedOut: number[] = [];
   const send = (index: number, records: Uint8Array, length: number): void => {
@@ -24,18 +24,18 @@ function rig(timeoutMs = 7000, firstContext = 0) {
     released.push({ index, calls });
   };
   const queue = new ReadIndexQueue({
-    node: { readIndex: (context) => void asked.push(contextNumber(context)) },
+    node: { readIndex: (context) => void requested.push(contextNumber(context)) },
     calls: { send },
     replies: { error: (callId) => void timedOut.push(callId) },
     timeoutMs,
     firstContext,
   });
   const add = (callId: number): void => queue.enqueue(record(callId), 0, callHeaderBytes);
-  return { queue, add, asked, released, timedOut };
+  return { queue, add, asked: requested, released, timedOut };
 }
 
 test("reads that arrive while a ReadIndex is in flight share the next one (thesis §6.4)", () => {
-  const { queue, add, asked, released } = rig();
+  const { queue, add, asked, released } = createHarness();
   add(1);
   queue.flush(0);
   add(2);
@@ -52,7 +52,7 @@ test("reads that arrive while a ReadIndex is in flight share the next one (thesi
 });
 
 test("rejects calls, but not barriers, when more than 64 MiB of reads are waiting", () => {
-  const { queue, add, released, timedOut } = rig();
+  const { queue, add, released, timedOut } = createHarness();
   const large = callRecord(9, 0, new Uint8Array(65 << 20));
   queue.enqueue(large, 0, large.length);
   add(1);
@@ -64,7 +64,7 @@ test("rejects calls, but not barriers, when more than 64 MiB of reads are waitin
 });
 
 test("ignores a response with a stale context", () => {
-  const { queue, add, released } = rig();
+  const { queue, add, released } = createHarness();
   add(1);
   queue.flush(0);
   queue.confirmed(7, 10, 1);
@@ -73,7 +73,7 @@ test("ignores a response with a stale context", () => {
 });
 
 test("resends an unanswered ReadIndex with the same context, then times the calls out", () => {
-  const { queue, add, asked, released, timedOut } = rig(1200);
+  const { queue, add, asked, released, timedOut } = createHarness(1200);
   add(4);
   queue.flush(0);
   queue.tick(499);
@@ -93,36 +93,36 @@ test("resends an unanswered ReadIndex with the same context, then times the call
 });
 
 test("ignores a response to a request from a previous run", () => {
-  const former = rig();
-  former.add(1);
-  former.queue.flush(0);
-  const { queue, add, asked, released } = rig(7000, 12345);
+  const previous = createHarness();
+  previous.add(1);
+  previous.queue.flush(0);
+  const { queue, add, asked, released } = createHarness(7000, 12345);
   add(2);
   queue.flush(0);
-  queue.confirmed(former.asked[0]!, 3, 1);
+  queue.confirmed(previous.asked[0]!, 3, 1);
   assert.deepEqual(released, []);
   queue.confirmed(asked[0]!, 9, 2);
   assert.deepEqual(released, [{ index: 9, calls: [2] }]);
 });
 
 test("confirms leadership with a ReadIndex that starts after the request, without the apply thread", () => {
-  const { queue, add, asked, released } = rig();
-  const told: string[] = [];
+  const { queue, add, asked, released } = createHarness();
+  const results: string[] = [];
   add(1);
   queue.flush(0);
-  queue.confirm((isConfirmed) => told.push(`a ${isConfirmed}`));
+  queue.confirm((isConfirmed) => results.push(`a ${isConfirmed}`));
   queue.flush(1);
   queue.confirmed(1, 10, 2);
-  assert.deepEqual([told, asked], [[], [1, 2]]);
+  assert.deepEqual([results, asked], [[], [1, 2]]);
   queue.confirmed(2, 11, 3);
-  assert.deepEqual(told, ["a true"]);
+  assert.deepEqual(results, ["a true"]);
   assert.deepEqual(released, [{ index: 10, calls: [1] }], "confirmations are not sent to the apply thread");
-  queue.confirm((isConfirmed) => told.push(`b ${isConfirmed}`));
+  queue.confirm((isConfirmed) => results.push(`b ${isConfirmed}`));
   queue.flush(10);
-  queue.confirm((isConfirmed) => told.push(`c ${isConfirmed}`));
+  queue.confirm((isConfirmed) => results.push(`c ${isConfirmed}`));
   queue.tick(7010);
-  assert.deepEqual(told, ["a true", "b false"]);
+  assert.deepEqual(results, ["a true", "b false"]);
   assert.deepEqual(asked, [1, 2, 3, 4], "the next ReadIndex starts at once");
   queue.confirmed(4, 12, 7011);
-  assert.deepEqual(told, ["a true", "b false", "c true"]);
+  assert.deepEqual(results, ["a true", "b false", "c true"]);
 });

@@ -23,7 +23,7 @@ export type ConfirmationDone = (isConfirmed: boolean) => void;
 /** Reads that share a ReadIndex. */
 class Group extends RecordBuffer {
   /** When the first of them came; 0: not known yet. */
-  cameMs = 0;
+  arrivalMs = 0;
   /** When their ReadIndex was asked for. */
   startMs = 0;
   /** Who waits for the ReadIndex alone; few. */
@@ -35,7 +35,7 @@ class Group extends RecordBuffer {
 
   override clear(): void {
     super.clear();
-    this.cameMs = 0;
+    this.arrivalMs = 0;
   }
 }
 
@@ -58,13 +58,13 @@ export class ReadIndexQueue {
   readonly #options: ReadIndexQueueOptions;
   readonly #reader = new CallBatchReader();
   /** Reads for the next ReadIndex. */
-  #gathering = new Group();
+  #nextGroup = new Group();
   /** Reads whose ReadIndex is under way. */
-  #asked = new Group();
+  #inFlightGroup = new Group();
   /** Of the ReadIndex under way; counts up. */
   #context: number;
-  #underWay = false;
-  #askedMs = 0;
+  #isInFlight = false;
+  #lastSentMs = 0;
   /** Late or stale answers seen (etcd_server_slow_read_indexes_total). */
   slowCount = 0;
   /** Groups given up (etcd_server_read_indexes_failed_total). */
@@ -77,9 +77,9 @@ export class ReadIndexQueue {
 
   /** Adds the call-batch record `source[start, end)`, which must stay as it is until `flush`. */
   enqueue(source: Uint8Array, start: number, end: number): void {
-    const waiting = this.#gathering.length + this.#asked.length;
-    if (waiting <= waitingBytesMax || this.#isBarrier(source, start, end)) this.#gathering.append(source, start, end);
-    else this.#refuse(source, start, end, ErrTooManyRequests);
+    const waiting = this.#nextGroup.length + this.#inFlightGroup.length;
+    if (waiting <= waitingBytesMax || this.#isBarrier(source, start, end)) this.#nextGroup.append(source, start, end);
+    else this.#reject(source, start, end, ErrTooManyRequests);
   }
 
   /** There are few, and nobody would hear of a refusal. */
@@ -90,60 +90,60 @@ export class ReadIndexQueue {
 
   /** Waits for a ReadIndex that is asked for after this. */
   confirm(done: ConfirmationDone): void {
-    this.#gathering.confirmations.push(done);
+    this.#nextGroup.confirmations.push(done);
   }
 
   /** Starts a ReadIndex for what has gathered, unless one is under way. */
   flush(nowMs: number): void {
-    if (this.#gathering.isEmpty) return;
-    this.#gathering.copy();
-    if (this.#gathering.cameMs === 0) this.#gathering.cameMs = nowMs;
-    if (this.#underWay) return;
-    const records = this.#gathering;
-    this.#gathering = this.#asked;
-    this.#asked = records;
+    if (this.#nextGroup.isEmpty) return;
+    this.#nextGroup.copy();
+    if (this.#nextGroup.arrivalMs === 0) this.#nextGroup.arrivalMs = nowMs;
+    if (this.#isInFlight) return;
+    const records = this.#nextGroup;
+    this.#nextGroup = this.#inFlightGroup;
+    this.#inFlightGroup = records;
     records.startMs = nowMs;
-    this.#underWay = true;
+    this.#isInFlight = true;
     this.#context++;
-    this.#ask(nowMs);
+    this.#sendReadIndex(nowMs);
   }
 
   /** Raft has confirmed that this member may read at `index`. */
   confirmed(context: number, index: number, nowMs: number): void {
-    if (!this.#underWay || context !== this.#context) {
+    if (!this.#isInFlight || context !== this.#context) {
       this.slowCount++;
       return;
     }
-    const { bytes, length, cameMs } = this.#asked;
-    if (length > 0) this.#options.calls.send(index, bytes, length, cameMs);
+    const { bytes, length, arrivalMs } = this.#inFlightGroup;
+    if (length > 0) this.#options.calls.send(index, bytes, length, arrivalMs);
     this.#finish(nowMs, true);
   }
 
   /** A new leader, or its first commit: what is under way may have been dropped, so ask again. */
-  askAgain(nowMs: number): void {
-    if (this.#underWay) this.#ask(nowMs);
+  resend(nowMs: number): void {
+    if (this.#isInFlight) this.#sendReadIndex(nowMs);
   }
 
   /** Retries and gives up by the clock; call it about each tick. */
   tick(nowMs: number): void {
-    if (!this.#underWay) return;
-    if (nowMs - this.#asked.startMs >= this.#options.timeoutMs) this.#giveUp(nowMs);
-    else if (nowMs - this.#askedMs >= retryMs) this.#ask(nowMs);
+    if (!this.#isInFlight) return;
+    if (nowMs - this.#inFlightGroup.startMs >= this.#options.timeoutMs) this.#timeOut(nowMs);
+    else if (nowMs - this.#lastSentMs >= retryMs) this.#sendReadIndex(nowMs);
   }
 
-  #ask(nowMs: number): void {
-    this.#askedMs = nowMs;
+  #sendReadIndex(nowMs: number): void {
+    this.#lastSentMs = nowMs;
     this.#options.node.readIndex(contextBytes(this.#context));
   }
 
-  #giveUp(nowMs: number): void {
+  #timeOut(nowMs: number): void {
     this.slowCount++;
     this.failedCount++;
-    this.#refuse(this.#asked.bytes, 0, this.#asked.length, ErrTimeout);
+    this.#reject(this.#inFlightGroup.bytes, 0, this.#inFlightGroup.length, ErrTimeout);
     this.#finish(nowMs, false);
   }
 
-  #refuse(records: Uint8Array, start: number, end: number, reason: EtcdErrorClass): void {
+  #reject(records: Uint8Array, start: number, end: number, reason: EtcdErrorClass): void {
     this.#reader.reset(records, end, start);
     while (this.#reader.next()) {
       // Barriers are nobody's call, and have a time of their own.
@@ -152,9 +152,9 @@ export class ReadIndexQueue {
   }
 
   #finish(nowMs: number, isConfirmed: boolean): void {
-    const confirmations = this.#asked.confirmations.splice(0);
-    this.#asked.clear();
-    this.#underWay = false;
+    const confirmations = this.#inFlightGroup.confirmations.splice(0);
+    this.#inFlightGroup.clear();
+    this.#isInFlight = false;
     this.flush(nowMs);
     for (const done of confirmations) done(isConfirmed);
   }

@@ -30,8 +30,8 @@ export class Replies implements ErrorSink {
   }
 
   /** Sends one message of a stream; with `askWritable` a Writable record comes once the client has taken it. */
-  message(callId: number, message: Uint8Array, askWritable = false): void {
-    this.#writer.message(callId, ReplyKind.Message, message, askWritable);
+  message(callId: number, message: Uint8Array, notifyWritable = false): void {
+    this.#writer.message(callId, ReplyKind.Message, message, notifyWritable);
   }
 
   /** Sends what has gathered. */

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { decodeInternalRaftRequest } from "../../proto/index.js";
-import { anonymous, Callers } from "./callers.js";
+import { anonymousCaller, Callers } from "./callers.js";
 import { ProposalBuilder } from "./proposal-builder.js";
 import { ownSequenceOf } from "./request-header.js";
 import { RequestIdGenerator } from "./request-id.js";
@@ -15,8 +15,8 @@ test("finds the ID of every proposal, whichever fields precede or follow the hea
     const builder = new ProposalBuilder(ids, noAuth(), limit);
     const message = Uint8Array.from({ length: 300 }, (_, i) => i);
     for (const field of [4, 5, 6, 10, 1300, 1301])
-      assert.ok(builder.addRequest(field, message, 7, 7 + (field % 290), field, anonymous));
-    const { batch, firstSequence, callIds } = builder.take()!;
+      assert.ok(builder.addRequest(field, message, 7, 7 + (field % 290), field, anonymousCaller));
+    const { batch, firstSequence, callIds } = builder.takeBatch()!;
     const entries = batch.at(1, 100);
     for (let i = 0; i < batch.count; i++) {
       const found = ownSequenceOf(entries.bytes, entries.startOf(100 + i), entries.endOf(100 + i), ids);
@@ -29,8 +29,8 @@ test("finds the ID of every proposal, whichever fields precede or follow the hea
 test("returns -1 for another member's ID and for malformed requests", () => {
   const ids = new RequestIdGenerator(1n, 5);
   const builder = new ProposalBuilder(new RequestIdGenerator(2n, 5), noAuth(), limit);
-  builder.addRequest(4, Uint8Array.of(1, 2, 3), 0, 3, 0, anonymous);
-  const { batch } = builder.take()!;
+  builder.addRequest(4, Uint8Array.of(1, 2, 3), 0, 3, 0, anonymousCaller);
+  const { batch } = builder.takeBatch()!;
   assert.equal(ownSequenceOf(batch.bytes, 0, batch.bytes.length, ids), -1);
   assert.equal(ownSequenceOf(Uint8Array.of(), 0, 0, ids), -1);
   assert.equal(ownSequenceOf(Uint8Array.of(0xa2, 0x06, 0x02, 0x12), 0, 4, ids), -1);
@@ -40,13 +40,13 @@ test("returns -1 for another member's ID and for malformed requests", () => {
 test("rejects a request over the size limit without consuming an ID", () => {
   const message = new Uint8Array(200);
   const whole = new ProposalBuilder(new RequestIdGenerator(1n, 5), noAuth(), limit);
-  assert.ok(whole.addRequest(4, message, 0, 100, 1, anonymous));
+  assert.ok(whole.addRequest(4, message, 0, 100, 1, anonymousCaller));
   const builder = new ProposalBuilder(new RequestIdGenerator(1n, 5), noAuth(), whole.byteLength);
-  assert.ok(builder.addRequest(4, message, 0, 100, 1, anonymous));
-  assert.ok(!builder.addRequest(4, message, 0, 101, 2, anonymous));
-  assert.ok(builder.addRequest(4, message, 0, 100, 3, anonymous));
-  assert.deepEqual([...builder.take()!.callIds], [1, 3]);
-  assert.equal(builder.take(), null);
+  assert.ok(builder.addRequest(4, message, 0, 100, 1, anonymousCaller));
+  assert.ok(!builder.addRequest(4, message, 0, 101, 2, anonymousCaller));
+  assert.ok(builder.addRequest(4, message, 0, 100, 3, anonymousCaller));
+  assert.deepEqual([...builder.takeBatch()!.callIds], [1, 3]);
+  assert.equal(builder.takeBatch(), null);
 });
 
 test("records the caller in the entry for user names of any length", () => {
@@ -56,7 +56,7 @@ test("records the caller in the entry for user names of any length", () => {
     const builder = new ProposalBuilder(ids, callers, limit);
     const caller = callers.ofUser("u".repeat(length), 2 ** 40 + 7);
     assert.ok(builder.addRequest(4, Uint8Array.of(0x0a, 1, 0x6b), 0, 3, 1, caller));
-    const { batch, firstSequence } = builder.take()!;
+    const { batch, firstSequence } = builder.takeBatch()!;
     const { header, put } = decodeInternalRaftRequest(batch.bytes);
     assert.equal(header?.ID, ids.idOf(firstSequence));
     assert.equal(header?.username, "u".repeat(length));

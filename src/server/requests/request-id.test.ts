@@ -35,9 +35,9 @@ test("writeVarint matches the varint encoding of the full 64-bit ID", () => {
 });
 
 test("starts well above a previous run's IDs, even after the clock was set back", () => {
-  const former = new RequestIdGenerator(1n, 5_000);
-  for (let i = 0; i < 1000; i++) former.next();
-  const last = former.next();
+  const previous = new RequestIdGenerator(1n, 5_000);
+  for (let i = 0; i < 1000; i++) previous.next();
+  const last = previous.next();
   const starts = [1, 2].map((seed) => {
     const ids = new RequestIdGenerator(1n, 4_000);
     ids.startAbove(last, new SeededPrng(seed));

@@ -11,7 +11,7 @@ const counterBits = 8;
 const timestampBits = 40;
 const sequenceEnd = 2 ** (counterBits + timestampBits);
 /** A run leaves no more requests than this that it does not know of any more: they fit into its memory. */
-const unknownMax = 2 ** 22;
+const unloggedRequestsMax = 2 ** 22;
 /** Bytes of the longest ID as a protobuf varint. */
 export const requestIdVarintBytesMax = 10;
 
@@ -40,7 +40,7 @@ export class RequestIdGenerator {
    * more than one run that began here; so this run begins at some far place above.
    */
   startAbove(known: number, prng: Prng): void {
-    if (this.#sequence <= known) this.#sequence = (known + unknownMax + prng.uint32()) % sequenceEnd;
+    if (this.#sequence <= known) this.#sequence = (known + unloggedRequestsMax + prng.uint32()) % sequenceEnd;
   }
 
   /** The sequence that `next` will give. */
@@ -49,7 +49,7 @@ export class RequestIdGenerator {
   }
 
   /** Takes the last ID back: its request was refused before anyone saw the ID. */
-  giveBack(): void {
+  rollBack(): void {
     this.#sequence = (this.#sequence + sequenceEnd - 1) % sequenceEnd;
   }
 

@@ -19,7 +19,7 @@ import {
 import { RequestField } from "../../proto/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import { ApplyCalls, type ApplyCallsOptions } from "./apply-calls.js";
-import { Callers, type CallerTable, impostor } from "./callers.js";
+import { Callers, type CallerTable, invalidTokenCaller } from "./callers.js";
 import { Permissions } from "./permissions.js";
 import { ProposalBuilder } from "./proposal-builder.js";
 import { Proposals } from "./proposals.js";
@@ -95,18 +95,18 @@ export class Requests {
     const gapMax = field === RequestField.LeaseRevoke ? this.#revokeGapMax : applyGapMax;
     if (this.proposals.isFull || raft.commitIndex > apply.progress.appliedIndex + gapMax)
       return new ErrTooManyRequests();
-    if (caller === impostor) return new ErrInvalidAuthToken();
+    if (caller === invalidTokenCaller) return new ErrInvalidAuthToken();
     return this.#builder.addRequest(field, bytes, start, end, callId, caller) ? null : new ErrRequestTooLarge();
   }
 
   /** Gathers a request of the member's own, for which nobody waits, however much apply has to do. */
-  gatherOwn(field: number, message: Uint8Array): void {
+  enqueueInternal(field: number, message: Uint8Array): void {
     this.#builder.addRequest(field, message, 0, message.length, 0, this.callers.own);
   }
 
   /** The same, which goes on its way at once. */
-  proposeOwn(field: number, message: Uint8Array): void {
-    this.gatherOwn(field, message);
+  proposeInternal(field: number, message: Uint8Array): void {
+    this.enqueueInternal(field, message);
     this.flush();
   }
 
@@ -137,8 +137,8 @@ export class Requests {
   flush(): void {
     const now = this.#options.nowMs();
     this.calls.flush();
-    const taken = this.#builder.take();
-    if (taken !== null) this.proposals.propose(taken, now);
+    const batch = this.#builder.takeBatch();
+    if (batch !== null) this.proposals.propose(batch, now);
     this.reads.flush(now);
     this.#options.raft.pump();
     this.#options.replies.flush();

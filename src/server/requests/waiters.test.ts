@@ -21,9 +21,9 @@ test("fails an overdue proposal once, after which it resolves to no call", () =>
   waiters.registerGroup(1, Uint32Array.of(5, 0, 6), 3, 50);
   waiters.registerGroup(4, Uint32Array.of(7), 4, 60);
   assert.equal(waiters.resolve(1), 5);
-  const given: number[][] = [];
-  waiters.expire(55, (callId, startMs) => given.push([callId, startMs]));
-  assert.deepEqual(given, [[6, 3]]);
+  const failed: number[][] = [];
+  waiters.expire(55, (callId, startMs) => failed.push([callId, startMs]));
+  assert.deepEqual(failed, [[6, 3]]);
   assert.equal(waiters.open, 1);
   assert.equal(waiters.resolve(3), 0);
   assert.equal(waiters.resolve(4), 7);
@@ -35,9 +35,9 @@ test("fails only the proposals before a given sequence", () => {
   waiters.registerGroup(1, Uint32Array.of(5, 6), 3, 50);
   const end = waiters.endSequence;
   waiters.registerGroup(9, Uint32Array.of(7), 4, 60);
-  const given: number[] = [];
-  waiters.giveUpBefore(end, (callId) => given.push(callId));
-  assert.deepEqual([given, waiters.open, waiters.resolve(9)], [[5, 6], 1, 7]);
+  const failed: number[] = [];
+  waiters.failBefore(end, (callId) => failed.push(callId));
+  assert.deepEqual([failed, waiters.open, waiters.resolve(9)], [[5, 6], 1, 7]);
 });
 
 test("registers and resolves many groups", () => {

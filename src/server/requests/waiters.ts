@@ -5,7 +5,7 @@
  * cost no object a request. Groups are in the order of their sequences and of their deadlines.
  * Thread: main.
  */
-import { nobodysCall } from "../../apply/index.js";
+import { noWaiterCallId } from "../../apply/index.js";
 import { fail } from "../../platform/base/index.js";
 
 interface WaiterGroup {
@@ -50,7 +50,7 @@ export class Waiters {
     group.callIds[at] = resolvedMark;
     this.#close(group);
     this.startMs = group.startMs;
-    return callId === nobodyMark ? nobodysCall : callId;
+    return callId === noCallMark ? noWaiterCallId : callId;
   }
 
   /** Above the sequences of all that wait; 0: nobody does. */
@@ -60,25 +60,25 @@ export class Waiters {
   }
 
   /** Gives up all groups whose deadline is before `nowMs`; `give` gets each call and when it was proposed. */
-  expire(nowMs: number, give: (callId: number, startMs: number) => void): void {
-    this.#giveUpWhile((group) => group.deadlineMs <= nowMs, give);
+  expire(nowMs: number, onFailed: (callId: number, startMs: number) => void): void {
+    this.#failWhile((group) => group.deadlineMs <= nowMs, onFailed);
   }
 
   /** Likewise all groups before `sequence`. */
-  giveUpBefore(sequence: number, give: (callId: number, startMs: number) => void): void {
-    this.#giveUpWhile((group) => group.firstSequence < sequence, give);
+  failBefore(sequence: number, onFailed: (callId: number, startMs: number) => void): void {
+    this.#failWhile((group) => group.firstSequence < sequence, onFailed);
   }
 
-  #giveUpWhile(isOver: (group: WaiterGroup) => boolean, give: (callId: number, startMs: number) => void): void {
+  #failWhile(shouldFail: (group: WaiterGroup) => boolean, onFailed: (callId: number, startMs: number) => void): void {
     for (let i = this.#first; i < this.#groups.length; i++) {
       const group = this.#groups[i]!;
-      if (!isOver(group)) break;
+      if (!shouldFail(group)) break;
       for (let at = 0; at < group.callIds.length; at++) {
         const callId = group.callIds[at]!;
         if (callId === resolvedMark) continue;
         group.callIds[at] = resolvedMark;
         this.#close(group);
-        if (callId !== nobodyMark) give(callId, group.startMs);
+        if (callId !== noCallMark) onFailed(callId, group.startMs);
       }
     }
     this.#dropResolved();
@@ -116,6 +116,6 @@ export class Waiters {
 }
 
 /** Call ID of an entry that nobody waits for. */
-const nobodyMark = 0;
+const noCallMark = 0;
 /** No call has this ID: the edge's are below 2^31, the gateway's never reach the top. */
 const resolvedMark = 0xffff_ffff;

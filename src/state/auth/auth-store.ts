@@ -114,9 +114,9 @@ export class AuthStore {
   }
 
   /** Stores the revision of a new store, as etcd does before the first entry. */
-  begin(): void {
+  initialize(): void {
     if (this.#backend.get(Bucket.Auth, revisionKey) === undefined)
-      this.#backend.putApart(Bucket.Auth, revisionKey, this.#revisionBytes);
+      this.#backend.putOutsideEntry(Bucket.Auth, revisionKey, this.#revisionBytes);
   }
 
   get isEnabled(): boolean {
@@ -157,9 +157,9 @@ export class AuthStore {
     const known = this.#rights.get(name);
     if (known !== undefined) return known;
     const { anonymous, included } = this.#extensions;
-    const given = name === "" ? anonymous : (this.#users.get(name)?.roles ?? []);
-    if (given.length === 0 && !this.#users.has(name)) return undefined;
-    const roles = new Set(given);
+    const directRoles = name === "" ? anonymous : (this.#users.get(name)?.roles ?? []);
+    if (directRoles.length === 0 && !this.#users.has(name)) return undefined;
+    const roles = new Set(directRoles);
     // Those that are added are walked as well.
     for (const role of roles) for (const other of included.get(role) ?? []) roles.add(other);
     const permissions = [...roles].flatMap((role) => this.#roles.get(role)?.keyPermission ?? []);
@@ -184,7 +184,7 @@ export class AuthStore {
   disable(): null {
     if (!this.#isEnabled) return null;
     this.#setEnabled(false);
-    this.#changed();
+    this.#bumpRevision();
     this.#logger.info("disabled authentication");
     return null;
   }
@@ -195,7 +195,7 @@ export class AuthStore {
     const password = options.noPassword ? new Uint8Array(0) : decodeBase64(hashedPassword);
     if (password === null) return ErrPasswordForNoPasswordUser;
     this.#putUser({ name: encoder.encode(name), password, roles: [], options });
-    this.#changed();
+    this.#bumpRevision();
     this.#logger.info("added a user", { "user-name": name });
     return null;
   }
@@ -209,7 +209,7 @@ export class AuthStore {
     if (user === undefined) return ErrUserNotFound;
     this.#users.delete(name);
     this.#backend.delete(Bucket.AuthUsers, encoder.encode(name));
-    this.#changed();
+    this.#bumpRevision();
     this.#logger.info("deleted a user", { "user-name": name, "user-roles": user.roles });
     return null;
   }
@@ -220,7 +220,7 @@ export class AuthStore {
     const password = user.options?.noPassword === true ? new Uint8Array(0) : decodeBase64(hashedPassword);
     if (password === null) return ErrPasswordForNoPasswordUser;
     this.#putUser({ ...user, password });
-    this.#changed();
+    this.#bumpRevision();
     this.#logger.info("changed a password of a user", { "user-name": name, "user-roles": user.roles });
     return null;
   }
@@ -236,7 +236,7 @@ export class AuthStore {
     }
     const roles = sorted([...user.roles, role]);
     this.#putUser({ ...user, roles });
-    this.#changed();
+    this.#bumpRevision();
     this.#logger.info("granted a role to a user", { ...fields, "user-roles": roles, "added-role-name": role });
     return null;
   }
@@ -251,7 +251,7 @@ export class AuthStore {
     if (!user.roles.includes(role)) return ErrRoleNotGranted;
     const roles = user.roles.filter((other) => other !== role);
     this.#putUser({ ...user, roles });
-    this.#changed();
+    this.#bumpRevision();
     this.#logger.info("revoked a role from a user", {
       "user-name": name,
       "old-user-roles": user.roles,
@@ -265,7 +265,7 @@ export class AuthStore {
     if (name === "") return ErrRoleEmpty;
     if (this.#roles.has(name)) return ErrRoleAlreadyExists;
     this.#putRole({ name: encoder.encode(name), keyPermission: [] });
-    this.#changed();
+    this.#bumpRevision();
     this.#logger.info("created a role", { "role-name": name });
     return null;
   }
@@ -280,7 +280,7 @@ export class AuthStore {
     for (const user of this.#users.values()) {
       if (user.roles.includes(name)) this.#putUser({ ...user, roles: user.roles.filter((role) => role !== name) });
     }
-    this.#changed();
+    this.#bumpRevision();
     this.#logger.info("deleted a role", { "role-name": name });
     return null;
   }
@@ -291,7 +291,7 @@ export class AuthStore {
     const role = this.#roles.get(name);
     if (role === undefined) return ErrRoleNotFound;
     this.#putRole({ ...role, keyPermission: withPermission(role.keyPermission, copyOfPermission(perm)) });
-    this.#changed();
+    this.#bumpRevision();
     this.#logger.info("granted/updated a permission to a user", {
       "user-name": name,
       "permission-name": ["READ", "WRITE", "READWRITE"][perm.permType] ?? "",
@@ -304,10 +304,10 @@ export class AuthStore {
   revokePermission({ role: name, key, rangeEnd }: AuthRoleRevokePermissionRequest): EtcdErrorClass | null {
     const role = this.#roles.get(name);
     if (role === undefined) return ErrRoleNotFound;
-    const keyPermission = role.keyPermission.filter((perm) => !isOn(perm, key, rangeEnd));
+    const keyPermission = role.keyPermission.filter((perm) => !hasRange(perm, key, rangeEnd));
     if (keyPermission.length === role.keyPermission.length) return ErrPermissionNotGranted;
     this.#putRole({ ...role, keyPermission });
-    this.#changed();
+    this.#bumpRevision();
     this.#logger.info("revoked a permission on range", {
       "role-name": name,
       key: textOf(key),
@@ -318,7 +318,7 @@ export class AuthStore {
 
   /** Somebody's rights have become others by a change of what this store does not hold. */
   rightsChanged(): void {
-    this.#changed();
+    this.#bumpRevision();
   }
 
   #putUser(user: User): void {
@@ -336,7 +336,7 @@ export class AuthStore {
     this.#backend.put(Bucket.Auth, enabledKey, Uint8Array.of(isEnabled ? 1 : 0));
   }
 
-  #changed(): void {
+  #bumpRevision(): void {
     this.#revision++;
     this.#rights.clear();
     this.#backend.put(Bucket.Auth, revisionKey, this.#revisionBytes);
@@ -355,7 +355,7 @@ function isGrantable({ key, rangeEnd }: Permission): boolean {
   return rangeEnd.length === 0 || isOpenEnd(rangeEnd, 0, rangeEnd.length) || Buffer.compare(key, rangeEnd) < 0;
 }
 
-function isOn(permission: Permission, key: Uint8Array, rangeEnd: Uint8Array): boolean {
+function hasRange(permission: Permission, key: Uint8Array, rangeEnd: Uint8Array): boolean {
   return Buffer.compare(permission.key, key) === 0 && Buffer.compare(permission.rangeEnd, rangeEnd) === 0;
 }
 
@@ -371,7 +371,7 @@ function copyOfPermission({ permType, key, rangeEnd }: Permission): Permission {
 function withPermission(permissions: readonly Permission[], added: Permission): Permission[] {
   const at = permissions.findIndex(({ key }) => Buffer.compare(key, added.key) >= 0);
   const first = permissions[at];
-  if (first !== undefined && isOn(first, added.key, added.rangeEnd))
+  if (first !== undefined && hasRange(first, added.key, added.rangeEnd))
     return permissions.with(at, { ...first, permType: added.permType });
   return sortAsGo([...permissions, added], (a, b) => Buffer.compare(a.key, b.key) < 0);
 }

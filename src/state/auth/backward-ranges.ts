@@ -32,12 +32,12 @@ export class BackwardRanges {
   /** `ranges` in the order in which etcd takes them. */
   constructor(ranges: readonly KeyRange[]) {
     for (const range of ranges) this.#insert(range);
-    findEnds(this.#root);
+    computeMaxEnds(this.#root);
   }
 
   /** Whether the range from `start` back to `end` is allowed. */
   allow(start: Uint8Array, end: Uint8Array): boolean {
-    return finds(this.#root, start, end);
+    return searchTree(this.#root, start, end);
   }
 
   #insert(range: KeyRange): void {
@@ -89,19 +89,19 @@ export class BackwardRanges {
   }
 }
 
-function findEnds(node: Node | null): void {
+function computeMaxEnds(node: Node | null): void {
   if (node === null) return;
   for (const child of [node.left, node.right]) {
-    findEnds(child);
+    computeMaxEnds(child);
     if (child !== null && compareEnds(child.end, node.end) > 0) node.end = child.end;
   }
 }
 
-function finds(node: Node | null, start: Uint8Array, end: Uint8Array): boolean {
+function searchTree(node: Node | null, start: Uint8Array, end: Uint8Array): boolean {
   if (node === null) return false;
   const { range, left, right } = node;
-  if (Buffer.compare(start, range.start) < 0) return finds(left, start, end);
+  if (Buffer.compare(start, range.start) < 0) return searchTree(left, start, end);
   if (compareEnds(range.end, start) > 0) return true;
   const mayBeBelow = compareEnds(node.end, start) > 0 && Buffer.compare(range.start, end) < 0;
-  return mayBeBelow && (finds(left, start, end) || finds(right, start, end));
+  return mayBeBelow && (searchTree(left, start, end) || searchTree(right, start, end));
 }

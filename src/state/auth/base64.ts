@@ -1,6 +1,6 @@
 /** What Go's base64.StdEncoding reads of a text: padding is needed, line ends are passed over. null: it is malformed. */
 export function decodeBase64(text: string): Uint8Array | null {
   const letters = text.replaceAll(/[\r\n]/g, "");
-  const isWhole = /^(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$/.test(letters);
-  return isWhole ? new Uint8Array(Buffer.from(letters, "base64")) : null;
+  const isValid = /^(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$/.test(letters);
+  return isValid ? new Uint8Array(Buffer.from(letters, "base64")) : null;
 }

@@ -44,7 +44,7 @@ class Sorter<T> {
         pivot = b - 1 - (pivot - a);
         seemsSorted = true;
       }
-      if (isBalanced && wasPartitioned && seemsSorted && this.#finishSorted(a, b)) return;
+      if (isBalanced && wasPartitioned && seemsSorted && this.#partialInsertionSort(a, b)) return;
       if (a > 0 && !this.#less(a - 1, pivot)) {
         a = this.#partitionEqual(a, b, pivot);
         continue;
@@ -115,9 +115,9 @@ class Sorter<T> {
     const length = b - a;
     const quarter = Math.floor(length / 4);
     this.#swaps = 0;
-    const places = [a + quarter, a + quarter * 2, a + quarter * 3] as const;
-    if (length < ninetherMin) return this.#median(...places);
-    const [low, middle, high] = places;
+    const samples = [a + quarter, a + quarter * 2, a + quarter * 3] as const;
+    if (length < ninetherMin) return this.#median(...samples);
+    const [low, middle, high] = samples;
     return this.#median(this.#medianAround(low), this.#medianAround(middle), this.#medianAround(high));
   }
 
@@ -143,7 +143,7 @@ class Sorter<T> {
   }
 
   /** Sorts what is all but sorted; false: it is not, or too short to try. */
-  #finishSorted(a: number, b: number): boolean {
+  #partialInsertionSort(a: number, b: number): boolean {
     let i = a + 1;
     for (let shift = 0; shift < shiftsMax; shift++) {
       while (i < b && !this.#less(i, i - 1)) i++;

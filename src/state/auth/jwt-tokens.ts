@@ -17,10 +17,10 @@ import { ErrVerifyOnlyKey, EtcdError, GrpcCode } from "../../proto/errors/index.
 import type { TokenOwner, Tokens } from "./tokens.js";
 
 /** Tokens that were found good, and need not be verified again. */
-const knownMax = 10_000;
+const cachedTokensMax = 10_000;
 
 interface Claims extends TokenOwner {
-  readonly endMs: number;
+  readonly expiresAtMs: number;
 }
 
 interface Method {
@@ -104,7 +104,7 @@ export class JwtTokens implements Tokens {
   readonly #secret: Uint8Array;
   readonly #private: KeyObject | null = null;
   readonly #public: KeyObject | null = null;
-  readonly #known = new Map<string, Claims>();
+  readonly #cache = new Map<string, Claims>();
 
   /** Throws JwtKeyError. */
   constructor({ signMethod, publicKey, privateKey, ttlMs }: JwtOptions, wallMs: () => number, logger: Logger) {
@@ -120,23 +120,23 @@ export class JwtTokens implements Tokens {
     if (method.family === "hmac") return;
     const type = keyTypes[method.family];
     this.#private = readKey(privateKey, createPrivateKey, type);
-    const given = readKey(publicKey, createPublicKey, type);
-    this.#public = this.#private === null ? given : createPublicKey(this.#private);
-    if (given !== null && !given.equals(this.#public!))
+    const configuredPublic = readKey(publicKey, createPublicKey, type);
+    this.#public = this.#private === null ? configuredPublic : createPublicKey(this.#private);
+    if (configuredPublic !== null && !configuredPublic.equals(this.#public!))
       throw new JwtKeyError("auth: public and private keys don't match");
   }
 
   find(token: string): TokenOwner | null {
-    const known = this.#known.get(token) ?? this.#read(token);
-    if (known === null || this.isGood(known)) return known;
-    this.#known.delete(token);
+    const claims = this.#cache.get(token) ?? this.#verifyAndCache(token);
+    if (claims === null || this.isValid(claims)) return claims;
+    this.#cache.delete(token);
     this.#logger.warn("failed to parse a JWT token", { error: "token has invalid claims: token is expired" });
     return null;
   }
 
-  isGood(owner: TokenOwner): boolean {
+  isValid(owner: TokenOwner): boolean {
     // Only this class makes them.
-    return (owner as Claims).endMs > this.#wallMs();
+    return (owner as Claims).expiresAtMs > this.#wallMs();
   }
 
   indexOf(): null {
@@ -156,25 +156,25 @@ export class JwtTokens implements Tokens {
     return `${text}.${Buffer.from(this.#sign(text)).toString("base64url")}`;
   }
 
-  forget(): void {}
+  invalidateUser(): void {}
 
   clear(): void {}
 
   tick(): void {}
 
-  #read(token: string): Claims | null {
+  #verifyAndCache(token: string): Claims | null {
     const [header = "", claims = "", signature = "", ...more] = token.split(".");
-    const isGood =
+    const isAuthentic =
       more.length === 0 &&
       decode(header)?.["alg"] === this.#name &&
       /^[A-Za-z0-9_-]+$/.test(signature) &&
-      this.#verifies(`${header}.${claims}`, Buffer.from(signature, "base64url"));
-    const owner = isGood ? this.#ownerOf(decode(claims) ?? {}) : null;
+      this.#verifySignature(`${header}.${claims}`, Buffer.from(signature, "base64url"));
+    const owner = isAuthentic ? this.#ownerOf(decode(claims) ?? {}) : null;
     if (owner === null)
       this.#logger.warn("failed to parse a JWT token", { error: "token is malformed or its signature is invalid" });
     else {
-      if (this.#known.size >= knownMax) this.#known.clear();
-      this.#known.set(token, owner);
+      if (this.#cache.size >= cachedTokensMax) this.#cache.clear();
+      this.#cache.set(token, owner);
     }
     return owner;
   }
@@ -184,7 +184,7 @@ export class JwtTokens implements Tokens {
     if (typeof user !== "string" || typeof revision !== "number") return null;
     if (exp !== undefined && typeof exp !== "number") return null;
     if (nbf !== undefined && (typeof nbf !== "number" || nbf * 1000 > this.#wallMs())) return null;
-    return { user, revision: Math.trunc(revision), endMs: exp === undefined ? Infinity : exp * 1000 };
+    return { user, revision: Math.trunc(revision), expiresAtMs: exp === undefined ? Infinity : exp * 1000 };
   }
 
   #sign(text: string): Uint8Array {
@@ -194,11 +194,11 @@ export class JwtTokens implements Tokens {
     return sign(hash, Buffer.from(text), { key: this.#private!, ...signatureOptions(family, true) });
   }
 
-  #verifies(text: string, signature: Uint8Array): boolean {
+  #verifySignature(text: string, signature: Uint8Array): boolean {
     const { family, hash } = this.#method;
     if (family === "hmac") {
-      const right = this.#sign(text);
-      return right.length === signature.length && timingSafeEqual(right, signature);
+      const expected = this.#sign(text);
+      return expected.length === signature.length && timingSafeEqual(expected, signature);
     }
     const options = { key: this.#public!, ...signatureOptions(family, false) };
     return this.#hasCurve && verify(hash, Buffer.from(text), options, signature);

@@ -13,26 +13,26 @@ const jwtOptions = new Set(["sign-method", "pub-key", "priv-key", "ttl"]);
 /** Nobody gets a token, and none is good: --auth-token="". */
 const noTokens: Tokens = {
   find: () => null,
-  isGood: () => false,
+  isValid: () => false,
   indexOf: () => null,
   newPrefix: () => "",
   loggedIn: () => {},
   tokenFor: () => {
     throw new ErrAuthFailed();
   },
-  forget: () => {},
+  invalidateUser: () => {},
   clear: () => {},
   tick: () => {},
 };
 
-interface TokenSurroundings {
+interface TokenDependencies {
   /** --auth-token-ttl. */
   readonly ttlSeconds: number;
   readonly logger: Logger;
 }
 
 /** Throws ErrInvalidAuthOptions, or JwtKeyError. */
-export function openTokens(text: string, { ttlSeconds, logger }: TokenSurroundings): Tokens {
+export function openTokens(text: string, { ttlSeconds, logger }: TokenDependencies): Tokens {
   const [kind = "", ...pairs] = text.split(",");
   const options = new Map<string, string>();
   for (const pair of pairs) {
@@ -61,15 +61,15 @@ function openJwt(options: ReadonlyMap<string, string>, logger: Logger): Tokens {
   const unknown = [...options.keys()].filter((name) => !jwtOptions.has(name));
   const read = (name: string): Uint8Array => (options.get(name) ? readFileSync(options.get(name)!) : new Uint8Array(0));
   const signMethod = options.get("sign-method") ?? "";
-  let given;
+  let parsed;
   try {
     const ttlMs = parseDurationMs(options.get("ttl") || jwtTtl);
-    given = { signMethod, ttlMs, publicKey: read("pub-key"), privateKey: read("priv-key") };
+    parsed = { signMethod, ttlMs, publicKey: read("pub-key"), privateKey: read("priv-key") };
     if (!isSignMethod(signMethod)) throw new Error("auth: invalid auth signature method");
   } catch (error) {
     logger.error("problem loading JWT options", { error: (error as Error).message });
     throw new ErrInvalidAuthOptions();
   }
   if (unknown.length > 0) logger.warn("unknown JWT options", { keys: unknown });
-  return new JwtTokens(given, () => Date.now(), logger);
+  return new JwtTokens(parsed, () => Date.now(), logger);
 }

@@ -12,7 +12,7 @@ const names = ["a", "b"]
   .flatMap((x) => [x, ...["a", "b"].flatMap((y) => [x + y, x + y + "a", x + y + "b"])])
   .toSorted();
 
-function asks(rights: Rights, access: Access, key: string, rangeEnd: string): boolean {
+function isAllowed(rights: Rights, access: Access, key: string, rangeEnd: string): boolean {
   const bytes = Buffer.from(key + rangeEnd);
   return rights.allows(access, bytes, 0, key.length, key.length, bytes.length);
 }
@@ -33,26 +33,26 @@ test("allows a range if the granted ranges together cover all of its keys", () =
         return to === "" ? key === from : key >= from && (to === "\0" || key < to);
       });
     const key = pick(names);
-    assert.equal(asks(rights, Access.Read, key, ""), holds(key));
-    assert.equal(asks(rights, Access.Write, key, ""), false);
+    assert.equal(isAllowed(rights, Access.Read, key, ""), holds(key));
+    assert.equal(isAllowed(rights, Access.Write, key, ""), false);
     const end = pick(names);
     // Between two names lie others, which a point does not hold.
     const between = [...names, ...names.map((name) => `${name}\0`), ...names.map((name) => `${name}\0x`)];
     if (key < end) {
       const isHeld = between.filter((name) => name >= key && name < end).every(holds);
-      assert.equal(asks(rights, Access.Read, key, end), isHeld, `${key}..${end}`);
+      assert.equal(isAllowed(rights, Access.Read, key, end), isHeld, `${key}..${end}`);
     }
   }
 });
 
 test("the root role allows everything, and an open-ended range needs an open-ended permission", () => {
-  assert.ok(asks(new Rights(true, []), Access.Write, "a", "\0"));
+  assert.ok(isAllowed(new Rights(true, []), Access.Write, "a", "\0"));
   const perm = (rangeEnd: string): Permission => ({
     permType: PermissionType.READWRITE,
     key: bytesOf("b"),
     rangeEnd: bytesOf(rangeEnd),
   });
-  assert.ok(!asks(new Rights(false, [perm("z")]), Access.Write, "c", "\0"));
-  assert.ok(asks(new Rights(false, [perm("\0")]), Access.Write, "c", "\0"));
-  assert.ok(!asks(new Rights(false, [perm("\0")]), Access.Write, "a", "\0"));
+  assert.ok(!isAllowed(new Rights(false, [perm("z")]), Access.Write, "c", "\0"));
+  assert.ok(isAllowed(new Rights(false, [perm("\0")]), Access.Write, "c", "\0"));
+  assert.ok(!isAllowed(new Rights(false, [perm("\0")]), Access.Write, "a", "\0"));
 });

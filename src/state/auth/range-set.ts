@@ -20,23 +20,23 @@ export class RangeSet {
 
   /** Whether it holds the key `bytes[start, end)`. */
   hasKey(bytes: Uint8Array, start: number, end: number): boolean {
-    const range = this.#lastFrom(bytes, start, end);
+    const range = this.#floorRange(bytes, start, end);
     return range !== undefined && (range.end === null || compareBytes(range.end, bytes, start, end) > 0);
   }
 
   /** Whether it holds all keys from `bytes[start, end)` up to `bytes[endStart, endEnd)`, which must lie behind. */
   hasRange(bytes: Uint8Array, start: number, end: number, endStart: number, endEnd: number): boolean {
-    const range = this.#lastFrom(bytes, start, end);
+    const range = this.#floorRange(bytes, start, end);
     return range !== undefined && (range.end === null || compareBytes(range.end, bytes, endStart, endEnd) >= 0);
   }
 
   /** The same of all keys from `bytes[start, end)` on. */
   hasAllFrom(bytes: Uint8Array, start: number, end: number): boolean {
-    return this.#lastFrom(bytes, start, end)?.end === null;
+    return this.#floorRange(bytes, start, end)?.end === null;
   }
 
   /** The last range that begins at or before the key. */
-  #lastFrom(bytes: Uint8Array, start: number, end: number): KeyRange | undefined {
+  #floorRange(bytes: Uint8Array, start: number, end: number): KeyRange | undefined {
     let lo = 0;
     let hi = this.#ranges.length;
     while (lo < hi) {

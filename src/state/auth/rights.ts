@@ -23,7 +23,7 @@ export function isOpenEnd(bytes: Uint8Array, start: number, end: number): boolea
 }
 
 /** The ranges that one kind of access is granted on. */
-class Granted {
+class GrantedRanges {
   readonly #ranges: readonly KeyRange[];
   readonly #merged: RangeSet;
   /** Made when first asked for, which is hardly ever. */
@@ -34,7 +34,7 @@ class Granted {
     this.#merged = new RangeSet(ranges);
   }
 
-  holds(bytes: Uint8Array, start: number, end: number, endStart: number, endEnd: number): boolean {
+  covers(bytes: Uint8Array, start: number, end: number, endStart: number, endEnd: number): boolean {
     if (endStart === endEnd) return this.#merged.hasKey(bytes, start, end);
     if (isOpenEnd(bytes, endStart, endEnd)) return this.#merged.hasAllFrom(bytes, start, end);
     const key = bytes.subarray(start, end);
@@ -48,21 +48,21 @@ class Granted {
 
 export class Rights {
   readonly isRoot: boolean;
-  readonly #read: Granted;
-  readonly #write: Granted;
+  readonly #read: GrantedRanges;
+  readonly #write: GrantedRanges;
 
   /** `permissions` in the order of the user's roles. */
   constructor(isRoot: boolean, permissions: readonly Permission[]) {
     const allowing = (type: number): KeyRange[] =>
       permissions.filter(({ permType }) => permType === type || permType === PermissionType.READWRITE).map(rangeOf);
     this.isRoot = isRoot;
-    this.#read = new Granted(allowing(PermissionType.READ));
-    this.#write = new Granted(allowing(PermissionType.WRITE));
+    this.#read = new GrantedRanges(allowing(PermissionType.READ));
+    this.#write = new GrantedRanges(allowing(PermissionType.WRITE));
   }
 
   /** Whether the key `bytes[start, end)`, or with a range_end in `bytes[endStart, endEnd)` that range, may be accessed. */
   allows(access: Access, bytes: Uint8Array, start: number, end: number, endStart: number, endEnd: number): boolean {
     if (this.isRoot) return true;
-    return (access === Access.Read ? this.#read : this.#write).holds(bytes, start, end, endStart, endEnd);
+    return (access === Access.Read ? this.#read : this.#write).covers(bytes, start, end, endStart, endEnd);
   }
 }

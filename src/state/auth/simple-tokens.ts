@@ -31,10 +31,10 @@ export class SimpleTokens implements Tokens {
 
   find(token: string): TokenOwner | null {
     const entry = this.#tokens.get(token);
-    return entry !== undefined && this.isGood(entry) ? entry : null;
+    return entry !== undefined && this.isValid(entry) ? entry : null;
   }
 
-  isGood(owner: TokenOwner): boolean {
+  isValid(owner: TokenOwner): boolean {
     // Only this class makes them.
     const entry = owner as Entry;
     if (entry.usedMs === -Infinity) return false;
@@ -60,22 +60,22 @@ export class SimpleTokens implements Tokens {
     return simple;
   }
 
-  forget(user: string): void {
-    for (const [token, entry] of this.#tokens) if (entry.user === user) this.#end(token, entry);
+  invalidateUser(user: string): void {
+    for (const [token, entry] of this.#tokens) if (entry.user === user) this.#invalidate(token, entry);
   }
 
   clear(): void {
-    for (const [token, entry] of this.#tokens) this.#end(token, entry);
+    for (const [token, entry] of this.#tokens) this.#invalidate(token, entry);
   }
 
   tick(): void {
     const now = this.#nowMs();
     if (now - this.#sweptMs < sweepMs) return;
     this.#sweptMs = now;
-    for (const [token, entry] of this.#tokens) if (now - entry.usedMs > this.#ttlMs) this.#end(token, entry);
+    for (const [token, entry] of this.#tokens) if (now - entry.usedMs > this.#ttlMs) this.#invalidate(token, entry);
   }
 
-  #end(token: string, entry: Entry): void {
+  #invalidate(token: string, entry: Entry): void {
     this.#tokens.delete(token);
     entry.usedMs = -Infinity;
   }

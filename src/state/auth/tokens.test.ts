@@ -10,11 +10,11 @@ import { JwtKeyError, JwtTokens } from "./jwt-tokens.js";
 import { openTokens } from "./open-tokens.js";
 import { SimpleTokens } from "./simple-tokens.js";
 
-const folder = mkdtempSync(join(tmpdir(), "etcd-ts-tokens-"));
-after(() => rmSync(folder, { recursive: true }));
+const dir = mkdtempSync(join(tmpdir(), "etcd-ts-tokens-"));
+after(() => rmSync(dir, { recursive: true }));
 
 const file = (name: string, content: string): string => {
-  const path = join(folder, name);
+  const path = join(dir, name);
   writeFileSync(path, content);
   return path;
 };
@@ -30,9 +30,9 @@ test("a simple token stays valid while it is used, until the password changes", 
     assert.deepEqual(tokens.find("abc.7")?.user, "alice");
   }
   assert.equal(tokens.find("def.8"), null, "it was not used");
-  tokens.forget("bob");
+  tokens.invalidateUser("bob");
   assert.ok(tokens.find("abc.7"));
-  tokens.forget("alice");
+  tokens.invalidateUser("alice");
   assert.equal(tokens.find("abc.7"), null);
   assert.match(tokens.newPrefix(), /^[a-zA-Z]{16}$/);
   assert.deepEqual(
@@ -100,7 +100,7 @@ test("rejects invalid --auth-token values as etcd does", () => {
     "jwt,ttl=1m,ttl=2m",
     "jwt,sign-method=HS256,ttl=x",
   ];
-  for (const text of [...wrong, `jwt,sign-method=HS256,priv-key=${folder}/none`])
+  for (const text of [...wrong, `jwt,sign-method=HS256,priv-key=${dir}/none`])
     assert.throws(() => open(text), ErrInvalidAuthOptions, text);
   assert.throws(() => open("jwt,sign-method=RS256"), JwtKeyError);
   const [one, other] = [keyPairs.EdDSA(), keyPairs.EdDSA()];

@@ -11,7 +11,7 @@ export interface Tokens {
   /** null: the token is worth nothing, as far as this member knows. */
   find(token: string): TokenOwner | null;
   /** Whether the token by which `find` gave this very owner is still good; it is used now. */
-  isGood(owner: TokenOwner): boolean;
+  isValid(owner: TokenOwner): boolean;
   /** The entry that this member must have applied before it can know the token; null: it knows by the token alone. */
   indexOf(token: string): number | null;
   /** Goes into the log with a login, so that all members can form the same token of the simple kind. */
@@ -21,7 +21,7 @@ export interface Tokens {
   /** The token that the user gets for it, at the member that was asked. Throws EtcdError. */
   tokenFor(user: string, simple: string, authRevision: number): string;
   /** The user's password has changed, or it is gone. */
-  forget(user: string): void;
+  invalidateUser(user: string): void;
   /** Auth is off. */
   clear(): void;
   /** To be called now and then. */

@@ -8,7 +8,7 @@ import { grown, type IdTable } from "./id-table.js";
 const sizeMin = 16;
 const none = -1;
 /** Of a sort, and of names copied: about 1 ms. */
-const slice = 2_000;
+const stepsPerSlice = 2_000;
 
 /** Where a walk over the keys of a lease stands, and in what: a table that is restored has other keys. */
 export interface KeyWalk {
@@ -18,7 +18,7 @@ export interface KeyWalk {
 
 export class AttachedKeys {
   readonly #ids: IdTable;
-  readonly #hashBasis: number;
+  readonly #hashSeed: number;
   readonly #names = new KeyBytes();
   /** By lease slot: the first key of its list, and how many there are. */
   #first = new Int32Array(0);
@@ -39,9 +39,9 @@ export class AttachedKeys {
   readonly #approved = new Map<number, { readonly by: object; from: number }>();
 
   /** `ids` gives the leases' slots; `hashBasis` is as there. */
-  constructor(ids: IdTable, hashBasis: number) {
+  constructor(ids: IdTable, hashSeed: number) {
     this.#ids = ids;
-    this.#hashBasis = hashBasis;
+    this.#hashSeed = hashSeed;
   }
 
   /** Keys attached to any lease. */
@@ -54,7 +54,7 @@ export class AttachedKeys {
   }
 
   /** A new lease has this slot. */
-  opened(slot: number): void {
+  addLease(slot: number): void {
     if (slot >= this.#first.length) {
       this.#first = grown(this.#first, this.#ids.capacity);
       this.#counts = grown(this.#counts, this.#ids.capacity);
@@ -64,7 +64,7 @@ export class AttachedKeys {
   }
 
   /** The lease at `slot` is gone, and with it what was attached. */
-  closed(slot: number): void {
+  removeLease(slot: number): void {
     this.#approved.delete(slot);
     while (this.#first[slot] !== none) this.#remove(this.#first[slot]!);
   }
@@ -72,7 +72,7 @@ export class AttachedKeys {
   /** The key belongs to the lease at `slot` from now on; −1: to none. */
   attach(bytes: Uint8Array, start: number, end: number, slot: number): void {
     if (slot === none && this.#count === 0) return;
-    const hash = hashOfBytes(bytes, start, end, this.#hashBasis);
+    const hash = hashOfBytes(bytes, start, end, this.#hashSeed);
     const item = this.#find(hash, bytes, start, end);
     if (item === none) {
       if (slot !== none) this.#add(hash, bytes, start, end, slot);
@@ -97,12 +97,12 @@ export class AttachedKeys {
    * Whether each key of the lease at `slot` is good, which does not change as long as the same asks: then only keys are
    * looked at that have been attached since.
    */
-  every(slot: number, by: object, isGood: (key: Uint8Array) => boolean): boolean {
+  every(slot: number, by: object, predicate: (key: Uint8Array) => boolean): boolean {
     const approved = this.#approved.get(slot);
     const end = approved?.by === by ? approved.from : none;
     const first = this.#first[slot]!;
     for (let item = first; item !== end; item = this.#next[item]!)
-      if (!isGood(this.#names.copy(this.#address[item]!, this.#length[item]!))) return false;
+      if (!predicate(this.#names.copy(this.#address[item]!, this.#length[item]!))) return false;
     this.#approved.set(slot, { by, from: first });
     return true;
   }
@@ -130,15 +130,15 @@ export class AttachedKeys {
   }
 
   /** A copy of the key at `place`, if there is one; places are numbered from 0 to `places`, and keep their keys. */
-  keyAt(place: number): Uint8Array | null {
-    return this.#slot[place] === none ? null : this.#names.copy(this.#address[place]!, this.#length[place]!);
+  keyAt(position: number): Uint8Array | null {
+    return this.#slot[position] === none ? null : this.#names.copy(this.#address[position]!, this.#length[position]!);
   }
-  get places(): number {
+  get positionCount(): number {
     return this.#end;
   }
   /** The slot of the lease that the key at `place` has; −1: there is no key. */
-  slotAt(place: number): number {
-    return this.#slot[place]!;
+  slotAt(position: number): number {
+    return this.#slot[position]!;
   }
 
   /** As `keysOf`, in order of name, with pauses. Nothing may be attached or detached before it is done. */
@@ -146,14 +146,14 @@ export class AttachedKeys {
     const keys: Uint8Array[] = [];
     for (let item = this.#first[slot]!; item !== none; item = this.#next[item]!) {
       keys.push(this.#names.copy(this.#address[item]!, this.#length[item]!));
-      if (keys.length % slice === 0) yield;
+      if (keys.length % stepsPerSlice === 0) yield;
     }
     const before = (a: number, b: number): boolean => Buffer.compare(keys[a]!, keys[b]!) < 0;
-    const order = yield* sortInSlices(ascending(keys.length), before, slice);
+    const order = yield* sortInSlices(ascending(keys.length), before, stepsPerSlice);
     const sorted: Uint8Array[] = [];
     for (const at of order) {
       sorted.push(keys[at]!);
-      if (sorted.length % slice === 0) yield;
+      if (sorted.length % stepsPerSlice === 0) yield;
     }
     return sorted;
   }
@@ -169,7 +169,7 @@ export class AttachedKeys {
   }
 
   #add(hash: number, bytes: Uint8Array, start: number, end: number, slot: number): void {
-    const item = this.#takeItem();
+    const item = this.#allocateItem();
     this.#address[item] = this.#names.add(bytes, start, end);
     this.#length[item] = end - start;
     this.#hash[item] = hash;
@@ -211,7 +211,7 @@ export class AttachedKeys {
     this.#counts[slot]!--;
   }
 
-  #takeItem(): number {
+  #allocateItem(): number {
     const freed = this.#firstFree;
     if (freed !== none) {
       this.#firstFree = this.#next[freed]!;

@@ -17,7 +17,7 @@ export class CheckpointSchedule {
   readonly #intervalMs: number;
   readonly #due = new ExpiryHeap();
   /** Those whose checkpoint may be in the log already, behind what is applied. */
-  readonly #underWay = new Set<number>();
+  readonly #inFlight = new Set<number>();
   /** When the last of them was proposed. */
   #proposedMs = -Infinity;
   /** Those whose whole time the log is to hold again, by the time to propose that anew. */
@@ -28,8 +28,8 @@ export class CheckpointSchedule {
     this.#intervalMs = intervalMs;
   }
 
-  get underWayCount(): number {
-    return this.#underWay.size;
+  get inFlightCount(): number {
+    return this.#inFlight.size;
   }
 
   /** Whether those that are on their way may have been lost. */
@@ -49,17 +49,17 @@ export class CheckpointSchedule {
   }
 
   proposed(slot: number, now: number): void {
-    this.#underWay.add(slot);
+    this.#inFlight.add(slot);
     this.#proposedMs = now;
   }
 
-  isUnderWay(slot: number): boolean {
-    return this.#underWay.has(slot);
+  isInFlight(slot: number): boolean {
+    return this.#inFlight.has(slot);
   }
 
   /** The log has told of a checkpoint: of `remainingTtl`, 0 for the whole time. */
   applied(slot: number, remainingTtl: number): void {
-    this.#underWay.delete(slot);
+    this.#inFlight.delete(slot);
     if (remainingTtl <= 0) this.#clears.remove(slot);
   }
 
@@ -78,12 +78,12 @@ export class CheckpointSchedule {
   remove(slot: number): void {
     this.#due.remove(slot);
     this.#clears.remove(slot);
-    this.#underWay.delete(slot);
+    this.#inFlight.delete(slot);
   }
 
   clear(): void {
     this.#due.clear();
     this.#clears.clear();
-    this.#underWay.clear();
+    this.#inFlight.clear();
   }
 }

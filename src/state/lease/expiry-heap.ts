@@ -6,7 +6,7 @@ const absent = -1;
 export class ExpiryHeap {
   /** By slot. */
   #due = new Float64Array(0);
-  #place = new Int32Array(0);
+  #position = new Int32Array(0);
   /** By place. */
   #slots = new Int32Array(0);
   #count = 0;
@@ -20,7 +20,7 @@ export class ExpiryHeap {
   }
 
   has(slot: number): boolean {
-    return slot < this.#place.length && this.#place[slot] !== absent;
+    return slot < this.#position.length && this.#position[slot] !== absent;
   }
 
   dueOf(slot: number): number {
@@ -28,84 +28,84 @@ export class ExpiryHeap {
   }
 
   /** The first slot, if its time has come, which is `again` from now on; −1: there is none. */
-  takeDue(now: number, again: number): number {
+  takeDue(now: number, nextDue: number): number {
     const slot = this.first;
     if (slot === absent || this.#due[slot]! > now) return absent;
-    this.set(slot, again);
+    this.set(slot, nextDue);
     return slot;
   }
 
   /** Adds a slot, or changes its time. */
   set(slot: number, due: number): void {
-    this.#reach(slot);
-    const place = this.#place[slot]!;
-    if (place === absent) {
+    this.#ensureCapacity(slot);
+    const position = this.#position[slot]!;
+    if (position === absent) {
       this.#due[slot] = due;
-      this.#up(this.#count++, slot);
+      this.#siftUp(this.#count++, slot);
     } else {
       const before = this.#due[slot]!;
       this.#due[slot] = due;
-      if (due < before) this.#up(place, slot);
-      else this.#down(place, slot);
+      if (due < before) this.#siftUp(position, slot);
+      else this.#siftDown(position, slot);
     }
   }
 
   remove(slot: number): void {
     if (!this.has(slot)) return;
-    const place = this.#place[slot]!;
-    this.#place[slot] = absent;
+    const position = this.#position[slot]!;
+    this.#position[slot] = absent;
     const last = this.#slots[--this.#count]!;
     if (last === slot) return;
-    if (this.#due[last]! < this.#due[slot]!) this.#up(place, last);
-    else this.#down(place, last);
+    if (this.#due[last]! < this.#due[slot]!) this.#siftUp(position, last);
+    else this.#siftDown(position, last);
   }
 
   clear(): void {
     this.#count = 0;
-    this.#place.fill(absent);
+    this.#position.fill(absent);
   }
 
-  #reach(slot: number): void {
+  #ensureCapacity(slot: number): void {
     const length = this.#due.length;
     if (slot < length) return;
-    const longer = Math.max(16, 2 * length, slot + 1);
-    this.#due = grown(this.#due, longer);
-    this.#slots = grown(this.#slots, longer);
-    this.#place = grown(this.#place, longer);
-    this.#place.fill(absent, length);
+    const capacity = Math.max(16, 2 * length, slot + 1);
+    this.#due = grown(this.#due, capacity);
+    this.#slots = grown(this.#slots, capacity);
+    this.#position = grown(this.#position, capacity);
+    this.#position.fill(absent, length);
   }
 
   /** Puts `slot` at `place` or above. */
-  #up(place: number, slot: number): void {
+  #siftUp(position: number, slot: number): void {
     const due = this.#due[slot]!;
-    while (place > 0) {
-      const above = (place - 1) >>> 1;
-      const other = this.#slots[above]!;
+    while (position > 0) {
+      const parent = (position - 1) >>> 1;
+      const other = this.#slots[parent]!;
       if (this.#due[other]! <= due) break;
-      this.#move(other, place);
-      place = above;
+      this.#move(other, position);
+      position = parent;
     }
-    this.#move(slot, place);
+    this.#move(slot, position);
   }
 
   /** Puts `slot` at `place` or below. */
-  #down(place: number, slot: number): void {
+  #siftDown(position: number, slot: number): void {
     const due = this.#due[slot]!;
     for (;;) {
-      let below = 2 * place + 1;
-      if (below >= this.#count) break;
-      const right = below + 1;
-      if (right < this.#count && this.#due[this.#slots[right]!]! < this.#due[this.#slots[below]!]!) below = right;
-      const other = this.#slots[below]!;
+      let child = 2 * position + 1;
+      if (child >= this.#count) break;
+      const right = child + 1;
+      if (right < this.#count && this.#due[this.#slots[right]!]! < this.#due[this.#slots[child]!]!) child = right;
+      const other = this.#slots[child]!;
       if (this.#due[other]! >= due) break;
-      this.#move(other, place);
-      place = below;
+      this.#move(other, position);
+      position = child;
     }
-    this.#move(slot, place);
+    this.#move(slot, position);
   }
 
-  #move(slot: number, place: number): void {
-    this.#slots[place] = slot;
-    this.#place[slot] = place;
+  #move(slot: number, position: number): void {
+    this.#slots[position] = slot;
+    this.#position[slot] = position;
   }
 }

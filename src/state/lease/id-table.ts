@@ -19,11 +19,11 @@ export function grown<T extends Uint8Array | Uint32Array | Int32Array | Float64A
  * Spreads a lease's ID over 32 bits. The basis comes between its halves as well: else there would be IDs that meet
  * whatever it is.
  */
-export function hashOf(low: number, high: number, basis: number): number {
-  let hash = Math.imul(low ^ basis, 0x85ebca6b);
-  hash = Math.imul(hash ^ (hash >>> 15), basis | 1) ^ high;
+export function hashOf(low: number, high: number, seed: number): number {
+  let hash = Math.imul(low ^ seed, 0x85ebca6b);
+  hash = Math.imul(hash ^ (hash >>> 15), seed | 1) ^ high;
   hash = Math.imul(hash ^ (hash >>> 13), 0xc2b2ae35);
-  hash = Math.imul(hash ^ (hash >>> 13) ^ basis, 0x27d4eb2f);
+  hash = Math.imul(hash ^ (hash >>> 13) ^ seed, 0x27d4eb2f);
   return (hash ^ (hash >>> 16)) >>> 0;
 }
 
@@ -32,7 +32,7 @@ export class IdTable {
   low = new Uint32Array(slotsMin);
   high = new Uint32Array(slotsMin);
   /** By slot: 1 when it is taken. */
-  #taken = new Uint8Array(slotsMin);
+  #used = new Uint8Array(slotsMin);
   #buckets = new Int32Array(2 * slotsMin).fill(noSlot);
   /** Freed slots, each naming the next. */
   #nextFree = new Int32Array(slotsMin);
@@ -40,11 +40,11 @@ export class IdTable {
   /** Slots below this have been given out before. */
   #end = 0;
   #count = 0;
-  readonly #hashBasis: number;
+  readonly #hashSeed: number;
 
   /** `hashBasis`: by chance, so that no client knows which IDs meet in a bucket. No slot depends on it. */
-  constructor(hashBasis: number) {
-    this.#hashBasis = hashBasis;
+  constructor(hashSeed: number) {
+    this.#hashSeed = hashSeed;
   }
 
   get count(): number {
@@ -59,14 +59,14 @@ export class IdTable {
     return this.#end;
   }
 
-  isTaken(slot: number): boolean {
-    return this.#taken[slot] === 1;
+  isUsed(slot: number): boolean {
+    return this.#used[slot] === 1;
   }
 
   /** The slot of an ID, or −1. */
   find(low: number, high: number): number {
     const mask = this.#buckets.length - 1;
-    for (let at = hashOf(low, high, this.#hashBasis) & mask; ; at = (at + 1) & mask) {
+    for (let at = hashOf(low, high, this.#hashSeed) & mask; ; at = (at + 1) & mask) {
       const slot = this.#buckets[at]!;
       if (slot === noSlot || (this.low[slot] === low && this.high[slot] === high)) return slot;
     }
@@ -74,25 +74,25 @@ export class IdTable {
 
   /** Gives a slot to an ID that has none. */
   add(low: number, high: number): number {
-    const slot = this.#takeSlot();
+    const slot = this.#allocateSlot();
     this.low[slot] = low;
     this.high[slot] = high;
-    this.#taken[slot] = 1;
+    this.#used[slot] = 1;
     this.#count++;
     this.#link(slot);
     return slot;
   }
 
   remove(slot: number): void {
-    if (!this.isTaken(slot)) fail("lease: slot freed twice", { slot, count: this.#count });
+    if (!this.isUsed(slot)) fail("lease: slot freed twice", { slot, count: this.#count });
     this.#unlink(slot);
-    this.#taken[slot] = 0;
+    this.#used[slot] = 0;
     this.#nextFree[slot] = this.#firstFree;
     this.#firstFree = slot;
     this.#count--;
   }
 
-  #takeSlot(): number {
+  #allocateSlot(): number {
     const freed = this.#firstFree;
     if (freed !== noSlot) {
       this.#firstFree = this.#nextFree[freed]!;
@@ -106,14 +106,14 @@ export class IdTable {
     const capacity = 2 * this.capacity;
     this.low = grown(this.low, capacity);
     this.high = grown(this.high, capacity);
-    this.#taken = grown(this.#taken, capacity);
+    this.#used = grown(this.#used, capacity);
     this.#nextFree = grown(this.#nextFree, capacity);
     this.#buckets = new Int32Array(2 * capacity).fill(noSlot);
-    for (let slot = 0; slot < this.#end; slot++) if (this.isTaken(slot)) this.#link(slot);
+    for (let slot = 0; slot < this.#end; slot++) if (this.isUsed(slot)) this.#link(slot);
   }
 
   #hashAt(slot: number): number {
-    return hashOf(this.low[slot]!, this.high[slot]!, this.#hashBasis);
+    return hashOf(this.low[slot]!, this.high[slot]!, this.#hashSeed);
   }
 
   #link(slot: number): void {

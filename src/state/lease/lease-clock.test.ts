@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { SeededPrng } from "../../platform/base/index.js";
 import { LeaseClock, Renewal } from "./index.js";
 
-class Time {
+class ClockHarness {
   now = 1_000;
   readonly clock: LeaseClock;
 
@@ -28,7 +28,7 @@ class Time {
 }
 
 test("leases expire in order, and not early", () => {
-  const time = new Time();
+  const time = new ClockHarness();
   time.clock.promote(0);
   for (const ttl of [5, 3, 9, 3]) time.clock.granted(ttl * 10 + time.clock.count, 0, ttl, 0);
   assert.deepEqual(time.listed(), [31, 33, 50, 92]);
@@ -41,7 +41,7 @@ test("leases expire in order, and not early", () => {
 });
 
 test("a renewal restarts the TTL, and a revoked lease is unknown", () => {
-  const time = new Time();
+  const time = new ClockHarness();
   time.clock.promote(0);
   time.clock.granted(1, 7, 10, 0);
   time.now += 9_000;
@@ -58,7 +58,7 @@ test("a renewal restarts the TTL, and a revoked lease is unknown", () => {
 });
 
 test("renews an overdue lease, but not one whose revoke is in flight", () => {
-  const time = new Time();
+  const time = new ClockHarness();
   time.clock.promote(0);
   time.clock.granted(1, 0, 2, 0);
   time.now += 5_000;
@@ -70,7 +70,7 @@ test("renews an overdue lease, but not one whose revoke is in flight", () => {
 });
 
 test("limits the number of revokes in flight, but always allows retries", () => {
-  const time = new Time();
+  const time = new ClockHarness();
   time.clock.promote(0);
   for (let i = 1; i <= 10; i++) time.clock.granted(i, 0, 2, 0);
   time.now += 2_001;
@@ -85,7 +85,7 @@ test("limits the number of revokes in flight, but always allows retries", () => 
 });
 
 test("no lease expires on a non-leader, and a new leader restarts each with its full TTL plus the extension", () => {
-  const time = new Time();
+  const time = new ClockHarness();
   time.clock.granted(1, 0, 10, 0);
   time.clock.granted(2, 0, 10, 4);
   time.now += 100_000;
@@ -101,12 +101,12 @@ test("no lease expires on a non-leader, and a new leader restarts each with its 
   time.now += 100_000;
   assert.deepEqual(time.expired(), []);
   time.clock.promote(0);
-  assert.equal(time.clock.endingCount, 0);
+  assert.equal(time.clock.revokingCount, 0);
   assert.equal(time.remaining(2, 0), 4_000);
 });
 
 test("a previous leader's grant that is applied after promotion gets the rest of the extension", () => {
-  const time = new Time();
+  const time = new ClockHarness();
   time.clock.promote(1000);
   time.now += 300;
   time.clock.granted(1, 0, 10, 0, true);
@@ -117,7 +117,7 @@ test("a previous leader's grant that is applied after promotion gets the rest of
 });
 
 test("a renewal on a new leader does not undercut what the previous leader may still promise", () => {
-  const time = new Time();
+  const time = new ClockHarness();
   time.clock.granted(1, 0, 10, 0);
   time.clock.promote(1000);
   time.clock.granted(2, 0, 10, 0);
@@ -132,7 +132,7 @@ test("a renewal on a new leader does not undercut what the previous leader may s
 });
 
 test("a new leader spreads the expiry of many leases to about 750 per second", () => {
-  const time = new Time();
+  const time = new ClockHarness();
   for (let i = 1; i <= 5000; i++) time.clock.granted(i, 0, 10, 0);
   time.clock.promote(1000);
   const perSecond: number[] = [];
@@ -151,7 +151,7 @@ test("a new leader spreads the expiry of many leases to about 750 per second", (
 });
 
 test("does not spread the expiry of fewer than 1,000 leases", () => {
-  const time = new Time();
+  const time = new ClockHarness();
   for (let i = 1; i < 1000; i++) time.clock.granted(i, 0, 10, 0);
   time.clock.promote(0);
   time.now += 10_001;
@@ -166,7 +166,7 @@ const checkpoints = (clock: LeaseClock, countMax = 1000): [number, number][] => 
 };
 
 test("checkpoints a lease once per interval while more than an interval remains", () => {
-  const time = new Time(300_000);
+  const time = new ClockHarness(300_000);
   time.clock.granted(1, 0, 1000, 0);
   time.clock.promote(0);
   time.clock.granted(2, 0, 300, 0);
@@ -178,11 +178,11 @@ test("checkpoints a lease once per interval while more than an interval remains"
     [1, 700],
     [3, 1],
   ]);
-  assert.equal(time.clock.checkpointsUnderWay, 2);
+  assert.equal(time.clock.checkpointsInFlight, 2);
   assert.deepEqual(checkpoints(time.clock), []);
   time.clock.checkpointed(1, 0, 700);
   time.clock.checkpointed(3, 0, 1);
-  assert.equal(time.clock.checkpointsUnderWay, 0);
+  assert.equal(time.clock.checkpointsInFlight, 0);
   time.now += 300_001;
   assert.deepEqual(checkpoints(time.clock), [[1, 400]]);
   time.clock.checkpointed(1, 0, 400);
@@ -195,7 +195,7 @@ test("checkpoints a lease once per interval while more than an interval remains"
 });
 
 test("retries a lost checkpoint, and postpones one for a lease with its full TTL by an interval", () => {
-  const time = new Time(2000);
+  const time = new ClockHarness(2000);
   time.clock.promote(0);
   time.clock.granted(1, 0, 100, 0);
   time.now += 2001;
@@ -214,7 +214,7 @@ test("retries a lost checkpoint, and postpones one for a lease with its full TTL
 });
 
 test("takes checkpoints in limited batches, and none on a non-leader or with the feature disabled", () => {
-  const [time, off] = [new Time(10_000), new Time()];
+  const [time, off] = [new ClockHarness(10_000), new ClockHarness()];
   for (const { clock } of [time, off]) {
     for (let i = 1; i <= 2500; i++) clock.granted(i, 0, 100, 0);
     clock.promote(0);
@@ -228,12 +228,12 @@ test("takes checkpoints in limited batches, and none on a non-leader or with the
   time.now += 10_001;
   time.clock.demote();
   assert.deepEqual(checkpoints(time.clock), []);
-  assert.equal(time.clock.checkpointsUnderWay, 0);
+  assert.equal(time.clock.checkpointsInFlight, 0);
   assert.deepEqual(checkpoints(off.clock), []);
 });
 
 test("a renewal waits until an applied or in-flight checkpoint has been cleared", () => {
-  const time = new Time(2000);
+  const time = new ClockHarness(2000);
   time.clock.promote(0);
   time.clock.granted(1, 0, 100, 0);
   time.now += 2001;
@@ -257,7 +257,7 @@ test("a renewal waits until an applied or in-flight checkpoint has been cleared"
 });
 
 test("a new leader uses the checkpointed TTL, even if the checkpoint is applied after promotion", () => {
-  const time = new Time();
+  const time = new ClockHarness();
   time.clock.granted(1, 0, 100, 30);
   time.clock.granted(2, 0, 100, 30);
   time.clock.granted(3, 0, 100, 0);
@@ -281,7 +281,7 @@ test("a new leader uses the checkpointed TTL, even if the checkpoint is applied 
 });
 
 test("checkpoints do not cancel a pending revoke, and a reused slot keeps no old state", () => {
-  const time = new Time(2000);
+  const time = new ClockHarness(2000);
   time.clock.promote(0);
   time.clock.granted(1, 0, 3, 0);
   time.now += 2001;
@@ -300,7 +300,7 @@ test("checkpoints do not cancel a pending revoke, and a reused slot keeps no old
 test("random grants, renewals and revokes match a simple model", () => {
   const prng = new SeededPrng(Number(process.env["SEED"] ?? 99));
   const below = (n: number): number => prng.uint32() % n;
-  const time = new Time();
+  const time = new ClockHarness();
   time.clock.promote(0);
   const model = new Map<number, { ttl: number; due: number }>();
   for (let step = 0; step < 20_000; step++) {
@@ -308,10 +308,10 @@ test("random grants, renewals and revokes match a simple model", () => {
     const id = 1 + below(300);
     const known = model.get(id);
     if (below(3) > 0) {
-      const ended = time.expired();
+      const expired = time.expired();
       const expected = [...model].filter(([, { due }]) => due <= time.now).map(([key]) => key);
-      assert.deepEqual(new Set(ended), new Set(expected));
-      for (const key of ended) {
+      assert.deepEqual(new Set(expired), new Set(expected));
+      for (const key of expired) {
         assert.equal(time.clock.revoked(key, 0), true);
         model.delete(key);
       }

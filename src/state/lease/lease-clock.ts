@@ -17,8 +17,8 @@ import { sortByTime } from "./sort-times.js";
 /** A revoke that has not come back after so long is asked for again (etcd's expired lease retry interval). */
 const retryMs = 3_000;
 /** From so many leases on a new leader spreads their ends, to three quarters of it a second (etcd's revoke rate). */
-const spreadFrom = 1_000;
-const spreadPerSecond = (3 * spreadFrom) / 4;
+const spreadThreshold = 1_000;
+const spreadPerSecond = (3 * spreadThreshold) / 4;
 /** Times are told apart by this, so that leases of one millisecond end in the order in which they were granted. */
 const stepMs = 0.001;
 
@@ -37,7 +37,7 @@ export class LeaseClock implements LeaseObserver {
   readonly #nowMs: () => number;
   readonly #ids: IdTable;
   /** Leases by their end, those alone whose revoke has not been asked for. */
-  readonly #ends = new ExpiryHeap();
+  readonly #expiries = new ExpiryHeap();
   /** Those whose revoke has been asked for, by the time to ask again. */
   readonly #retries = new ExpiryHeap();
   readonly #checkpoints: CheckpointSchedule;
@@ -45,10 +45,10 @@ export class LeaseClock implements LeaseObserver {
   #ttl = new Float64Array(0);
   #remainingTtl = new Float64Array(0);
   #expiry = new Float64Array(0);
-  #leads = false;
+  #isLeader = false;
   /** Up to here the former leader may answer renewals yet. */
-  #formerUntilMs = -Infinity;
-  #last = 0;
+  #previousLeaderUntilMs = -Infinity;
+  #lastTimestamp = 0;
   /** Renewals so far (etcd_debugging_lease_renewed_total). */
   renewedCount = 0;
 
@@ -56,9 +56,9 @@ export class LeaseClock implements LeaseObserver {
    * `nowMs`: milliseconds that never go back. `hashBasis`: see `IdTable`. `checkpointIntervalMs`: Infinity when
    * checkpoints are off.
    */
-  constructor(nowMs: () => number, hashBasis: number, checkpointIntervalMs = Infinity) {
+  constructor(nowMs: () => number, hashSeed: number, checkpointIntervalMs = Infinity) {
     this.#nowMs = nowMs;
-    this.#ids = new IdTable(hashBasis);
+    this.#ids = new IdTable(hashSeed);
     this.#checkpoints = new CheckpointSchedule(checkpointIntervalMs);
   }
 
@@ -66,12 +66,12 @@ export class LeaseClock implements LeaseObserver {
     return this.#ids.count;
   }
   /** Leases whose revoke has been asked for and has not come back. */
-  get endingCount(): number {
+  get revokingCount(): number {
     return this.#retries.count;
   }
   /** Checkpoints that were named and have not come back. */
-  get checkpointsUnderWay(): number {
-    return this.#checkpoints.underWayCount;
+  get checkpointsInFlight(): number {
+    return this.#checkpoints.inFlightCount;
   }
   /** Whether the last of those was named so long ago that they may have been lost. */
   get areCheckpointsLate(): boolean {
@@ -82,65 +82,65 @@ export class LeaseClock implements LeaseObserver {
    * `isFormer`: a former leader may have granted it, and renewed it since, so that it gets what is left of the time that
    * a new leader gives on top. (etcd gives such a lease nothing.)
    */
-  granted(low: number, high: number, ttl: number, remainingTtl: number, isFormer = false): void {
+  granted(low: number, high: number, ttl: number, remainingTtl: number, isFromPreviousLeader = false): void {
     let slot = this.#ids.find(low, high);
     if (slot === -1) slot = this.#add(low, high);
     this.#ttl[slot] = ttl;
     this.#remainingTtl[slot] = remainingTtl;
     this.#retries.remove(slot);
     this.#expiry[slot] = Infinity;
-    if (!this.#leads) return;
-    const now = this.#stamp();
-    this.#refresh(slot, now, isFormer ? Math.max(0, this.#formerUntilMs - now) : 0);
-    this.#checkpoints.schedule(slot, this.#fullMs(slot), now);
+    if (!this.#isLeader) return;
+    const now = this.#uniqueTimestamp();
+    this.#refresh(slot, now, isFromPreviousLeader ? Math.max(0, this.#previousLeaderUntilMs - now) : 0);
+    this.#checkpoints.schedule(slot, this.#effectiveTtlMs(slot), now);
   }
 
   /** True: its end had been asked for here. */
   revoked(low: number, high: number): boolean {
     const slot = this.#ids.find(low, high);
     if (slot === -1) return false;
-    const wasEnding = this.#retries.has(slot);
+    const wasRevoking = this.#retries.has(slot);
     this.#retries.remove(slot);
-    this.#ends.remove(slot);
+    this.#expiries.remove(slot);
     this.#checkpoints.remove(slot);
     this.#ids.remove(slot);
-    return wasEnding;
+    return wasRevoking;
   }
 
   /** Counts at the next change of leader. `isFormer`: a former leader has written it, so that it counts at this one. */
-  checkpointed(low: number, high: number, remainingTtl: number, isFormer = false): void {
+  checkpointed(low: number, high: number, remainingTtl: number, isFromPreviousLeader = false): void {
     const slot = this.#ids.find(low, high);
     if (slot === -1) return;
-    const missingMs = 1000 * this.#ttl[slot]! - this.#fullMs(slot);
+    const missingMs = 1000 * this.#ttl[slot]! - this.#effectiveTtlMs(slot);
     this.#remainingTtl[slot] = remainingTtl;
     this.#checkpoints.applied(slot, remainingTtl);
-    if (!this.#leads) return;
-    if (this.#ends.has(slot)) {
-      if (isFormer) this.#refresh(slot, this.#formerUntilMs, 0);
+    if (!this.#isLeader) return;
+    if (this.#expiries.has(slot)) {
+      if (isFromPreviousLeader) this.#refresh(slot, this.#previousLeaderUntilMs, 0);
       // Its client has asked for a renewal, which follows.
-      else if (remainingTtl <= 0) this.#refresh(slot, this.#expiry[slot]! + missingMs - this.#fullMs(slot), 0);
+      else if (remainingTtl <= 0) this.#refresh(slot, this.#expiry[slot]! + missingMs - this.#effectiveTtlMs(slot), 0);
     }
-    this.#checkpoints.schedule(slot, this.#fullMs(slot), this.#nowMs());
+    this.#checkpoints.schedule(slot, this.#effectiveTtlMs(slot), this.#nowMs());
   }
 
   /** This member leads now. `extendMs`: added to each lease's time. */
   promote(extendMs: number): void {
-    this.#leads = true;
-    const now = this.#stamp();
-    this.#formerUntilMs = now + extendMs;
+    this.#isLeader = true;
+    const now = this.#uniqueTimestamp();
+    this.#previousLeaderUntilMs = now + extendMs;
     const ids = this.#ids;
     for (let slot = 0; slot < ids.end; slot++) {
-      if (!ids.isTaken(slot)) continue;
+      if (!ids.isUsed(slot)) continue;
       this.#refresh(slot, now, extendMs);
-      this.#checkpoints.schedule(slot, this.#fullMs(slot), now);
+      this.#checkpoints.schedule(slot, this.#effectiveTtlMs(slot), now);
     }
-    if (this.count >= spreadFrom) this.#spread(now, extendMs);
+    if (this.count >= spreadThreshold) this.#spread(now, extendMs);
   }
 
   /** This member leads no longer: nothing ends here. */
   demote(): void {
-    this.#leads = false;
-    this.#ends.clear();
+    this.#isLeader = false;
+    this.#expiries.clear();
     this.#retries.clear();
     this.#checkpoints.clear();
     this.#expiry.fill(Infinity);
@@ -153,11 +153,11 @@ export class LeaseClock implements LeaseObserver {
   renew(low: number, high: number): Renewal {
     const slot = this.#ids.find(low, high);
     if (slot === -1) return Renewal.Unknown;
-    if (!this.#leads || this.#retries.has(slot)) return Renewal.Ending;
-    if (this.#remainingTtl[slot]! > 0 || this.#checkpoints.isUnderWay(slot)) return Renewal.Checkpointed;
-    const now = this.#stamp();
-    const givenAt = Math.min(this.#expiry[slot]! - this.#fullMs(slot), this.#formerUntilMs);
-    this.#refresh(slot, now, Math.max(0, givenAt - now));
+    if (!this.#isLeader || this.#retries.has(slot)) return Renewal.Ending;
+    if (this.#remainingTtl[slot]! > 0 || this.#checkpoints.isInFlight(slot)) return Renewal.Checkpointed;
+    const now = this.#uniqueTimestamp();
+    const extendedUntil = Math.min(this.#expiry[slot]! - this.#effectiveTtlMs(slot), this.#previousLeaderUntilMs);
+    this.#refresh(slot, now, Math.max(0, extendedUntil - now));
     this.renewedCount++;
     return Renewal.Renewed;
   }
@@ -178,16 +178,16 @@ export class LeaseClock implements LeaseObserver {
    * Names leases whose end is due by `end`, and takes it that their revoke is asked for then: as long as there are
    * less than `endingMax` of them. One that was named before is named again when its revoke has not come for long.
    */
-  takeExpired(endingMax: number, end: (low: number, high: number) => void): void {
+  takeExpired(revokesMax: number, revoke: (low: number, high: number) => void): void {
     const now = this.#nowMs();
     const ids = this.#ids;
-    for (let slot; (slot = this.#retries.takeDue(now, now + retryMs)) !== -1;) end(ids.low[slot]!, ids.high[slot]!);
-    while (this.#retries.count < endingMax) {
-      const slot = this.#ends.first;
-      if (slot === -1 || this.#ends.dueOf(slot) > now) break;
-      this.#ends.remove(slot);
+    for (let slot; (slot = this.#retries.takeDue(now, now + retryMs)) !== -1;) revoke(ids.low[slot]!, ids.high[slot]!);
+    while (this.#retries.count < revokesMax) {
+      const slot = this.#expiries.first;
+      if (slot === -1 || this.#expiries.dueOf(slot) > now) break;
+      this.#expiries.remove(slot);
       this.#retries.set(slot, now + retryMs);
-      end(ids.low[slot]!, ids.high[slot]!);
+      revoke(ids.low[slot]!, ids.high[slot]!);
     }
   }
 
@@ -232,7 +232,7 @@ export class LeaseClock implements LeaseObserver {
     const ends = new Float64Array(count);
     let at = 0;
     for (let slot = 0; slot < end; slot++) {
-      if (!this.#ids.isTaken(slot)) continue;
+      if (!this.#ids.isUsed(slot)) continue;
       ids[2 * at] = low[slot]!;
       ids[2 * at + 1] = high[slot]!;
       ends[at++] = this.#expiry[slot]!;
@@ -244,14 +244,14 @@ export class LeaseClock implements LeaseObserver {
     const ids = this.#ids;
     const slots = new Uint32Array(ids.count);
     let count = 0;
-    for (let slot = 0; slot < ids.end; slot++) if (ids.isTaken(slot)) slots[count++] = slot;
+    for (let slot = 0; slot < ids.end; slot++) if (ids.isUsed(slot)) slots[count++] = slot;
     return sortByTime(slots, count, this.#expiry);
   }
 
   /** A time of its own for each caller. */
-  #stamp(): number {
-    this.#last = Math.max(this.#nowMs(), this.#last + stepMs);
-    return this.#last;
+  #uniqueTimestamp(): number {
+    this.#lastTimestamp = Math.max(this.#nowMs(), this.#lastTimestamp + stepMs);
+    return this.#lastTimestamp;
   }
 
   #add(low: number, high: number): number {
@@ -265,14 +265,14 @@ export class LeaseClock implements LeaseObserver {
     return slot;
   }
 
-  #fullMs(slot: number): number {
+  #effectiveTtlMs(slot: number): number {
     return 1000 * (this.#remainingTtl[slot]! > 0 ? this.#remainingTtl[slot]! : this.#ttl[slot]!);
   }
 
   #refresh(slot: number, now: number, extendMs: number): void {
-    const expiry = now + extendMs + this.#fullMs(slot);
+    const expiry = now + extendMs + this.#effectiveTtlMs(slot);
     this.#expiry[slot] = expiry;
-    this.#ends.set(slot, expiry);
+    this.#expiries.set(slot, expiry);
   }
 
   /**

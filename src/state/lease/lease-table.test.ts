@@ -41,16 +41,16 @@ function compare(table: LeaseTable, model: Model): void {
     assert.ok(table.has(low, high));
     assert.equal(table.ttlOf(low, high), ttl);
     assert.deepEqual(keysOf(table, low, high), model.keysOf(id));
-    for (const asker of askers) {
-      const isGood = (key: string): boolean => key.length % asker.spurned !== 0;
-      const found = table.everyKey(low, high, asker, (key) => isGood(Buffer.from(key).toString("latin1")));
-      assert.equal(found, model.keysOf(id).every(isGood));
+    for (const checker of checkers) {
+      const isAllowed = (key: string): boolean => key.length % checker.spurned !== 0;
+      const found = table.everyKey(low, high, checker, (key) => isAllowed(Buffer.from(key).toString("latin1")));
+      assert.equal(found, model.keysOf(id).every(isAllowed));
     }
   }
 }
 
 /** Each dislikes keys of some lengths. */
-const askers = [13, 41, 5000].map((spurned) => ({ spurned }));
+const checkers = [13, 41, 5000].map((divisor) => ({ spurned: divisor }));
 
 test("grants, revokes and key reattachments match the model", () => {
   const seed = Number(process.env["SEED"] ?? 4711);
@@ -68,17 +68,17 @@ test("grants, revokes and key reattachments match the model", () => {
   for (let step = 0; step < 30_000; step++) {
     const [low, high] = idOf();
     const id = `${low} ${high}`;
-    const what = below(10);
-    if (what === 0) {
+    const operation = below(10);
+    if (operation === 0) {
       const expected = model.leases.has(id) ? ErrLeaseExists : null;
       const ttl = below(100) - 10;
       assert.equal(table.grant(low, high, ttl), expected, `seed ${seed}`);
       if (expected === null) model.leases.set(id, { ttl: Math.max(ttl, ttlMin), remaining: 0 });
-    } else if (what === 1 && model.leases.has(id) && below(3) === 0) {
+    } else if (operation === 1 && model.leases.has(id) && below(3) === 0) {
       table.remove(low, high);
       for (const key of model.keysOf(id)) model.keys.delete(key);
       model.leases.delete(id);
-    } else if (what < 7) {
+    } else if (operation < 7) {
       const key = keyOf();
       const hasLease = below(4) > 0;
       const padded = bytesOf(`##${key}##`);
@@ -117,17 +117,20 @@ test("everyKey checks only newly attached keys when the same checker repeats a s
   const table = new LeaseTable(new MemoryBackend(), ttlMin, 1);
   table.grant(1, 0, 100);
   const attach = (key: string): void => table.keyPut(bytesOf(key), 0, key.length, 1, 0);
-  const asked = (by: object): string => {
+  const checkedKeys = (by: object): string => {
     const keys: string[] = [];
     assert.ok(table.everyKey(1, 0, by, (key) => keys.push(Buffer.from(key).toString()) > 0));
     return keys.toSorted().join("");
   };
   const [one, other] = [{}, {}];
   for (const key of "abc") attach(key);
-  assert.deepEqual([asked(one), asked(one)], ["abc", ""]);
+  assert.deepEqual([checkedKeys(one), checkedKeys(one)], ["abc", ""]);
   for (const key of "cde") attach(key);
   table.keyDeleted(bytesOf("c"), 0, 1);
-  assert.deepEqual([asked(one), asked(one), asked(other), asked(one)], ["de", "", "abde", "abde"]);
+  assert.deepEqual(
+    [checkedKeys(one), checkedKeys(one), checkedKeys(other), checkedKeys(one)],
+    ["de", "", "abde", "abde"],
+  );
 });
 
 test("copies keys of any length, so that the source buffer can be reused", () => {
@@ -178,13 +181,13 @@ test("reloads leases from the backend, including negative IDs, and raises TTLs b
   before.grant(0xffff_ffff, 0xffff_ffff, 70);
   before.checkpoint(0xffff_ffff, 0xffff_ffff, 33, true);
   const after = new LeaseTable(backend, ttlMin, 1);
-  const told: unknown[] = [];
-  after.tellAll({
-    granted: (...lease) => void told.push(lease),
+  const grants: unknown[] = [];
+  after.replayGrants({
+    granted: (...lease) => void grants.push(lease),
     revoked: () => assert.fail(),
     checkpointed: () => assert.fail(),
   });
-  assert.deepEqual(told, [
+  assert.deepEqual(grants, [
     [5, 0, 2, 0],
     [0xffff_ffff, 0xffff_ffff, 70, 33],
   ]);
@@ -193,9 +196,9 @@ test("reloads leases from the backend, including negative IDs, and raises TTLs b
 test("an unpersisted checkpoint applies until a restart and is not part of the bucket", () => {
   const backend = new MemoryBackend();
   const table = new LeaseTable(backend, ttlMin, 1);
-  const told = (of: LeaseTable): number[] => {
+  const remainingTtls = (source: LeaseTable): number[] => {
     const remaining: number[] = [];
-    of.tellAll({
+    source.replayGrants({
       granted: (_low, _high, _ttl, left) => void remaining.push(left),
       revoked: () => assert.fail(),
       checkpointed: () => assert.fail(),
@@ -205,32 +208,32 @@ test("an unpersisted checkpoint applies until a restart and is not part of the b
   table.grant(1, 0, 600);
   table.checkpoint(1, 0, 400, true);
   table.checkpoint(1, 0, 100, false);
-  assert.deepEqual(told(table), [100]);
-  assert.deepEqual(told(new LeaseTable(backend, ttlMin, 1)), [400]);
-  const bytes = Buffer.concat([...table.bucketBytes()].map((piece) => copyOf(piece)));
+  assert.deepEqual(remainingTtls(table), [100]);
+  assert.deepEqual(remainingTtls(new LeaseTable(backend, ttlMin, 1)), [400]);
+  const bytes = Buffer.concat([...table.bucketBytes()].map((chunk) => copyOf(chunk)));
   assert.ok(bytes.equals(Buffer.concat(backend.entries(Bucket.Lease).flatMap(({ key, value }) => [key, value]))));
   // The ID comes again: nothing of the former lease is left.
   table.remove(1, 0);
   table.grant(1, 0, 600);
-  assert.deepEqual(told(table), [0]);
+  assert.deepEqual(remainingTtls(table), [0]);
   table.checkpoint(1, 0, 100, false);
   table.checkpoint(1, 0, 0, true);
-  assert.deepEqual(told(table), [0]);
+  assert.deepEqual(remainingTtls(table), [0]);
 });
 
 test("notifies the observer of each change", () => {
   const table = new LeaseTable(new MemoryBackend(), ttlMin, 1);
-  const told: unknown[] = [];
+  const events: unknown[] = [];
   table.observer = {
-    granted: (...of) => void told.push(["granted", ...of]),
-    revoked: (...of) => void told.push(["revoked", ...of]),
-    checkpointed: (...of) => void told.push(["checkpointed", ...of]),
+    granted: (...of) => void events.push(["granted", ...of]),
+    revoked: (...of) => void events.push(["revoked", ...of]),
+    checkpointed: (...of) => void events.push(["checkpointed", ...of]),
   };
   table.grant(1, 2, 30);
   table.grant(1, 2, 30);
   table.checkpoint(1, 2, 7, true);
   table.remove(1, 2);
-  assert.deepEqual(told, [
+  assert.deepEqual(events, [
     ["granted", 1, 2, 30, 0],
     ["checkpointed", 1, 2, 7],
     ["revoked", 1, 2],
@@ -250,18 +253,18 @@ test("bucketBytes returns the backend's contents as of the call, in chunks", () 
   for (let i = 0; i < 25_000; i++) table.grant((i * 0x9e3779b1) >>> 0, i % 3 === 0 ? 0x8000_0000 + i : i, 60);
   table.checkpoint(0x9e3779b1, 1, 7, true);
   // A start with another minimum changes what a lease gets, and nothing that is stored.
-  const again = new LeaseTable(backend, 100, 1);
-  assert.equal(again.ttlOf(0x9e3779b1, 1), 100);
+  const restarted = new LeaseTable(backend, 100, 1);
+  assert.equal(restarted.ttlOf(0x9e3779b1, 1), 100);
   const expected = Buffer.concat(backend.entries(Bucket.Lease).flatMap(({ key, value }) => [key, value]));
-  const pieces = again.bucketBytes();
-  again.grant(77, 77, 60);
+  const chunks = restarted.bucketBytes();
+  restarted.grant(77, 77, 60);
   const bytes: Uint8Array[] = [];
-  for (const piece of pieces) {
-    assert.ok(piece.length <= 100_000, "chunk is too large");
-    bytes.push(copyOf(piece));
+  for (const chunk of chunks) {
+    assert.ok(chunk.length <= 100_000, "chunk is too large");
+    bytes.push(copyOf(chunk));
   }
   assert.ok(Buffer.concat(bytes).equals(expected));
-  assert.ok(bytes.filter((piece) => piece.length === 0).length >= 10, "the sort does not yield");
+  assert.ok(bytes.filter((chunk) => chunk.length === 0).length >= 10, "the sort does not yield");
 });
 
 test("sortedKeysOf returns the keys in order and yields between slices", () => {

@@ -48,9 +48,9 @@ export class LeaseTable {
   observer: LeaseObserver | undefined = undefined;
 
   /** Reads the leases of the backend. `ttlMin`: seconds, see `minimumTtl`; `hashBasis`: see `IdTable`. */
-  constructor(backend: Backend, ttlMin: number, hashBasis: number) {
-    this.#ids = new IdTable(hashBasis);
-    this.#keys = new AttachedKeys(this.#ids, hashBasis);
+  constructor(backend: Backend, ttlMin: number, hashSeed: number) {
+    this.#ids = new IdTable(hashSeed);
+    this.#keys = new AttachedKeys(this.#ids, hashSeed);
     this.#backend = backend;
     this.#ttlMin = ttlMin;
     for (const entry of backend.entries(Bucket.Lease)) {
@@ -63,13 +63,13 @@ export class LeaseTable {
   adopt(other: LeaseTable): void {
     const { observer } = this;
     const revoked = (low: number, high: number): void => observer?.revoked(low, high);
-    this.tellAll({ granted: revoked, revoked: () => {}, checkpointed: () => {} });
+    this.replayGrants({ granted: revoked, revoked: () => {}, checkpointed: () => {} });
     this.#ids = other.#ids;
     this.#keys = other.#keys;
     this.#ttl = other.#ttl;
     this.#remainingTtl = other.#remainingTtl;
     this.#unstored = other.#unstored;
-    if (observer !== undefined) this.tellAll(observer);
+    if (observer !== undefined) this.replayGrants(observer);
   }
 
   get count(): number {
@@ -100,8 +100,8 @@ export class LeaseTable {
   }
 
   /** Whether each key of a lease that exists is good to `by`: see `AttachedKeys.every`. */
-  everyKey(low: number, high: number, by: object, isGood: (key: Uint8Array) => boolean): boolean {
-    return this.#keys.every(this.#slotOf(low, high), by, isGood);
+  everyKey(low: number, high: number, by: object, predicate: (key: Uint8Array) => boolean): boolean {
+    return this.#keys.every(this.#slotOf(low, high), by, predicate);
   }
 
   /** A walk over the keys of a lease that exists: see `AttachedKeys.walk`. */
@@ -110,18 +110,18 @@ export class LeaseTable {
   }
 
   /** Goes on over the keys of all leases from `place` on; null: none is there. `places` are to be looked at. */
-  keyAt(place: number): Uint8Array | null {
-    return this.#keys.keyAt(place);
+  keyAt(position: number): Uint8Array | null {
+    return this.#keys.keyAt(position);
   }
-  get places(): number {
-    return this.#keys.places;
+  get positionCount(): number {
+    return this.#keys.positionCount;
   }
 
   /** See `KeyLeases`. */
   *attached(): Generator<{ key: Uint8Array; low: number; high: number }> {
-    for (let place = 0; place < this.places; place++) {
-      const key = this.keyAt(place);
-      const slot = this.#keys.slotAt(place);
+    for (let position = 0; position < this.positionCount; position++) {
+      const key = this.keyAt(position);
+      const slot = this.#keys.slotAt(position);
       if (key !== null) yield { key, low: this.#ids.low[slot]!, high: this.#ids.high[slot]! };
     }
   }
@@ -138,11 +138,11 @@ export class LeaseTable {
   bucketBytes(): Generator<Uint8Array> {
     const { count, end } = this.#ids;
     const slots = new Uint32Array(count);
-    let taken = 0;
-    for (let slot = 0; slot < end; slot++) if (this.#ids.isTaken(slot)) slots[taken++] = slot;
+    let filled = 0;
+    for (let slot = 0; slot < end; slot++) if (this.#ids.isUsed(slot)) slots[filled++] = slot;
     const low = this.#ids.low.slice(0, end);
     const high = this.#ids.high.slice(0, end);
-    return piecesOf(slots, low, high, this.#ttl.slice(0, end), this.#remainingTtl.slice(0, end));
+    return encodeChunks(slots, low, high, this.#ttl.slice(0, end), this.#remainingTtl.slice(0, end));
   }
 
   /** Grants a lease; what it gets is `ttlOf`. */
@@ -160,7 +160,7 @@ export class LeaseTable {
   /** Removes a lease that exists; its keys have been deleted before. */
   remove(low: number, high: number): void {
     const slot = this.#slotOf(low, high);
-    this.#keys.closed(slot);
+    this.#keys.removeLease(slot);
     this.#unstored.delete(slot);
     this.#ids.remove(slot);
     this.#backend.delete(Bucket.Lease, recordKey(low, high));
@@ -195,10 +195,10 @@ export class LeaseTable {
   }
 
   /** Tells of each lease as if it were granted now. */
-  tellAll(observer: LeaseObserver): void {
+  replayGrants(observer: LeaseObserver): void {
     const ids = this.#ids;
     for (let slot = 0; slot < ids.end; slot++) {
-      if (!ids.isTaken(slot)) continue;
+      if (!ids.isUsed(slot)) continue;
       const remainingTtl = this.#unstored.get(slot) ?? this.#remainingTtl[slot]!;
       observer.granted(ids.low[slot]!, ids.high[slot]!, this.#ttlAt(slot), remainingTtl);
     }
@@ -223,7 +223,7 @@ export class LeaseTable {
     }
     this.#ttl[slot] = ttl;
     this.#remainingTtl[slot] = remainingTtl;
-    this.#keys.opened(slot);
+    this.#keys.addLease(slot);
   }
 
   #store(low: number, high: number, ttl: number, remainingTtl: number): void {
@@ -231,7 +231,7 @@ export class LeaseTable {
   }
 }
 
-function* piecesOf(
+function* encodeChunks(
   slots: Uint32Array,
   low: Uint32Array,
   high: Uint32Array,
@@ -244,18 +244,18 @@ function* piecesOf(
   let step = sorting.next();
   for (; step.done !== true; step = sorting.next()) yield none;
   const sorted = step.value;
-  const piece = new Uint8Array(recordsSlice * recordBytesMax);
+  const chunk = new Uint8Array(recordsSlice * recordBytesMax);
   let at = 0;
   for (const [i, slot] of sorted.entries()) {
-    piece.set(recordKey(low[slot]!, high[slot]!), at);
+    chunk.set(recordKey(low[slot]!, high[slot]!), at);
     const value = recordValue(low[slot]!, high[slot]!, ttl[slot]!, remainingTtl[slot]!);
-    piece.set(value, at + 8);
+    chunk.set(value, at + 8);
     at += 8 + value.length;
     if ((i + 1) % recordsSlice > 0) continue;
-    yield piece.subarray(0, at);
+    yield chunk.subarray(0, at);
     at = 0;
   }
-  yield piece.subarray(0, at);
+  yield chunk.subarray(0, at);
 }
 
 /** The shortest TTL in seconds: one and a half election timeouts, by whole ticks, rounded up. */

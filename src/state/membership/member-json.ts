@@ -51,7 +51,7 @@ function asIds(value: unknown): bigint[] {
   return value.map(asId);
 }
 
-function asTexts(value: unknown): string[] {
+function asStrings(value: unknown): string[] {
   if (value === undefined || value === null) return [];
   if (!Array.isArray(value) || value.some((item) => typeof item !== "string")) {
     throw new MembershipFormatError("not a list of strings");
@@ -63,8 +63,8 @@ function memberOf(fields: Record<string, unknown>): Member {
   return {
     id: asId(fields["id"]),
     name: typeof fields["name"] === "string" ? fields["name"] : "",
-    peerURLs: asTexts(fields["peerURLs"]),
-    clientURLs: asTexts(fields["clientURLs"]),
+    peerURLs: asStrings(fields["peerURLs"]),
+    clientURLs: asStrings(fields["clientURLs"]),
     isLearner: fields["isLearner"] === true,
   };
 }
@@ -100,8 +100,8 @@ function goString(text: string): string {
 }
 
 /** Go writes a list that was never set as null; an empty one of ours always is one. */
-function goStrings(texts: readonly string[]): string {
-  return texts.length === 0 ? "null" : `[${texts.map(goString).join(",")}]`;
+function goStrings(strings: readonly string[]): string {
+  return strings.length === 0 ? "null" : `[${strings.map(goString).join(",")}]`;
 }
 
 function raftAttributeFields({ peerURLs, isLearner }: Member): string[] {

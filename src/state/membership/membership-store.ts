@@ -66,7 +66,7 @@ export class MembershipStore implements Membership {
     const confState = backend.get(Bucket.Meta, metaKey.confState);
     if (confState !== undefined) this.#confState = parseConfState(confState);
     const version = backend.get(Bucket.Cluster, clusterVersionKey);
-    if (version !== undefined) this.#clusterVersion = this.#checked(text(version));
+    if (version !== undefined) this.#clusterVersion = this.#parseClusterVersion(text(version));
     const storage = backend.get(Bucket.Meta, metaKey.storageVersion);
     if (storage !== undefined) this.#storageVersion = text(storage);
     const downgrade = backend.get(Bucket.Cluster, downgradeKey);
@@ -86,7 +86,7 @@ export class MembershipStore implements Membership {
   }
 
   /** What one on another backend would be: `adopt` takes it. */
-  of(backend: Backend): MembershipStore {
+  loadFrom(backend: Backend): MembershipStore {
     return new MembershipStore({ ...this.#options, backend });
   }
 
@@ -125,13 +125,13 @@ export class MembershipStore implements Membership {
 
   /** Why the change is refused; null, and it has been made: `confState` then is the new one, to be stored with the entry. */
   apply(change: ConfChange): EtcdErrorClass | null {
-    const refusal = validateConfChange(this, change, this.#options.learnersMax);
-    if (refusal !== null) {
+    const error = validateConfChange(this, change, this.#options.learnersMax);
+    if (error !== null) {
       this.#options.logger.error("Validation on configuration change failed", {
         shouldApplyV3: true,
-        error: refusal.message,
+        error: error.message,
       });
-      return refusal;
+      return error;
     }
     this.#confState = applyConfChange(this.#confState ?? emptyConfState, change.type, change.nodeId);
     switch (change.type) {
@@ -163,7 +163,7 @@ export class MembershipStore implements Membership {
     }
     if (!this.removed.has(id)) throw new MembershipError(`cannot set attributes of unknown member ${memberIdText(id)}`);
     this.#options.logger.warn("skipped attributes update of removed member", {
-      ...this.#identity(),
+      ...this.#logFields(),
       "updated-peer-id": memberIdText(id),
     });
     return false;
@@ -172,16 +172,16 @@ export class MembershipStore implements Membership {
   /** ClusterVersionSet. The storage's schema follows the cluster from 3.6 on. */
   setClusterVersion(versionText: string): void {
     const { backend, logger } = this.#options;
-    const version = this.#checked(versionText);
+    const version = this.#parseClusterVersion(versionText);
     const before = this.#clusterVersion;
     if (before === null) {
       logger.info("set initial cluster version", {
-        ...this.#identity(),
+        ...this.#logFields(),
         "cluster-version": clusterVersionText(version),
       });
     } else {
       logger.info("updated cluster version", {
-        ...this.#identity(),
+        ...this.#logFields(),
         from: clusterVersionText(before),
         to: clusterVersionText(version),
       });
@@ -199,7 +199,7 @@ export class MembershipStore implements Membership {
     this.#options.backend.put(Bucket.Cluster, downgradeKey, Buffer.from(row));
   }
 
-  #identity(): Readonly<Record<string, string>> {
+  #logFields(): Readonly<Record<string, string>> {
     return {
       "cluster-id": memberIdText(this.#options.clusterId),
       "local-member-id": memberIdText(this.#options.localId),
@@ -207,7 +207,7 @@ export class MembershipStore implements Membership {
   }
 
   /** A server older than its cluster must not run. */
-  #checked(versionText: string): Version {
+  #parseClusterVersion(versionText: string): Version {
     const version = parseVersion(versionText);
     if (version === undefined) throw new MembershipError(`invalid cluster version ${versionText}`);
     const server = parseVersion(serverVersionText);
@@ -242,12 +242,12 @@ export class MembershipStore implements Membership {
     const known = this.members.get(nodeId);
     if (context.isPromote && known !== undefined) {
       this.#save({ ...known, isLearner: false });
-      this.#options.logger.info("promote member", { ...this.#identity(), "promoted-member-id": memberIdText(nodeId) });
+      this.#options.logger.info("promote member", { ...this.#logFields(), "promoted-member-id": memberIdText(nodeId) });
       return;
     }
     this.#save(context.member);
     this.#options.logger.info("added member", {
-      ...this.#identity(),
+      ...this.#logFields(),
       "added-peer-id": memberIdText(nodeId),
       "added-peer-peer-urls": context.member.peerURLs,
       "added-peer-is-learner": context.member.isLearner,
@@ -262,7 +262,7 @@ export class MembershipStore implements Membership {
     backend.delete(Bucket.Members, memberKey(id));
     backend.put(Bucket.MembersRemoved, memberKey(id), removedMark);
     logger.info("removed member", {
-      ...this.#identity(),
+      ...this.#logFields(),
       "removed-remote-peer-id": memberIdText(id),
       "removed-remote-peer-urls": member?.peerURLs ?? [],
       "removed-remote-peer-is-learner": member?.isLearner ?? false,
@@ -279,7 +279,7 @@ export class MembershipStore implements Membership {
     }
     this.#save({ ...member, peerURLs: change.context.member.peerURLs });
     this.#options.logger.info("updated member", {
-      ...this.#identity(),
+      ...this.#logFields(),
       "updated-remote-peer-id": memberIdText(change.nodeId),
       "updated-remote-peer-urls": change.context.member.peerURLs,
       "updated-remote-peer-is-learner": member.isLearner,

@@ -31,13 +31,13 @@ export interface Membership {
   readonly removed: ReadonlySet<bigint>;
 }
 
-function urlTaken(members: Iterable<Member>, urls: readonly string[]): boolean {
+function isAnyUrlInUse(members: Iterable<Member>, urls: readonly string[]): boolean {
   const taken = new Set<string>();
   for (const member of members) for (const url of member.peerURLs) taken.add(url);
   return urls.some((url) => taken.has(url));
 }
 
-function refuseAdd(membership: Membership, change: ConfChange, learnersMax: number): EtcdErrorClass | null {
+function validateAdd(membership: Membership, change: ConfChange, learnersMax: number): EtcdErrorClass | null {
   const { members } = membership;
   const known = members.get(change.nodeId);
   if (change.context?.isPromote) {
@@ -45,23 +45,23 @@ function refuseAdd(membership: Membership, change: ConfChange, learnersMax: numb
     return known.isLearner ? null : ErrMemberNotLearner;
   }
   if (known !== undefined) return ErrMemberExists;
-  if (urlTaken(members.values(), change.context?.member.peerURLs ?? [])) return ErrPeerUrlExists;
+  if (isAnyUrlInUse(members.values(), change.context?.member.peerURLs ?? [])) return ErrPeerUrlExists;
   if (change.type !== ConfChangeType.AddLearnerNode || !change.context?.member.isLearner) return null;
   const learners = [...members.values()].filter((member) => member.isLearner).length;
   return learners + 1 > learnersMax ? ErrTooManyLearners : null;
 }
 
 /** Without a voter nothing could ever be decided again: real etcd members end by a panic where these refuse. */
-function refuseRemove({ members }: Membership, id: bigint): EtcdErrorClass | null {
+function validateRemove({ members }: Membership, id: bigint): EtcdErrorClass | null {
   if (!members.has(id)) return ErrMemberNotFound;
   const isLast = [...members.values()].every((member) => member.isLearner || member.id === id);
   return isLast && members.get(id)?.isLearner === false ? ErrMemberNotEnoughStarted : null;
 }
 
-function refuseUpdate(membership: Membership, change: ConfChange): EtcdErrorClass | null {
+function validateUpdate(membership: Membership, change: ConfChange): EtcdErrorClass | null {
   if (!membership.members.has(change.nodeId)) return ErrMemberNotFound;
   const others = [...membership.members.values()].filter((member) => member.id !== change.nodeId);
-  return urlTaken(others, change.context?.member.peerURLs ?? []) ? ErrPeerUrlExists : null;
+  return isAnyUrlInUse(others, change.context?.member.peerURLs ?? []) ? ErrPeerUrlExists : null;
 }
 
 /** Why the change must be refused when it is applied; null: it is valid. */
@@ -74,11 +74,11 @@ export function validateConfChange(
   switch (change.type) {
     case ConfChangeType.AddNode:
     case ConfChangeType.AddLearnerNode:
-      return refuseAdd(membership, change, learnersMax);
+      return validateAdd(membership, change, learnersMax);
     case ConfChangeType.RemoveNode:
-      return refuseRemove(membership, change.nodeId);
+      return validateRemove(membership, change.nodeId);
     case ConfChangeType.UpdateNode:
-      return refuseUpdate(membership, change);
+      return validateUpdate(membership, change);
   }
 }
 

@@ -33,7 +33,7 @@ export function formatV2Store({ members, removed, clusterVersion }: V2StoreConte
     index++;
     return { Path, CreatedIndex: index, ModifiedIndex: index, ExpireTime: permanent, Value, Children: null };
   };
-  const folder = (Path: string, children: readonly Node[]): Node => {
+  const dirNode = (Path: string, children: readonly Node[]): Node => {
     const Children = Object.fromEntries(
       children.map((child) => [child.Path.slice(child.Path.lastIndexOf("/") + 1), child]),
     );
@@ -43,16 +43,16 @@ export function formatV2Store({ members, removed, clusterVersion }: V2StoreConte
     const path = `/0/members/${memberIdText(member.id)}`;
     const nodes = [valueNode(`${path}/raftAttributes`, formatRaftAttributes(member))];
     if (member.clientURLs.length > 0) nodes.push(valueNode(`${path}/attributes`, formatAttributes(member)));
-    return folder(path, nodes);
+    return dirNode(path, nodes);
   };
   const cluster: Node[] = [];
   // What is empty is not there, as in a store in which nothing was made.
-  if (members.length > 0) cluster.push(folder("/0/members", members.map(memberNode)));
+  if (members.length > 0) cluster.push(dirNode("/0/members", members.map(memberNode)));
   if (removed.length > 0) {
     const marks = removed.map((id) => valueNode(`/0/removed_members/${memberIdText(id)}`, ""));
-    cluster.push(folder("/0/removed_members", marks));
+    cluster.push(dirNode("/0/removed_members", marks));
   }
   if (clusterVersion !== null) cluster.push(valueNode("/0/version", clusterVersion));
-  const Root = folder("/", [folder("/0", cluster), folder("/1", [])]);
+  const Root = dirNode("/", [dirNode("/0", cluster), dirNode("/1", [])]);
   return new TextEncoder().encode(JSON.stringify({ Root, CurrentIndex: index, CurrentVersion: formatVersion }));
 }

@@ -21,15 +21,15 @@ import {
 
 const seed = Number(process.env["SEED"] ?? 4711);
 
-function temporaryFolder(t: { after: (fn: () => void) => void }): string {
-  const folder = mkdtempSync(join(tmpdir(), "etcd-ts-backend-"));
-  t.after(() => rmSync(folder, { recursive: true, force: true }));
-  return folder;
+function temporaryDir(t: { after: (fn: () => void) => void }): string {
+  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-backend-"));
+  t.after(() => rmSync(dir, { recursive: true, force: true }));
+  return dir;
 }
 
-function openIn(folder: string, options: Partial<LmdbBackendOptions> = {}): LmdbBackend {
+function openIn(dir: string, options: Partial<LmdbBackendOptions> = {}): LmdbBackend {
   const onFatal = (error: Error): void => assert.fail(error);
-  return LmdbBackend.open({ dbPath: join(folder, "member", "lmdb"), ...lmdbBackendDefaults, onFatal, ...options });
+  return LmdbBackend.open({ dbPath: join(dir, "member", "lmdb"), ...lmdbBackendDefaults, onFatal, ...options });
 }
 
 function writeRecord(backend: Backend, main: number, sub: number, tombstone: boolean, value: Uint8Array): void {
@@ -109,9 +109,9 @@ function randomEntry(backends: readonly Backend[], prng: SeededPrng, lastMain: n
 
 for (const transactionChangesMax of [1, 40, 1000]) {
   test(`LMDB agrees with the in-memory backend, with ${transactionChangesMax} changes per transaction (seed ${seed})`, async (t) => {
-    const folder = temporaryFolder(t);
+    const dir = temporaryDir(t);
     const prng = new SeededPrng(seed + transactionChangesMax);
-    let lmdb = openIn(folder, { transactionChangesMax, batchIntervalMs: 5 });
+    let lmdb = openIn(dir, { transactionChangesMax, batchIntervalMs: 5 });
     const memory = new MemoryBackend();
     let lastMain = 1;
     for (let index = 1; index <= 400; index++) {
@@ -124,7 +124,7 @@ for (const transactionChangesMax of [1, 40, 1000]) {
       else if (prng.below(3) === 0) await new Promise((resolve) => setImmediate(resolve));
       if (prng.below(80) === 0) {
         await lmdb.close();
-        lmdb = openIn(folder, { transactionChangesMax, batchIntervalMs: 5 });
+        lmdb = openIn(dir, { transactionChangesMax, batchIntervalMs: 5 });
         assert.equal(lmdb.consistentIndex, index);
         assert.equal(lmdb.flushedIndex, index);
         assert.equal(lmdb.term, 1 + (index >> 6));
@@ -140,8 +140,8 @@ for (const transactionChangesMax of [1, 40, 1000]) {
 }
 
 test("an entry is not committed before it is ended", async (t) => {
-  const folder = temporaryFolder(t);
-  const backend = openIn(folder);
+  const dir = temporaryDir(t);
+  const backend = openIn(dir);
   backend.put(Bucket.Lease, Uint8Array.of(1), Uint8Array.of(1));
   backend.endEntry(1, 1);
   backend.put(Bucket.Lease, Uint8Array.of(2), Uint8Array.of(2));
@@ -151,15 +151,15 @@ test("an entry is not committed before it is ended", async (t) => {
   await flushed;
   backend.put(Bucket.Lease, Uint8Array.of(3), Uint8Array.of(3)); // of an entry that never ends
   await backend.close();
-  const again = openIn(folder);
-  assert.equal(again.consistentIndex, 2);
-  assert.deepEqual(entriesOf(again, Bucket.Lease), ["01=01", "02=02"]);
-  assert.equal(recordOf(again, 2, 0, false), "07");
-  await again.close();
+  const reopened = openIn(dir);
+  assert.equal(reopened.consistentIndex, 2);
+  assert.deepEqual(entriesOf(reopened, Bucket.Lease), ["01=01", "02=02"]);
+  assert.equal(recordOf(reopened, 2, 0, false), "07");
+  await reopened.close();
 });
 
 test("values larger than lmdb's buffer are read from memory, from the file and by a scan", async (t) => {
-  const backend = openIn(temporaryFolder(t));
+  const backend = openIn(temporaryDir(t));
   const large = new Uint8Array(20 << 20).map((_, i) => i >> 12);
   writeRecord(backend, 2, 0, false, large);
   writeRecord(backend, 3, 0, false, Uint8Array.of(3));
@@ -176,50 +176,50 @@ test("values larger than lmdb's buffer are read from memory, from the file and b
 });
 
 test("rejects a foreign, wrong-version or truncated file and names it in the error", async (t) => {
-  const folder = temporaryFolder(t);
-  const path = join(folder, "member", "lmdb");
-  const backend = openIn(folder);
+  const dir = temporaryDir(t);
+  const path = join(dir, "member", "lmdb");
+  const backend = openIn(dir);
   for (let n = 1; n < 100; n++) {
     writeRecord(backend, n + 1, 0, false, new Uint8Array(2000));
     backend.endEntry(n, 1);
   }
   await backend.close();
-  const sound = readFileSync(path);
-  const version = Buffer.from(sound).fill(3, 28, 29);
-  for (const damaged of [Buffer.alloc(16384, 7), Buffer.alloc(0), version, sound.subarray(0, 12_000)]) {
-    writeFileSync(path, damaged);
-    assert.throws(() => openIn(folder), /lmdb cannot be opened: it is/);
-    assert.deepEqual(readFileSync(path), damaged, "a rejected file must not be modified");
+  const intact = readFileSync(path);
+  const version = Buffer.from(intact).fill(3, 28, 29);
+  for (const corrupt of [Buffer.alloc(16384, 7), Buffer.alloc(0), version, intact.subarray(0, 12_000)]) {
+    writeFileSync(path, corrupt);
+    assert.throws(() => openIn(dir), /lmdb cannot be opened: it is/);
+    assert.deepEqual(readFileSync(path), corrupt, "a rejected file must not be modified");
   }
-  for (let length = 16_384; length < sound.length; length += 40_960) {
-    writeFileSync(path, sound.subarray(0, length));
+  for (let length = 16_384; length < intact.length; length += 40_960) {
+    writeFileSync(path, intact.subarray(0, length));
     assert.throws(
-      () => scanAll(openIn(folder), { main: 0, sub: 0 }, 10, 10_000),
+      () => scanAll(openIn(dir), { main: 0, sub: 0 }, 10, 10_000),
       /MDB_|cut short|truncated/,
       `${length} bytes`,
     );
-    for (const file of ["lmdb", "lmdb-lock"]) rmSync(join(folder, "member", file), { force: true });
+    for (const file of ["lmdb", "lmdb-lock"]) rmSync(join(dir, "member", file), { force: true });
   }
-  writeFileSync(path, sound);
-  const again = openIn(folder);
-  assert.equal(again.consistentIndex, 99);
-  await again.close();
+  writeFileSync(path, intact);
+  const reopened = openIn(dir);
+  assert.equal(reopened.consistentIndex, 99);
+  await reopened.close();
 });
 
 test("recreates an environment whose creation was interrupted", async (t) => {
-  const folder = temporaryFolder(t);
-  mkdirSync(join(folder, "member"));
-  writeFileSync(join(folder, "member", "lmdb.making"), "half");
-  const backend = openIn(folder);
+  const dir = temporaryDir(t);
+  mkdirSync(join(dir, "member"));
+  writeFileSync(join(dir, "member", "lmdb.making"), "half");
+  const backend = openIn(dir);
   assert.equal(backend.consistentIndex, 0);
   await backend.close();
-  assert.ok(!existsSync(join(folder, "member", "lmdb.making")));
+  assert.ok(!existsSync(join(dir, "member", "lmdb.making")));
 });
 
 test("commits after the batch interval and calls onCommit", async (t) => {
   let onCommit: LmdbBackendOptions["onCommit"];
   const reported = new Promise<number>((resolve) => (onCommit = (report) => resolve(report.flushedIndex)));
-  const backend = openIn(temporaryFolder(t), { batchIntervalMs: 10, onCommit: onCommit! });
+  const backend = openIn(temporaryDir(t), { batchIntervalMs: 10, onCommit: onCommit! });
   const interval = setInterval(() => {}, 1000); // the backend's own timer does not hold the process
   backend.endEntry(5, 2);
   assert.equal(backend.flushedIndex, 0);
@@ -230,29 +230,29 @@ test("commits after the batch interval and calls onCommit", async (t) => {
 });
 
 test("the overlay is bounded, and a commit frees capacity", async (t) => {
-  const backend = openIn(temporaryFolder(t), { overlayBytesMax: 4 << 20, batchIntervalMs: 60_000 });
+  const backend = openIn(temporaryDir(t), { overlayBytesMax: 4 << 20, batchIntervalMs: 60_000 });
   let index = 0;
   while (!backend.isFull) {
     writeRecord(backend, index + 2, 0, false, new Uint8Array(100_000));
     backend.endEntry(++index, 1);
   }
   assert.ok(index < 50, `full after ${index}`);
-  await backend.room();
+  await backend.waitForCapacity();
   assert.ok(!backend.isFull);
   await backend.close();
 });
 
 test("both the backend and LMDB reject a record below the last revision", async (t) => {
-  const folder = temporaryFolder(t);
+  const dir = temporaryDir(t);
   const fatal: Error[] = [];
-  const backend = openIn(folder, { onFatal: (error) => fatal.push(error) });
+  const backend = openIn(dir, { onFatal: (error) => fatal.push(error) });
   writeRecord(backend, 5, 0, false, Uint8Array.of(1));
   assert.throws(() => writeRecord(backend, 4, 0, false, Uint8Array.of(1)), /not greater than the previous one/);
   backend.endEntry(1, 1);
   await backend.flush();
   // Somebody else writes a later record behind the backend's back.
   const other = open({
-    path: join(folder, "member", "lmdb"),
+    path: join(dir, "member", "lmdb"),
     noSubdir: true,
     keyEncoding: "binary",
     encoding: "binary",
@@ -263,11 +263,11 @@ test("both the backend and LMDB reject a record below the last revision", async 
   backend.endEntry(2, 1);
   await assert.rejects(backend.flush(), /later revision/);
   assert.equal(fatal.length, 1);
-  await assert.rejects(backend.room(), /later revision/);
+  await assert.rejects(backend.waitForCapacity(), /later revision/);
 });
 
 test("sizes grow with what is stored and count used pages", async (t) => {
-  const backend = openIn(temporaryFolder(t), { sizesAgeMsMax: 0 });
+  const backend = openIn(temporaryDir(t), { sizesAgeMsMax: 0 });
   const before = backend.sizes();
   for (let i = 0; i < 100; i++) writeRecord(backend, 2 + i, 0, false, new Uint8Array(10_000));
   for (let i = 0; i < 1000; i++) backend.put(Bucket.Lease, Uint8Array.of(i >> 8, i & 255), new Uint8Array(1000));

@@ -9,7 +9,7 @@
  */
 import type { RecordReads } from "../../platform/native/index.js";
 import type { SmallBucket } from "./bucket.js";
-import type { RecordState } from "../../platform/native/index.js";
+import type { RecordSnapshot } from "../../platform/native/index.js";
 
 /** Where a read left a record; valid until the next call of the backend. Reused, never kept. */
 export interface RecordView {
@@ -113,14 +113,14 @@ export interface Backend {
   /** The records on the disk, for such reads; undefined when there is no state to be told of now. */
   pinRecords?(): RecordPin | undefined;
   /** Has another thread bring a put's record into the system's cache; false: it is in memory, and nobody hears more. */
-  fetchRecord?(main: number, sub: number, onFetched: (hasWaited: boolean) => void): boolean;
+  prefetchRecord?(main: number, sub: number, onFetched: (hasWaited: boolean) => void): boolean;
   /**
    * Removes a record that is on the disk, and `putApart` stores a value of a small bucket, on a compaction's behalf:
    * neither is an entry's effect, both are called between entries only, and reach the disk, in order, with the next
    * commit. A scan may still visit a removed record until `flush` resolves.
    */
   deleteRecord(main: number, sub: number, tombstone: boolean): void;
-  putApart(bucket: SmallBucket, key: Uint8Array, value: Uint8Array): void;
+  putOutsideEntry(bucket: SmallBucket, key: Uint8Array, value: Uint8Array): void;
   /**
    * Visits records in order of revision from `position` on, tombstones included, until a limit is reached or the
    * visitor has enough, and moves `position` behind them. False when there was nothing more to visit.
@@ -138,7 +138,7 @@ export interface Backend {
   /** Resolves when all entries ended, and all that was done between them, before the call are flushed. Rejects when the backend has failed. */
   flush(): Promise<void>;
   /** Resolves when the overlay is below its bound again (at once when it is). Rejects when the backend has failed. */
-  room(): Promise<void>;
+  waitForCapacity(): Promise<void>;
   /** Read transactions that are open, on any thread. */
   readonly openReads: number;
   /** Sizes as of the last commit. */
@@ -164,7 +164,7 @@ export interface Backend {
 
 /** A state in somebody's use. */
 export interface RecordPin {
-  readonly state: RecordState;
+  readonly state: RecordSnapshot;
   /** Records with this main revision, and later ones, may not be in it. */
   readonly endMain: number;
   /** To be called once, when no thread reads it any more. */

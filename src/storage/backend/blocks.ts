@@ -37,12 +37,12 @@ export class BlockPool {
   }
 
   /** A block of `blockBytes`, or a larger one of its own for a larger need. Its contents are old. */
-  take(bytesNeeded: number): Block {
+  acquire(bytesNeeded: number): Block {
     if (bytesNeeded > blockBytes) return new Block((bytesNeeded + 7) & ~7, this.#address);
     return this.#free.pop() ?? new Block(blockBytes, this.#address);
   }
 
-  give(block: Block): void {
+  release(block: Block): void {
     if (block.bytes.length === blockBytes && this.#free.length < this.#freeMax) this.#free.push(block);
   }
 }

@@ -24,13 +24,13 @@ export const checksumBytes = 4;
 export const checksumsModulus = 2 ** 48;
 
 /** What is stored is not what was written: the member must end, and answer nothing from it. */
-export class StoreDamagedError extends Error {
+export class StoreCorruptError extends Error {
   override readonly name = "StoreCorruptError";
 }
 
 /** An entry is not what was written. */
-export function damagedEntry(bucket: string, entry: string): StoreDamagedError {
-  return new StoreDamagedError(
+export function corruptEntryError(bucket: string, entry: string): StoreCorruptError {
+  return new StoreCorruptError(
     `backend: ${entry} of the bucket "${bucket}" fails its checksum: it was corrupted by this machine's disk or ` +
       "memory. Nothing was changed; replace this member, or restore a snapshot",
   );
@@ -49,7 +49,7 @@ export function checkStored(
   length: number,
 ): number {
   const checksum = entryChecksum(key, stored, length);
-  if (checksum < 0) throw damagedEntry(bucket, `the entry ${keyText(key)}`);
+  if (checksum < 0) throw corruptEntryError(bucket, `the entry ${keyText(key)}`);
   return checksum;
 }
 

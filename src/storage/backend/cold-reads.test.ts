@@ -12,7 +12,7 @@ const ext4 = 0xef53;
 const [records, recordBytes] = [20_000, 1000];
 
 /** Of this thread. */
-function counts(): { readonly bytes: number; readonly waits: number } {
+function ioCounters(): { readonly bytes: number; readonly waits: number } {
   const bytes = Number(/^read_bytes: (\d+)/m.exec(readFileSync("/proc/thread-self/io", "latin1"))![1]);
   // Field 12 of proc(5), counted from behind the name.
   const waits = Number(readFileSync("/proc/thread-self/stat", "latin1").split(") ")[1]!.split(" ")[9]);
@@ -20,10 +20,10 @@ function counts(): { readonly bytes: number; readonly waits: number } {
 }
 
 test("a get reads only its own pages, and a scan causes few major page faults", async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), "etcd-ts-cold-"));
-  t.after(() => rmSync(folder, { recursive: true }));
-  if (statfsSync(folder).type !== ext4) return t.skip("other file systems have no disk or use their own cache");
-  const dbPath = join(folder, "db");
+  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-cold-"));
+  t.after(() => rmSync(dir, { recursive: true }));
+  if (statfsSync(dir).type !== ext4) return t.skip("other file systems have no disk or use their own cache");
+  const dbPath = join(dir, "db");
   const backend = LmdbBackend.open({ ...lmdbBackendDefaults, dbPath, onFatal: (error) => assert.fail(error) });
   for (let main = 1; main <= records; main++) {
     backend.endRecord(backend.beginRecord(main, 0, false, recordBytes) + recordBytes);
@@ -36,14 +36,14 @@ test("a get reads only its own pages, and a scan causes few major page faults", 
   const view = emptyRecordView();
   assert.ok(backend.readRecord(1, 0, false, view));
 
-  const before = counts();
+  const before = ioCounters();
   for (let main = 500; main < records; main += 500) assert.ok(backend.readRecord(main, 0, false, view));
-  const got = counts();
+  const got = ioCounters();
   assert.ok(got.bytes - before.bytes < 1 << 20, `${got.bytes - before.bytes} bytes for 40 records`);
 
   const position = { main: 0, sub: 0 };
   while (backend.scanRecords(position, { records: 250, bytes: 256 << 10 }, { visit: () => {} }));
-  const waits = counts().waits - got.waits;
+  const waits = ioCounters().waits - got.waits;
   assert.ok(waits < records / 20, `${waits} major page faults`);
   await backend.close();
 });

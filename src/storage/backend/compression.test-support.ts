@@ -38,22 +38,22 @@ export function dictionaryOf(dbPath: string): Dictionary | null {
 }
 
 async function makeDictionary(): Promise<Dictionary> {
-  const folder = mkdtempSync(join(tmpdir(), "etcd-ts-dictionary-"));
-  const dbPath = join(folder, "db");
+  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-dictionary-"));
+  const dbPath = join(dir, "db");
   const onFatal = (error: Error): void => assert.fail(error);
   const backend = LmdbBackend.open({ dbPath, ...lmdbBackendDefaults, compresses: true, onFatal });
   await writeUntilCompressed(backend, dbPath);
   const dictionary = dictionaryOf(dbPath)!;
   await backend.close();
-  rmSync(folder, { recursive: true });
+  rmSync(dir, { recursive: true });
   return dictionary;
 }
 
-let made: Promise<Dictionary> | undefined;
+let cachedDictionary: Promise<Dictionary> | undefined;
 
 /** Makes the environment; it holds nothing but the dictionary. */
 export async function prepareCompressed(dbPath: string): Promise<void> {
-  const dictionary = await (made ??= makeDictionary());
+  const dictionary = await (cachedDictionary ??= makeDictionary());
   const writer = new EnvironmentWriter({ dbPath, quotaBytes: 0, compresses: true, dictionary });
   writer.put(Bucket.Meta, metaKey.storageVersion, Buffer.from("3.7.0"), true);
   await writer.flush();

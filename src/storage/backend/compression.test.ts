@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { open, type Database } from "lmdb";
 import { SeededPrng } from "../../platform/base/index.js";
-import { environmentFault } from "../../platform/native/index.js";
+import { findLmdbError } from "../../platform/native/index.js";
 import { dictionaryOf, prepareCompressed, wordsOf, writeUntilCompressed } from "./compression.test-support.js";
 import {
   Bucket,
@@ -15,13 +15,13 @@ import {
   lmdbBackendDefaults,
   PinnedReader,
   RebuildError,
-  StoreDamagedError,
+  StoreCorruptError,
 } from "./index.js";
 
 function dbPathOf(t: TestContext): string {
-  const folder = mkdtempSync(join(tmpdir(), "etcd-ts-compression-"));
-  t.after(() => rmSync(folder, { recursive: true, force: true }));
-  return join(folder, "db");
+  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-compression-"));
+  t.after(() => rmSync(dir, { recursive: true, force: true }));
+  return join(dir, "db");
 }
 
 function openIn(dbPath: string, compresses: boolean): LmdbBackend {
@@ -54,7 +54,7 @@ test("trains a dictionary from written records, and the option can change at any
   const written = new Map<number, Buffer>();
   for (const compresses of [true, false, true]) {
     await backend.close();
-    assert.equal(environmentFault(dbPath), null);
+    assert.equal(findLmdbError(dbPath), null);
     backend = openIn(dbPath, compresses);
     const before = backend.sizes().inUse;
     for (let i = 0; i < first; i++) {
@@ -67,7 +67,7 @@ test("trains a dictionary from written records, and the option can change at any
       backend.recordBlock.set(value, at);
       backend.endRecord(at + length);
       backend.endEntry(index, 1);
-      if (backend.isFull) await backend.room();
+      if (backend.isFull) await backend.waitForCapacity();
     }
     await backend.flush();
     const bytes = backend.sizes().inUse - before;
@@ -154,11 +154,11 @@ test("detects a corrupt or missing dictionary at the next start", async (t) => {
   });
   assert.throws(() => openIn(dbPath, false), /"dictionary 0001" of bucket "checks" fails its checksum/);
   await changeChecks(dbPath, (checks) => checks.removeSync(dictionaryKey));
-  assert.throws(() => openIn(dbPath, false), StoreDamagedError);
+  assert.throws(() => openIn(dbPath, false), StoreCorruptError);
   assert.throws(() => openIn(dbPath, false), /needs a dictionary that is not there/);
   await changeChecks(dbPath, (checks) => checks.putSync(dictionaryKey, stored));
-  const again = openIn(dbPath, false);
-  assert.ok(again.readRecord(1, 0, false, emptyRecordView()));
-  await again.close();
+  const reopened = openIn(dbPath, false);
+  assert.ok(reopened.readRecord(1, 0, false, emptyRecordView()));
+  await reopened.close();
   assert.equal(dictionaryOf(dbPath)?.number, 1);
 });

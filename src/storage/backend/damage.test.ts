@@ -16,7 +16,7 @@ import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { open } from "lmdb";
 import { SeededPrng } from "../../platform/base/index.js";
-import { environmentFault } from "../../platform/native/index.js";
+import { findLmdbError } from "../../platform/native/index.js";
 import { prepareCompressed } from "./compression.test-support.js";
 import {
   Bucket,
@@ -26,16 +26,16 @@ import {
   MemoryBackend,
   PinnedReader,
   smallBuckets,
-  StoreDamagedError,
+  StoreCorruptError,
   type Backend,
 } from "./index.js";
 
 const seed = Number(process.env["SEED"] ?? 20_261);
 
-function temporaryFolder(t: { after: (fn: () => void) => void }): string {
-  const folder = mkdtempSync(join(tmpdir(), "etcd-ts-damage-"));
-  t.after(() => rmSync(folder, { recursive: true, force: true }));
-  return folder;
+function temporaryDir(t: { after: (fn: () => void) => void }): string {
+  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-damage-"));
+  t.after(() => rmSync(dir, { recursive: true, force: true }));
+  return dir;
 }
 
 function openIn(dbPath: string, compresses = false): LmdbBackend {
@@ -60,7 +60,7 @@ async function fill(backend: Backend, prng: SeededPrng): Promise<void> {
     if (index % 100 === 0) await backend.flush();
   }
   for (let main = 1; main <= 400; main += 1 + prng.below(2)) backend.deleteRecord(main, 0, false);
-  backend.putApart(Bucket.Meta, Buffer.from("finishedCompactRev"), Buffer.from("400"));
+  backend.putOutsideEntry(Bucket.Meta, Buffer.from("finishedCompactRev"), Buffer.from("400"));
   await backend.flush();
 }
 
@@ -81,7 +81,7 @@ function contents(backend: Backend): string[] {
 }
 
 /** Flips one bit to eight bytes somewhere; more often where structure is: fronts and backs of pages, meta pages. */
-function damage(path: string, prng: SeededPrng): string {
+function corruptFile(path: string, prng: SeededPrng): string {
   const pages = statSync(path).size / 4096;
   const page = prng.below(8) === 0 ? prng.below(2) : prng.below(pages);
   const offset = [prng.below(24), prng.below(200), 2048 + prng.below(200), prng.below(4096)][prng.below(4)]!;
@@ -111,20 +111,20 @@ test("a file with flipped bits is either rejected or reads back as written", asy
 const rounds = 120;
 
 async function flipBits(t: TestContext, prng: SeededPrng, compresses: boolean): Promise<void> {
-  const folder = temporaryFolder(t);
-  const sound = join(folder, "sound");
-  if (compresses) await prepareCompressed(sound);
-  const backend = openIn(sound, compresses);
+  const dir = temporaryDir(t);
+  const intact = join(dir, "sound");
+  if (compresses) await prepareCompressed(intact);
+  const backend = openIn(intact, compresses);
   await fill(backend, prng);
   const written = contents(backend);
   await backend.close();
-  assert.equal(environmentFault(sound), null);
-  assert.deepEqual(await contentsOf(sound), written);
-  let refused = 0;
+  assert.equal(findLmdbError(intact), null);
+  assert.deepEqual(await contentsOf(intact), written);
+  let rejected = 0;
   for (let round = 0; round < rounds; round++) {
-    const dbPath = join(folder, `${round}`);
-    copyFileSync(sound, dbPath);
-    const where = damage(dbPath, prng);
+    const dbPath = join(dir, `${round}`);
+    copyFileSync(intact, dbPath);
+    const where = corruptFile(dbPath, prng);
     const before = readFileSync(dbPath);
     try {
       const found = await contentsOf(dbPath);
@@ -133,16 +133,16 @@ async function flipBits(t: TestContext, prng: SeededPrng, compresses: boolean): 
       if (error instanceof assert.AssertionError) throw error;
       assert.match((error as Error).message, /cannot be opened: .*Nothing was changed/s, where);
       assert.ok(readFileSync(dbPath).equals(before), "the rejected file was modified");
-      refused++;
+      rejected++;
     }
     rmSync(dbPath, { recursive: true });
   }
-  t.diagnostic(`${refused} of ${rounds} rejected`);
-  assert.ok(refused > rounds / 5, `only ${refused} were rejected`);
+  t.diagnostic(`${rejected} of ${rounds} rejected`);
+  assert.ok(rejected > rounds / 5, `only ${rejected} were rejected`);
 }
 
 test("reading a record that was corrupted while the store is open throws instead of returning it", async (t) => {
-  const dbPath = join(temporaryFolder(t), "db");
+  const dbPath = join(temporaryDir(t), "db");
   const backend = openIn(dbPath);
   for (let index = 1; index <= 50; index++) {
     writeRecord(backend, index, 0, Buffer.from(`value ${index} of a record`));
@@ -157,21 +157,21 @@ test("reading a record that was corrupted while the store is open throws instead
   closeSync(fd);
   const view = emptyRecordView();
   assert.ok(backend.readRecord(19, 0, false, view));
-  assert.throws(() => backend.readRecord(20, 0, false, view), StoreDamagedError);
+  assert.throws(() => backend.readRecord(20, 0, false, view), StoreCorruptError);
   assert.throws(() => contents(backend), /revision 20\.0 of the bucket "key" fails its checksum/);
   const reader = new PinnedReader(dbPath);
   const read = reader.pin();
   const cursor = read.open(Bucket.Key);
   assert.throws(() => {
     while (cursor.next());
-  }, StoreDamagedError);
+  }, StoreCorruptError);
   read.release();
   await reader.close();
   await backend.close();
 });
 
 test("rejects an environment with an unknown layout", async (t) => {
-  const dbPath = join(temporaryFolder(t), "db");
+  const dbPath = join(temporaryDir(t), "db");
   await openIn(dbPath).close();
   const root = open({ path: dbPath, noSubdir: true, maxDbs: 30, encoding: "binary", keyEncoding: "binary" });
   const checks = root.openDB<Uint8Array, Uint8Array>({ name: "checks", encoding: "binary", keyEncoding: "binary" });
@@ -181,7 +181,7 @@ test("rejects an environment with an unknown layout", async (t) => {
 });
 
 test("detects entries that are missing entirely", async (t) => {
-  const dbPath = join(temporaryFolder(t), "db");
+  const dbPath = join(temporaryDir(t), "db");
   const backend = openIn(dbPath);
   backend.put(Bucket.Alarm, Buffer.from("one"), Buffer.from("1"));
   backend.put(Bucket.Alarm, Buffer.from("two"), Buffer.from("2"));
@@ -200,10 +200,10 @@ test("the in-memory backend detects corruption, and overwriting an entry repairs
   backend.put(Bucket.Alarm, Buffer.from("a"), Buffer.from("1"));
   backend.endEntry(1, 1);
   assert.equal(backend.flipBit(0), "revision 1.0");
-  assert.throws(() => backend.readRecord(1, 0, false, emptyRecordView()), StoreDamagedError);
-  assert.throws(() => contents(backend.crashed()), StoreDamagedError);
+  assert.throws(() => backend.readRecord(1, 0, false, emptyRecordView()), StoreCorruptError);
+  assert.throws(() => contents(backend.crashed()), StoreCorruptError);
   for (let place = 1; place < 5; place++) backend.flipBit(place);
-  assert.throws(() => backend.entries(Bucket.Alarm), StoreDamagedError);
+  assert.throws(() => backend.entries(Bucket.Alarm), StoreCorruptError);
   backend.put(Bucket.Alarm, Buffer.from("a"), Buffer.from("2"));
   assert.equal(backend.entries(Bucket.Alarm).length, 1);
 });

@@ -3,14 +3,14 @@
  * that is stored stays as it is for as long as its environment.
  */
 import type { Database } from "lmdb";
-import { learnDictionary } from "../../platform/native/index.js";
-import { checksDatabase, checksumBytes, checkStored, damagedEntry, keyText } from "./checks.js";
+import { registerDictionary } from "../../platform/native/index.js";
+import { checksDatabase, checksumBytes, checkStored, corruptEntryError, keyText } from "./checks.js";
 
-const keyStart = "dictionary ";
+const keyPrefix = "dictionary ";
 const numberDigits = 4;
 
 export function dictionaryKey(number: number): Uint8Array {
-  return Buffer.from(keyStart + String(number).padStart(numberDigits, "0"), "latin1");
+  return Buffer.from(keyPrefix + String(number).padStart(numberDigits, "0"), "latin1");
 }
 
 export interface Dictionary {
@@ -26,11 +26,11 @@ export function loadDictionaries(checks: Database<Uint8Array, Uint8Array>): Dict
   let newest: Dictionary | null = null;
   for (const { key, value: stored } of checks.getRange({})) {
     const text = Buffer.from(key).toString("latin1");
-    if (!text.startsWith(keyStart)) continue;
+    if (!text.startsWith(keyPrefix)) continue;
     checkStored(checksDatabase, key, stored, stored.length);
     const bytes = Uint8Array.from(stored.subarray(0, stored.length - checksumBytes));
-    if (!learnDictionary(bytes)) throw damagedEntry(checksDatabase, `the entry ${keyText(key)}`);
-    newest = { number: Number(text.slice(keyStart.length)), bytes };
+    if (!registerDictionary(bytes)) throw corruptEntryError(checksDatabase, `the entry ${keyText(key)}`);
+    newest = { number: Number(text.slice(keyPrefix.length)), bytes };
   }
   return newest;
 }

@@ -45,7 +45,7 @@ async function writeForEver(): Promise<void> {
   for (let n = backend.consistentIndex + 1; ;) {
     for (let i = 0; i < 20; i++) writeEntry(backend, n++);
     await new Promise((resolve) => setImmediate(resolve));
-    if (backend.isFull) await backend.room();
+    if (backend.isFull) await backend.waitForCapacity();
   }
 }
 
@@ -66,17 +66,17 @@ async function writeMarked(): Promise<void> {
   await backend.close();
 }
 
-function child(kind: string, folder: string, trace: readonly string[] = []): ChildProcess {
+function spawnWriter(kind: string, dir: string, trace: readonly string[] = []): ChildProcess {
   // strace counts calls by thread, so the pool has one.
   const pool = trace.length > 0 ? { UV_THREADPOOL_SIZE: "1" } : {};
-  const environment = { ...process.env, ...pool, BACKEND_TEST_ROLE: kind, BACKEND_TEST_FOLDER: folder };
+  const environment = { ...process.env, ...pool, BACKEND_TEST_ROLE: kind, BACKEND_TEST_FOLDER: dir };
   const [command, ...rest] = [...trace, process.execPath, thisFile];
   return spawn(command!, rest, { env: environment, stdio: ["ignore", "pipe", "inherit"] });
 }
 
 /** What the folder holds must be the state after some entry. */
-function assertWhole(folder: string, flushed: number): Promise<void> {
-  const backend = openIn(folder);
+function assertWholeEntries(dir: string, flushed: number): Promise<void> {
+  const backend = openIn(dir);
   const index = backend.consistentIndex;
   assert.ok(index >= flushed, `entry ${flushed} was flushed, but the consistent index is ${index}`);
   assert.equal(backend.term, 1 + (index >> 10));
@@ -92,16 +92,16 @@ function assertWhole(folder: string, flushed: number): Promise<void> {
   return backend.close();
 }
 
-async function killedLeavesWholeEntries(folder: string): Promise<void> {
+async function killedLeavesWholeEntries(dir: string): Promise<void> {
   let flushed = 0;
   for (let round = 0; round < rounds; round++) {
-    const writer = child("writeForEver", folder);
+    const writer = spawnWriter("writeForEver", dir);
     const goal = flushed + 500 + round * 700;
     for await (const line of createInterface({ input: writer.stdout! })) {
       flushed = Math.max(flushed, Number(line.split(" ")[1]));
       if (flushed >= goal) writer.kill("SIGKILL");
     }
-    await assertWhole(folder, flushed);
+    await assertWholeEntries(dir, flushed);
   }
 }
 
@@ -117,9 +117,9 @@ function traceEvents(path: string): string[] {
   return events;
 }
 
-async function flushedFollowsSync(folder: string): Promise<void> {
-  const trace = join(folder, "trace");
-  const writer = child("writeMarked", folder, ["strace", "-f", "-e", "trace=fdatasync,pwrite64,write", "-o", trace]);
+async function flushedFollowsSync(dir: string): Promise<void> {
+  const trace = join(dir, "trace");
+  const writer = spawnWriter("writeMarked", dir, ["strace", "-f", "-e", "trace=fdatasync,pwrite64,write", "-o", trace]);
   writer.stdout!.resume();
   assert.deepEqual(await once(writer, "exit"), [0, null]);
   const events = traceEvents(trace);
@@ -134,9 +134,9 @@ async function flushedFollowsSync(folder: string): Promise<void> {
   }
 }
 
-async function failedCallIsFatal(folder: string, inject: string, expected: RegExp): Promise<void> {
-  await openIn(folder).close(); // making the files is not what is to fail
-  const writer = child("writeMarked", folder, ["strace", "-f", "-o", "/dev/null", "-e", `inject=${inject}`]);
+async function failedCallIsFatal(dir: string, inject: string, expected: RegExp): Promise<void> {
+  await openIn(dir).close(); // making the files is not what is to fail
+  const writer = spawnWriter("writeMarked", dir, ["strace", "-f", "-o", "/dev/null", "-e", `inject=${inject}`]);
   const lines: string[] = [];
   for await (const line of createInterface({ input: writer.stdout! })) lines.push(line);
   assert.match(lines.find((line) => line.startsWith("fatal")) ?? "nothing", expected);
@@ -144,16 +144,16 @@ async function failedCallIsFatal(folder: string, inject: string, expected: RegEx
   assert.match(last, /^rejected \d+/);
   assert.ok(!lines.includes(`flushed ${last.split(" ")[1]}`));
   const flushed = lines.filter((line) => line.startsWith("flushed")).length;
-  await assertWhole(folder, flushed);
+  await assertWholeEntries(dir, flushed);
 }
 
-function inFolder(run: (folder: string) => Promise<void>): () => Promise<void> {
+function withTemporaryDir(run: (dir: string) => Promise<void>): () => Promise<void> {
   return async () => {
-    const folder = mkdtempSync(join(tmpdir(), "etcd-ts-durability-"));
+    const dir = mkdtempSync(join(tmpdir(), "etcd-ts-durability-"));
     try {
-      await run(folder);
+      await run(dir);
     } finally {
-      rmSync(folder, { recursive: true, force: true });
+      rmSync(dir, { recursive: true, force: true });
     }
   };
 }
@@ -162,18 +162,22 @@ if (role === "writeForEver") await writeForEver();
 else if (role === "writeMarked") await writeMarked();
 else {
   const skip = hasStrace ? false : "strace is not installed";
-  test("kill -9 leaves whole entries and loses nothing that was flushed", inFolder(killedLeavesWholeEntries));
-  extendedTest("reports a flush only after fdatasync and the meta page write", { skip }, inFolder(flushedFollowsSync));
+  test("kill -9 leaves whole entries and loses nothing that was flushed", withTemporaryDir(killedLeavesWholeEntries));
+  extendedTest(
+    "reports a flush only after fdatasync and the meta page write",
+    { skip },
+    withTemporaryDir(flushedFollowsSync),
+  );
   extendedTest(
     "a failed flush is fatal",
     { skip },
-    inFolder((folder) => failedCallIsFatal(folder, "fdatasync:error=EIO:when=4+", /EIO/)),
+    withTemporaryDir((dir) => failedCallIsFatal(dir, "fdatasync:error=EIO:when=4+", /EIO/)),
   );
   // 1 is also what lmdb calls back with when a transaction is visible.
   extendedTest(
     "a file that is no longer writable is fatal, and the error explains why",
     { skip },
-    inFolder((folder) => failedCallIsFatal(folder, "writev:error=EPERM:when=7+", /EPERM: .*is no longer writable/)),
+    withTemporaryDir((dir) => failedCallIsFatal(dir, "writev:error=EPERM:when=7+", /EPERM: .*is no longer writable/)),
   );
   // Ten commits: pages by lseek and writev, then the meta page and the flushed meta page by pwrite64.
   for (const inject of [
@@ -181,7 +185,7 @@ else {
     "pwrite64:error=ENOSPC:when=9+",
     "pwrite64:error=ENOSPC:when=10+",
   ]) {
-    const run = inFolder((folder) => failedCallIsFatal(folder, inject, /ENOSPC|EIO|MDB_PANIC|No space/));
+    const run = withTemporaryDir((dir) => failedCallIsFatal(dir, inject, /ENOSPC|EIO|MDB_PANIC|No space/));
     extendedTest(`a full disk is fatal: ${inject}`, { skip }, run);
   }
 }

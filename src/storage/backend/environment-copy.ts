@@ -18,19 +18,19 @@ const transactionBytes = 2 << 20;
 /** A read transaction is held for so much. */
 const passBytes = 32 << 20;
 /** When a pass meets no more than so much, the rest is copied with the writer of the old environment halted. */
-const restBytes = 2 << 20;
+const remainderBytesMax = 2 << 20;
 /** So often the end is reached without catching up before copying takes no more rests, and then before it gives up. */
-const restedRoundsMax = 4;
+const throttledRoundsMax = 4;
 const roundsMax = 12;
 /** Beyond what there was at first, so much is copied with rests, and as much again without, before it gives up. */
-const outrunBytesMax = 64 << 20;
+const catchUpBytesMax = 64 << 20;
 
 /** Revisions with their tombstone mark are no longer. */
 const recordKeyBytesMax = 18;
 /** Between two requests to the disk for what follows. */
-const aheadEveryBytes = 256 << 10;
+const readAheadIntervalBytes = 256 << 10;
 /** Records between two looks at the clock. */
-const recordsPerLook = 64;
+const recordsPerYieldCheck = 64;
 
 interface EnvironmentCopyOptions {
   readonly from: PinnedReader;
@@ -38,9 +38,9 @@ interface EnvironmentCopyOptions {
   /** About how much there is to copy at first. */
   readonly bytesInUse: number;
   /** Lets others of this thread run now and then; throws to end the copy. */
-  readonly turn: () => Promise<void> | undefined;
+  readonly maybeYield: () => Promise<void> | undefined;
   /** Awaited after a write transaction that took so long: what others get of the disk. */
-  readonly rest: (tookMs: number) => Promise<void>;
+  readonly throttle: (tookMs: number) => Promise<void>;
 }
 
 export class EnvironmentCopy {
@@ -49,7 +49,7 @@ export class EnvironmentCopy {
   readonly #last = new Uint8Array(recordKeyBytesMax);
   #lastLength = 0;
   readonly #revision = new RevisionKeyReader();
-  #rests = true;
+  #isThrottled = true;
 
   constructor(options: EnvironmentCopyOptions) {
     this.#options = options;
@@ -57,33 +57,33 @@ export class EnvironmentCopy {
 
   /** Copies records until little is left that others have written meanwhile, or they write faster than it copies. */
   async copy(): Promise<void> {
-    const hurryAt = this.#options.bytesInUse + outrunBytesMax;
+    const unthrottleAtBytes = this.#options.bytesInUse + catchUpBytesMax;
     let sinceEnd = 0;
     let copied = 0;
-    for (let rounds = 0; rounds < roundsMax && copied < 2 * hurryAt;) {
-      const { bytes, reachedEnd } = await this.#pinned((read) => this.#records(read, passBytes));
+    for (let rounds = 0; rounds < roundsMax && copied < 2 * unthrottleAtBytes;) {
+      const { bytes, reachedEnd } = await this.#withPinnedRead((read) => this.#copyRecords(read, passBytes));
       sinceEnd += bytes;
       copied += bytes;
-      if (copied >= hurryAt) this.#rests = false;
+      if (copied >= unthrottleAtBytes) this.#isThrottled = false;
       if (!reachedEnd) continue;
-      if (sinceEnd <= restBytes) break;
+      if (sinceEnd <= remainderBytesMax) break;
       sinceEnd = 0;
-      if (++rounds >= restedRoundsMax) this.#rests = false;
+      if (++rounds >= throttledRoundsMax) this.#isThrottled = false;
     }
     await this.#flush();
   }
 
   /** Copies the rest and everything else. The old environment must not be written from now on. */
   async finish(): Promise<void> {
-    this.#rests = false;
-    await this.#pinned(async (read) => {
-      await this.#records(read, Infinity);
-      for (const bucket of smallBuckets) await this.#bucket(read, bucket);
+    this.#isThrottled = false;
+    await this.#withPinnedRead(async (read) => {
+      await this.#copyRecords(read, Infinity);
+      for (const bucket of smallBuckets) await this.#copyBucket(read, bucket);
     });
     await this.#flush();
   }
 
-  async #pinned<T>(work: (read: PinnedRead) => Promise<T>): Promise<T> {
+  async #withPinnedRead<T>(work: (read: PinnedRead) => Promise<T>): Promise<T> {
     const read = this.#options.from.pin();
     try {
       return await work(read);
@@ -92,20 +92,20 @@ export class EnvironmentCopy {
     }
   }
 
-  async #records(read: PinnedRead, bytesMax: number): Promise<{ bytes: number; reachedEnd: boolean }> {
+  async #copyRecords(read: PinnedRead, bytesMax: number): Promise<{ bytes: number; reachedEnd: boolean }> {
     const start = this.#last.subarray(0, this.#lastLength);
     const cursor = this.#lastLength === 0 ? read.open(Bucket.Key) : read.open(Bucket.Key, start);
     let bytes = 0;
-    let aheadAt = 0;
+    let nextReadAheadAt = 0;
     for (let records = 0; bytes < bytesMax; records++) {
       if (!cursor.next()) return { bytes, reachedEnd: true };
       if (records === 0 && Buffer.compare(cursor.key, start) === 0) continue;
       this.#last.set(cursor.key);
       this.#lastLength = cursor.keyLength;
-      if (bytes >= aheadAt) {
+      if (bytes >= nextReadAheadAt) {
         this.#revision.read(this.#last, 0, this.#lastLength);
         read.records?.readAhead(this.#revision.main, this.#revision.sub);
-        aheadAt = bytes + aheadEveryBytes;
+        nextReadAheadAt = bytes + readAheadIntervalBytes;
       }
       bytes += cursor.storedLength;
       const pause = this.#put(Bucket.Key, cursor, records);
@@ -115,7 +115,7 @@ export class EnvironmentCopy {
     return { bytes, reachedEnd: false };
   }
 
-  async #bucket(read: PinnedRead, bucket: SmallBucket): Promise<void> {
+  async #copyBucket(read: PinnedRead, bucket: SmallBucket): Promise<void> {
     const cursor = read.open(bucket);
     for (let entries = 0; cursor.next(); entries++) {
       const pause = this.#put(bucket, cursor, entries);
@@ -125,16 +125,16 @@ export class EnvironmentCopy {
 
   /** Adds an entry; what it returns is to be awaited: most entries only go into memory. */
   #put(bucket: Bucket, cursor: PinnedCursor, count: number): Promise<void> | undefined {
-    const { into, turn } = this.#options;
+    const { into, maybeYield } = this.#options;
     into.put(bucket, cursor.key, cursor.value, true);
     if (into.bytes >= transactionBytes) return this.#flush();
-    return count % recordsPerLook === 0 ? turn() : undefined;
+    return count % recordsPerYieldCheck === 0 ? maybeYield() : undefined;
   }
 
   async #flush(): Promise<void> {
-    const { into, rest } = this.#options;
-    const began = performance.now();
+    const { into, throttle } = this.#options;
+    const startMs = performance.now();
     await into.flush();
-    if (this.#rests) await rest(performance.now() - began);
+    if (this.#isThrottled) await throttle(performance.now() - startMs);
   }
 }

@@ -94,8 +94,8 @@ export class EnvironmentWriter {
     }
     if (bucket === Bucket.Meta && text === termText) return;
     const checksums = this.#smallChecksums.get(bucket)!;
-    const former = checksums.get(text);
-    if (former !== undefined) this.#digests.add(bucket, -1, former);
+    const previous = checksums.get(text);
+    if (previous !== undefined) this.#digests.add(bucket, -1, previous);
     checksums.delete(text);
     if (value === null) return;
     const checksum = checksumOf(key, value);

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { closeSync, ftruncateSync, openSync, readSync, statSync, writeSync } from "node:fs";
 import { pathToFileURL } from "node:url";
-import { endByNameOnFaults } from "../../platform/native/index.js";
+import { installCrashHandler } from "../../platform/native/index.js";
 import { LmdbBackend, lmdbBackendDefaults } from "./index.js";
 
 const pageBytes = 4096;
@@ -19,7 +19,7 @@ function append(backend: LmdbBackend, index: number): void {
 }
 
 /** Cuts the file behind its meta pages. */
-function cut(fd: number): void {
+function truncate(fd: number): void {
   ftruncateSync(fd, firstPage * pageBytes);
 }
 
@@ -34,7 +34,7 @@ const keyAt = 8;
  * Makes leaf pages of the records branches, but for the first one: a search would notice the first, while a cursor that
  * goes on to the next takes it for granted.
  */
-function rot(fd: number, pages: number): void {
+function corruptLeafPages(fd: number, pages: number): void {
   const page = Buffer.alloc(pageBytes);
   for (let number = firstPage; number < pages; number++) {
     readSync(fd, page, 0, pageBytes, number * pageBytes);
@@ -62,24 +62,24 @@ const trap = Uint8Array.of(
 );
 
 /** What Node's types leave out. */
-interface WasmDoor {
+interface WebAssemblyApi {
   instantiate(module: Uint8Array): Promise<{ instance: { exports: Readonly<Record<string, unknown>> } }>;
   RuntimeError: new () => Error;
 }
 
 /** Faults and aborts of others: they end the process as ever, or do not. */
-async function elsewhere(way: string): Promise<void> {
-  const { WebAssembly } = globalThis as unknown as { WebAssembly: WasmDoor };
+async function raiseUnrelatedSignal(signal: string): Promise<void> {
+  const { WebAssembly } = globalThis as unknown as { WebAssembly: WebAssemblyApi };
   const { instance } = await WebAssembly.instantiate(trap);
   const read = instance.exports["f"] as () => number;
   assert.throws(read, WebAssembly.RuntimeError);
   process.stdout.write("corrupted\n");
-  if (way === "SIGABRT") process.abort();
-  else process.kill(process.pid, way);
+  if (signal === "SIGABRT") process.abort();
+  else process.kill(process.pid, signal);
 }
 
-async function run(dbPath: string, way: string): Promise<void> {
-  endByNameOnFaults();
+async function run(dbPath: string, mode: string): Promise<void> {
+  installCrashHandler();
   const backend = LmdbBackend.open({
     ...lmdbBackendDefaults,
     dbPath,
@@ -92,13 +92,13 @@ async function run(dbPath: string, way: string): Promise<void> {
   await backend.flush();
   assert.equal(readAll(backend), recordCount + 200);
   const fd = openSync(dbPath, "r+");
-  if (way.startsWith("SIG")) return elsewhere(way);
-  if (way === "cut") cut(fd);
-  else rot(fd, statSync(dbPath).size / pageBytes);
+  if (mode.startsWith("SIG")) return raiseUnrelatedSignal(mode);
+  if (mode === "cut") truncate(fd);
+  else corruptLeafPages(fd, statSync(dbPath).size / pageBytes);
   closeSync(fd);
   process.stdout.write("corrupted\n");
   process.stdout.write(`read ${readAll(backend)}\n`);
 }
 
-const [, program, dbPath, way] = process.argv;
-if (import.meta.url === pathToFileURL(program!).href) await run(dbPath!, way!);
+const [, program, dbPath, mode] = process.argv;
+if (import.meta.url === pathToFileURL(program!).href) await run(dbPath!, mode!);

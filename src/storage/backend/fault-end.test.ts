@@ -11,9 +11,9 @@ const program = fileURLToPath(new URL("crash-handler.test-support.js", import.me
 const skip = platform() === "linux" ? false : "the crash handler is only available on Linux";
 
 function run(t: TestContext, ...args: string[]): { code: number | null; signal: string | null; stderr: string } {
-  const folder = mkdtempSync(join(tmpdir(), "etcd-ts-fault-"));
-  t.after(() => rmSync(folder, { recursive: true, force: true }));
-  const { status, signal, stdout, stderr } = spawnSync(process.execPath, [program, join(folder, "db"), ...args], {
+  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-fault-"));
+  t.after(() => rmSync(dir, { recursive: true, force: true }));
+  const { status, signal, stdout, stderr } = spawnSync(process.execPath, [program, join(dir, "db"), ...args], {
     encoding: "utf8",
     timeout: 600_000,
     killSignal: "SIGKILL",

@@ -27,20 +27,20 @@ export {
   type ScanLimits,
   type ScanPosition,
 } from "./backend.js";
-export { checksumsModulus, StoreDamagedError } from "./checks.js";
+export { checksumsModulus, StoreCorruptError } from "./checks.js";
 export { EnvironmentCopy } from "./environment-copy.js";
 export { emptyEnvironment, EnvironmentWriter, makeEnvironment, type NewEnvironment } from "./environment-writer.js";
 export { LmdbBackend } from "./lmdb-backend.js";
 export {
   beginCheck,
   checkEnvironment,
-  environmentFileFault,
+  environmentFileProblem,
   environmentLockPath,
   isEnvironmentFile,
   rebuildPath,
   removeRebuild,
   replaceEnvironment,
-  takeEnvironmentFile,
+  linkEnvironmentFile,
 } from "./lmdb-file.js";
 export { lmdbBackendDefaults, type CommitReport, type LmdbBackendOptions } from "./lmdb-options.js";
 export { MemoryBackend } from "./memory-backend.js";
@@ -50,4 +50,11 @@ export type { RecordPin } from "./backend.js";
 export { RebuildError, type Rebuild, type StartRebuild } from "./rebuild.js";
 export { revisionKey, RevisionKeyError, RevisionKeyReader, writeRevisionKey } from "./revision-key.js";
 export { decodeUint64, encodeUint64 } from "./uint64.js";
-export { askSpaceOf, rebuildRoom, spaceOf, volumeShares, type VolumeShares, type VolumeSpace } from "./volume.js";
+export {
+  volumeSpaceAsync,
+  freeBytesForRebuild,
+  volumeSpaceSync,
+  volumeShares,
+  type VolumeShares,
+  type VolumeSpace,
+} from "./volume.js";

@@ -22,10 +22,10 @@ import type {
 import { BlockPool } from "./blocks.js";
 import { Bucket, buckets, metaKey, type SmallBucket } from "./bucket.js";
 import { checksKey, checksumOf, type Digests } from "./checks.js";
-import { LmdbCommitter, type Flushed } from "./lmdb-committer.js";
+import { LmdbCommitter, type FlushedTransaction } from "./lmdb-committer.js";
 import type { LmdbBackendOptions } from "./lmdb-options.js";
 import { LmdbStores, type RevisionKey } from "./lmdb-stores.js";
-import { Rebuilding } from "./rebuilding.js";
+import { Rebuilder } from "./rebuilding.js";
 import { RecordCompression } from "./record-compression.js";
 import { RecordPins } from "./record-pins.js";
 import type { RecordPin } from "./backend.js";
@@ -56,21 +56,21 @@ export class LmdbBackend implements Backend {
   readonly #pins: RecordPins;
   readonly reads = new RecordReads();
   readonly #overlay = new SmallOverlay();
-  readonly #startChanges: number;
+  readonly #commitThresholdChanges: number;
   readonly #keyDbi: number;
 
   #consistentIndex = 0;
   #term = 0;
   #flushedIndex = 0;
   /** Numbers of the segment with the last change between entries, and of the last one flushed. */
-  #apartNumber = 0;
+  #outsideEntryNumber = 0;
   #flushedNumber = 0;
   /** Changes were made since the last `endEntry`. */
   #entryOpen = false;
   /** The interval ended, or `commit` was called, while an entry was open. */
   #commitWanted = false;
   #timer: NodeJS.Timeout | undefined;
-  readonly #rebuilding: Rebuilding;
+  readonly #rebuilder: Rebuilder;
   readonly #waiters = new Waiters();
   #sizes: BackendSizes | undefined;
   /** There has been a transaction since. */
@@ -97,18 +97,18 @@ export class LmdbBackend implements Backend {
     this.#digests = this.#stores.readDigests();
     this.#keyDbi = this.#stores.key.db.dbi;
     this.#queue = new SegmentQueue(new BlockPool(poolBytesMax));
-    this.#startChanges = Math.min(options.batchChangesMax, options.transactionChangesMax);
+    this.#commitThresholdChanges = Math.min(options.batchChangesMax, options.transactionChangesMax);
     this.#compression = options.compresses ? new RecordCompression(this.#stores) : null;
     this.#committer = new LmdbCommitter({
       env: this.#stores.env,
       queue: this.#queue,
       compression: this.#compression,
-      changesMax: Math.max(options.batchChangesMax, this.#startChanges),
-      onFlushed: (flushed) => this.#flushedSegments(flushed),
+      changesMax: Math.max(options.batchChangesMax, this.#commitThresholdChanges),
+      onFlushed: (flushed) => this.#onFlushed(flushed),
       onError: (error) => this.#fail(error),
     });
     this.#pins = new RecordPins(this.#committer, this.#stores);
-    this.#rebuilding = new Rebuilding(options, this.#committer, (error) => this.#fail(error));
+    this.#rebuilder = new Rebuilder(options, this.#committer, (error) => this.#fail(error));
     this.#consistentIndex = this.#flushedIndex = this.#readMetaNumber(metaKey.consistentIndex);
     this.#term = this.#readMetaNumber(metaKey.term);
     this.#noteLastRecord();
@@ -152,30 +152,30 @@ export class LmdbBackend implements Backend {
 
   #writeSmall(bucket: SmallBucket, key: Uint8Array, value: Uint8Array): void {
     const segment = this.#queue.current();
-    this.#forgetSmall(bucket, key);
+    this.#removeFromDigest(bucket, key);
     this.#digests.add(bucket, 1, checksumOf(key, value));
     segment.addPut(this.#stores.small(bucket).db.dbi, key, value);
     this.#overlay.set(bucket, copyOf(key), copyOf(value), this.#queue.currentNumber);
   }
 
   /** Takes an entry that is to change out of the digest. */
-  #forgetSmall(bucket: SmallBucket, key: Uint8Array): void {
+  #removeFromDigest(bucket: SmallBucket, key: Uint8Array): void {
     const change = this.#overlay.get(bucket, key);
     const value = change === undefined ? this.#stores.readSmall(bucket, key) : change.value;
     if (value !== undefined) this.#digests.add(bucket, -1, checksumOf(key, value));
   }
 
-  putApart(bucket: SmallBucket, key: Uint8Array, value: Uint8Array): void {
+  putOutsideEntry(bucket: SmallBucket, key: Uint8Array, value: Uint8Array): void {
     assert(!this.#entryOpen, "backend: change must be made between entries");
     this.#writeSmall(bucket, key, value);
-    this.#apartNumber = this.#queue.currentNumber;
+    this.#outsideEntryNumber = this.#queue.currentNumber;
   }
 
   deleteRecord(main: number, sub: number, tombstone: boolean): void {
     assert(!this.#entryOpen, "backend: change must be made between entries");
     this.#digests.add(Bucket.Key, -1, this.#stores.recordChecksum(this.#revisionOf(main, sub, tombstone)));
     this.#queue.current().addRecordDelete(this.#keyDbi, main, sub, tombstone);
-    this.#apartNumber = this.#queue.currentNumber;
+    this.#outsideEntryNumber = this.#queue.currentNumber;
   }
 
   #revisionOf(main: number, sub: number, tombstone: boolean): RevisionKey & Uint8Array {
@@ -189,7 +189,7 @@ export class LmdbBackend implements Backend {
   delete(bucket: SmallBucket, key: Uint8Array): void {
     checkSmallKey(bucket, key);
     this.#entryOpen = true;
-    this.#forgetSmall(bucket, key);
+    this.#removeFromDigest(bucket, key);
     this.#queue.current().addDelete(this.#stores.small(bucket).db.dbi, key);
     this.#overlay.set(bucket, copyOf(key), undefined, this.#queue.currentNumber);
   }
@@ -249,17 +249,17 @@ export class LmdbBackend implements Backend {
   }
 
   pinRecords(): RecordPin | undefined {
-    return this.#pins.take(this.#memoryMain);
+    return this.#pins.acquire(this.#firstUnflushedMain);
   }
 
-  fetchRecord(main: number, sub: number, onFetched: (hasWaited: boolean) => void): boolean {
-    if (main >= this.#memoryMain) return false;
+  prefetchRecord(main: number, sub: number, onFetched: (hasWaited: boolean) => void): boolean {
+    if (main >= this.#firstUnflushedMain) return false;
     this.reads.fetch(this.#stores.records, main, sub, ({ result }) => onFetched(result > 0));
     return true;
   }
 
   /** No record with a lower main revision is in memory alone. */
-  get #memoryMain(): number {
+  get #firstUnflushedMain(): number {
     return Math.min(this.#queue.firstMain, this.#lastMain + 1);
   }
 
@@ -289,7 +289,7 @@ export class LmdbBackend implements Backend {
     segment.consistentIndex = index;
     if (
       this.#commitWanted ||
-      segment.changes >= this.#startChanges ||
+      segment.changes >= this.#commitThresholdChanges ||
       segment.bytes >= this.#options.transactionBytesMax
     ) {
       this.commit();
@@ -325,13 +325,13 @@ export class LmdbBackend implements Backend {
     return this.#stores.small("meta").db.dbi;
   }
 
-  #flushedSegments(flushed: Flushed): void {
+  #onFlushed(flushed: FlushedTransaction): void {
     this.#flushedIndex = this.#queue.at(flushed.segments - 1).consistentIndex;
     // Reads must see the transaction before its records leave the memory.
     this.#stores.root.resetReadTxn();
     this.#flushedNumber = this.#queue.release(flushed.segments);
     this.#overlay.drop(this.#flushedNumber);
-    this.#pins.flushed(this.#memoryMain);
+    this.#pins.flushed(this.#firstUnflushedMain);
     this.#sizesStale = true;
     this.#options.onCommit?.({ ...flushed, flushedIndex: this.#flushedIndex });
     this.#waiters.wake();
@@ -344,12 +344,12 @@ export class LmdbBackend implements Backend {
 
   flush(): Promise<void> {
     const index = this.#consistentIndex;
-    const apart = this.#apartNumber;
+    const outsideEntryNumber = this.#outsideEntryNumber;
     this.commit();
-    return this.#waiters.wait(() => this.#flushedIndex >= index && this.#flushedNumber >= apart);
+    return this.#waiters.wait(() => this.#flushedIndex >= index && this.#flushedNumber >= outsideEntryNumber);
   }
 
-  room(): Promise<void> {
+  waitForCapacity(): Promise<void> {
     if (this.isFull) this.commit();
     return this.#waiters.wait(() => !this.isFull);
   }
@@ -375,14 +375,14 @@ export class LmdbBackend implements Backend {
     // The copy numbers its dictionaries itself: one that came to it from a segment would take another one's place.
     this.#compression?.hold();
     try {
-      await this.#rebuilding.defragment(inUse, { flush: () => this.flush(), swap: () => this.#swap() });
+      await this.#rebuilder.defragment(inUse, { flush: () => this.flush(), swap: () => this.#swap() });
     } finally {
       this.#compression?.release();
     }
   }
 
   async beginInstall(file: string): Promise<Backend> {
-    const dbPath = await this.#rebuilding.build(file);
+    const dbPath = await this.#rebuilder.build(file);
     const options = { ...this.#options, dbPath };
     // It was written a moment ago, of what had been checked: it is not read once more.
     return new LmdbBackend(options, LmdbStores.reopen(options));
@@ -391,7 +391,7 @@ export class LmdbBackend implements Backend {
   finishInstall(fresh: Backend, adopt: () => void): Promise<void> {
     assert(!this.#entryOpen, "backend: snapshot installed during an entry");
     assert(fresh instanceof LmdbBackend, "backend: snapshot backend is of a different type");
-    return this.#rebuilding.replace(() => {
+    return this.#rebuilder.replace(() => {
       this.#takeOver(fresh);
       adopt();
     });
@@ -399,28 +399,28 @@ export class LmdbBackend implements Backend {
 
   /** Goes over to the environment that is now at `dbPath`; no transaction is under way. */
   #swap(): void {
-    const former = this.#stores;
+    const previous = this.#stores;
     const stores = LmdbStores.reopen(this.#options);
     // Instructions that wait for their transaction name the buckets by number.
     for (const bucket of buckets) {
-      const [dbi, formerDbi] = [stores.dbiOf(bucket), former.dbiOf(bucket)];
+      const [dbi, formerDbi] = [stores.dbiOf(bucket), previous.dbiOf(bucket)];
       if (dbi !== formerDbi)
         fail("backend: a bucket's database number changed in the rebuild", { bucket, dbi, formerDbi });
     }
     const { checksDbi } = stores;
-    if (checksDbi !== former.checksDbi) {
+    if (checksDbi !== previous.checksDbi) {
       fail("backend: the number of the checks database changed in the rebuild", {
         checksDbi,
-        formerDbi: former.checksDbi,
+        formerDbi: previous.checksDbi,
       });
     }
     this.#stores = stores;
     // The digests go on: they are of what waits for its transaction, too.
     this.#sizes = undefined;
     this.#committer.env = stores.env;
-    this.#compression?.moved(stores);
-    this.#pins.moved(stores);
-    former.close();
+    this.#compression?.switchTo(stores);
+    this.#pins.switchTo(stores);
+    previous.close();
   }
 
   /** Likewise, and to what it holds. */
@@ -439,7 +439,7 @@ export class LmdbBackend implements Backend {
   }
 
   async close(): Promise<void> {
-    await this.#rebuilding.cancel();
+    await this.#rebuilder.cancel();
     await this.flush();
     clearTimeout(this.#timer);
     this.reads.close();

@@ -18,7 +18,7 @@ import { describeStatus, writeCallback, type LmdbEnv } from "./lmdb-native.js";
 import type { RecordCompression } from "./record-compression.js";
 import type { SegmentQueue } from "./segment-queue.js";
 
-export interface Flushed {
+export interface FlushedTransaction {
   readonly segments: number;
   readonly changes: number;
   readonly bytes: number;
@@ -34,7 +34,7 @@ export class LmdbCommitter {
   readonly #queue: SegmentQueue;
   readonly #compression: RecordCompression | null;
   readonly #changesMax: number;
-  readonly #onFlushed: (flushed: Flushed) => void;
+  readonly #onFlushed: (flushed: FlushedTransaction) => void;
   readonly #onError: (error: Error) => void;
   #writing = 0;
   /** Pages of the transaction under way are still to be written. */
@@ -50,7 +50,7 @@ export class LmdbCommitter {
     queue: SegmentQueue;
     compression: RecordCompression | null;
     changesMax: number;
-    onFlushed: (flushed: Flushed) => void;
+    onFlushed: (flushed: FlushedTransaction) => void;
     onError: (error: Error) => void;
   }) {
     this.env = fields.env;

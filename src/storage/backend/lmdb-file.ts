@@ -25,8 +25,8 @@ import {
 } from "node:fs";
 import { dirname } from "node:path";
 import { keepOwner, syncPath } from "../../platform/base/index.js";
-import { beginEnvironmentCheck, environmentFault, leavingFile } from "../../platform/native/index.js";
-import { StoreDamagedError } from "./checks.js";
+import { startLmdbCheck, findLmdbError, holdForRemoval } from "../../platform/native/index.js";
+import { StoreCorruptError } from "./checks.js";
 
 const lockSuffix = "-lock";
 const makingSuffix = ".making";
@@ -49,12 +49,12 @@ const pageSizeMin = 512;
 const pageSizeMax = 65_536;
 
 /** Makes a folder and its parents so that they outlive a power cut. */
-function makeFolder(path: string): void {
+function makeDirectory(path: string): void {
   const first = mkdirSync(path, { recursive: true, mode: 0o700 });
   if (first === undefined) return;
-  for (let folder = path; ; folder = dirname(folder)) {
-    syncPath(dirname(folder));
-    if (folder === first) return;
+  for (let dir = path; ; dir = dirname(dir)) {
+    syncPath(dirname(dir));
+    if (dir === first) return;
   }
 }
 
@@ -65,7 +65,7 @@ function readMeta(fd: number, at: number): DataView {
 }
 
 /** What is wrong with an LMDB file, or undefined; then its end is filled up. */
-function faultOf(path: string, fd: number): string | undefined {
+function validateFile(path: string, fd: number): string | undefined {
   const size = fstatSync(fd).size;
   const meta = readMeta(fd, 0);
   if (meta.getUint32(magicAt, true) !== magic || (meta.getUint16(pageFlagsAt, true) & metaPageFlag) === 0) {
@@ -78,10 +78,10 @@ function faultOf(path: string, fd: number): string | undefined {
   const flushed = readMeta(fd, pageSize >> 1);
   const pages = [1n, pageOf(flushed, freeRootAt), pageOf(flushed, mainRootAt)];
   if (pages.some((page) => page >= size / pageSize)) return `it is truncated to ${size} bytes`;
-  const whole = (Number(flushed.getBigUint64(lastPageAt, true)) + 1) * pageSize;
-  const fault = environmentFault(path);
-  if (fault !== null) return fault;
-  if (size < whole) ftruncateSync(fd, whole);
+  const fullSize = (Number(flushed.getBigUint64(lastPageAt, true)) + 1) * pageSize;
+  const problem = findLmdbError(path);
+  if (problem !== null) return problem;
+  if (size < fullSize) ftruncateSync(fd, fullSize);
   return undefined;
 }
 
@@ -96,14 +96,14 @@ const advice =
 
 /** Starts, on another thread, the check that `checkEnvironment` waits for. The file must not be written in between. */
 export function beginCheck(dbPath: string): void {
-  beginEnvironmentCheck(dbPath);
+  startLmdbCheck(dbPath);
 }
 
 /** Returns why LMDB cannot open the file, or undefined. Reads all of it; it must not be open for writing. */
-export function environmentFileFault(dbPath: string): string | undefined {
+export function environmentFileProblem(dbPath: string): string | undefined {
   const fd = openSync(dbPath, "r+");
   try {
-    return faultOf(dbPath, fd);
+    return validateFile(dbPath, fd);
   } finally {
     closeSync(fd);
   }
@@ -111,8 +111,8 @@ export function environmentFileFault(dbPath: string): string | undefined {
 
 /** Like `environmentFileFault`, but throws StoreDamagedError. */
 export function checkEnvironment(dbPath: string): void {
-  const fault = environmentFileFault(dbPath);
-  if (fault !== undefined) throw new StoreDamagedError(`backend: ${dbPath} cannot be opened: ${fault}. ${advice}`);
+  const problem = environmentFileProblem(dbPath);
+  if (problem !== undefined) throw new StoreCorruptError(`backend: ${dbPath} cannot be opened: ${problem}. ${advice}`);
 }
 
 /** Returns whether the file starts like an LMDB file, whether or not it is intact. */
@@ -126,7 +126,7 @@ export function isEnvironmentFile(path: string): boolean {
 }
 
 /** Hard-links the LMDB file at `path` to `dbPath`, to be used as an environment. Throws if it is corrupt. */
-export function takeEnvironmentFile(path: string, dbPath: string): void {
+export function linkEnvironmentFile(path: string, dbPath: string): void {
   linkSync(path, dbPath);
   checkEnvironment(dbPath);
 }
@@ -164,7 +164,7 @@ export function removeRebuild(dbPath: string): void {
 export function replaceEnvironment(dbPath: string): void {
   const rebuilt = rebuildPath(dbPath);
   for (const path of [rebuilt, environmentLockPath(rebuilt)]) keepOwner(dbPath, path);
-  const previous = leavingFile(dbPath);
+  const previous = holdForRemoval(dbPath);
   renameSync(rebuilt, dbPath);
   renameSync(environmentLockPath(rebuilt), environmentLockPath(dbPath));
   syncPath(dirname(dbPath));
@@ -178,7 +178,7 @@ type CreateEnvironment = (dbPath: string) => void;
 /** Puts an empty environment at `dbPath`, atomically replacing any file there. No thread may have it open. */
 export function resetEnvironment(dbPath: string, create: CreateEnvironment): void {
   const making = dbPath + makingSuffix;
-  makeFolder(dirname(dbPath));
+  makeDirectory(dirname(dbPath));
   removeEnvironment(making);
   create(making);
   syncPath(making);

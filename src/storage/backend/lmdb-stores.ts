@@ -23,13 +23,13 @@ import {
   checkStored,
   Digests,
   layoutVersion,
-  damagedEntry,
+  corruptEntryError,
   withChecksum,
 } from "./checks.js";
 import { loadDictionaries, type Dictionary } from "./dictionaries.js";
 import { prepareEnvironment, resetEnvironment } from "./lmdb-file.js";
 import type { LmdbEnv, TreeStat } from "./lmdb-native.js";
-import { RecordOpener } from "./record-opener.js";
+import { RecordUnpacker } from "./record-opener.js";
 import { revisionKeyBytes, RevisionKeyReader, tombstoneKeyBytes, writeRevisionKey } from "./revision-key.js";
 
 /** Address space of the map, at least; only what is written takes room. */
@@ -42,7 +42,7 @@ const mapPerQuota = 16;
  * those of the last two commits only later. bbolt's files have none of them, and a quota of a few pages, as etcd's own
  * tests set it, is to hold as much here.
  */
-const ownPages = 8;
+const overheadPages = 8;
 
 /** A revision as a key of the `key` database; one object is reused for all calls. */
 export interface RevisionKey {
@@ -67,16 +67,16 @@ class RecordReader {
   readonly #bytes = new Uint8Array(tombstoneKeyBytes);
   readonly #view = new DataView(this.#bytes.buffer);
   readonly #putKey = this.#bytes.subarray(0, revisionKeyBytes);
-  readonly #opener = new RecordOpener();
+  readonly #unpacker = new RecordUnpacker();
   /** Of the record read last. */
   checksum = 0;
 
   /** Its value is `bytes[0, end)`. */
   get bytes(): Uint8Array {
-    return this.#opener.bytes;
+    return this.#unpacker.bytes;
   }
   get end(): number {
-    return this.#opener.end;
+    return this.#unpacker.end;
   }
 
   /** Reads the record in `stored[0, length)`. Throws when it is not what was written. */
@@ -84,8 +84,8 @@ class RecordReader {
     writeRevisionKey(this.#view, this.#bytes, 0, main, sub, tombstone);
     const key = tombstone ? this.#bytes : this.#putKey;
     this.checksum = entryChecksum(key, stored, length);
-    if (this.checksum < 0 || !this.#opener.open(key, stored, length)) {
-      throw damagedEntry(Bucket.Key, `revision ${main}.${sub}`);
+    if (this.checksum < 0 || !this.#unpacker.unpack(key, stored, length)) {
+      throw corruptEntryError(Bucket.Key, `revision ${main}.${sub}`);
     }
   }
 }
@@ -338,7 +338,7 @@ export class LmdbStores {
     for (const database of this.#small.values()) pages += pagesOf(database.db.stat());
     const { pageSize } = stats.root;
     const inUse = pages * pageSize;
-    return { total: Math.max((stats.lastPageNumber + 1 - ownPages) * pageSize, inUse), inUse };
+    return { total: Math.max((stats.lastPageNumber + 1 - overheadPages) * pageSize, inUse), inUse };
   }
 }
 

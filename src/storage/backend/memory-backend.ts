@@ -14,7 +14,7 @@ import type {
   ScanPosition,
 } from "./backend.js";
 import { Bucket, metaKey, smallBuckets, type SmallBucket } from "./bucket.js";
-import { damagedEntry } from "./checks.js";
+import { corruptEntryError } from "./checks.js";
 import { decodeUint64, encodeUint64 } from "./uint64.js";
 
 interface StoredRecord {
@@ -25,7 +25,7 @@ interface StoredRecord {
   /** Its removal's number among all removals; 0: it is there. */
   removal: number;
   /** A bit has flipped on the disk: its checksum is wrong. */
-  damaged: boolean;
+  isCorrupt: boolean;
 }
 
 /** What would be left at some time: so many records and removals, and these small buckets. */
@@ -41,8 +41,8 @@ type SmallContents = ReadonlyMap<SmallBucket, Map<string, BackendEntry>>;
 /** Rough bytes of a record beside its value, so that sizes grow as they would on disk. */
 const recordOverheadBytes = 32;
 
-function checkRecord({ main, sub, damaged }: StoredRecord): void {
-  if (damaged) throw damagedEntry(Bucket.Key, `revision ${main}.${sub}`);
+function checkRecord({ main, sub, isCorrupt }: StoredRecord): void {
+  if (isCorrupt) throw corruptEntryError(Bucket.Key, `revision ${main}.${sub}`);
 }
 
 /** A copy in which one bit is another. */
@@ -63,7 +63,7 @@ export class MemoryBackend implements Backend {
   #records: StoredRecord[] = [];
   #small: SmallContents = new Map(smallBuckets.map((bucket) => [bucket, new Map()]));
   /** Entries whose checksums are wrong. */
-  #damagedSmall = new Map<SmallBucket, Set<string>>(smallBuckets.map((bucket) => [bucket, new Set()]));
+  #corruptSmall = new Map<SmallBucket, Set<string>>(smallBuckets.map((bucket) => [bucket, new Set()]));
   #consistentIndex = 0;
   #term = 0;
   #bytes = 0;
@@ -101,7 +101,7 @@ export class MemoryBackend implements Backend {
       .filter(({ removal }) => removal === 0 || removal > removals)
       .map((record) => ({ ...record, removal: 0 }));
     backend.#small = copyOfContents(this.#flushed.small);
-    backend.#damagedSmall = new Map([...this.#damagedSmall].map(([bucket, texts]) => [bucket, new Set(texts)]));
+    backend.#corruptSmall = new Map([...this.#corruptSmall].map(([bucket, texts]) => [bucket, new Set(texts)]));
     backend.#consistentIndex = backend.#readMetaNumber(metaKey.consistentIndex);
     backend.#term = backend.#readMetaNumber(metaKey.term);
     backend.#bytes = backend.#records.reduce((sum, record) => sum + record.bytes.length + recordOverheadBytes, 0);
@@ -131,12 +131,12 @@ export class MemoryBackend implements Backend {
     const i = place % (records.length + small.length);
     const record = records[i];
     if (record !== undefined) {
-      record.damaged = true;
+      record.isCorrupt = true;
       record.bytes = flipped(record.bytes, place);
       return `revision ${record.main}.${record.sub}`;
     }
     const { bucket, text } = small[i - records.length]!;
-    this.#damagedSmall.get(bucket)!.add(text);
+    this.#corruptSmall.get(bucket)!.add(text);
     for (const contents of [this.#flushed.small, this.#ended.small, this.#small]) {
       const entry = contents.get(bucket)!.get(text);
       if (entry !== undefined) contents.get(bucket)!.set(text, { key: entry.key, value: flipped(entry.value, place) });
@@ -145,7 +145,7 @@ export class MemoryBackend implements Backend {
   }
 
   #checkSmall(bucket: SmallBucket, text: string): void {
-    if (this.#damagedSmall.get(bucket)!.has(text)) throw damagedEntry(bucket, `the entry ${JSON.stringify(text)}`);
+    if (this.#corruptSmall.get(bucket)!.has(text)) throw corruptEntryError(bucket, `the entry ${JSON.stringify(text)}`);
   }
 
   #readMetaNumber(key: Uint8Array): number {
@@ -177,11 +177,11 @@ export class MemoryBackend implements Backend {
   #putSmall(bucket: SmallBucket, key: Uint8Array, value: Uint8Array): void {
     if (key.length === 0) fail("backend: key in a small bucket is empty", { bucket });
     const text = latin1Of(key);
-    this.#damagedSmall.get(bucket)!.delete(text);
+    this.#corruptSmall.get(bucket)!.delete(text);
     this.#small.get(bucket)!.set(text, { key: copyOf(key), value: copyOf(value) });
   }
 
-  putApart(bucket: SmallBucket, key: Uint8Array, value: Uint8Array): void {
+  putOutsideEntry(bucket: SmallBucket, key: Uint8Array, value: Uint8Array): void {
     assert(!this.#entryOpen, "backend: change must be made between entries");
     this.#removals++;
     this.#putSmall(bucket, key, value);
@@ -243,7 +243,7 @@ export class MemoryBackend implements Backend {
     }
     const bytes = copyOf(this.#block, 0, end);
     this.#entryOpen = true;
-    this.#records.push({ main, sub, tombstone: this.#recordTombstone, bytes, removal: 0, damaged: false });
+    this.#records.push({ main, sub, tombstone: this.#recordTombstone, bytes, removal: 0, isCorrupt: false });
     this.#bytes += bytes.length + recordOverheadBytes;
   }
 
@@ -325,7 +325,7 @@ export class MemoryBackend implements Backend {
     return new Promise((resolve) => this.#waiting.push({ index, removals, resolve }));
   }
 
-  room(): Promise<void> {
+  waitForCapacity(): Promise<void> {
     return Promise.resolve();
   }
 
@@ -353,7 +353,7 @@ export class MemoryBackend implements Backend {
     assert(fresh instanceof MemoryBackend, "backend: snapshot backend is of a different type");
     this.#records = fresh.#records;
     this.#small = fresh.#small;
-    this.#damagedSmall = fresh.#damagedSmall;
+    this.#corruptSmall = fresh.#corruptSmall;
     this.#consistentIndex = fresh.#consistentIndex;
     this.#term = fresh.#term;
     this.#bytes = fresh.#bytes;

@@ -36,21 +36,21 @@ export class PinnedFile {
     for (;;) {
       const head = readHead(fd);
       const read = pin();
-      if (Buffer.compare(head, readHead(fd)) === 0) return { file: new PinnedFile(fd, ofOneState(head)), read };
+      if (Buffer.compare(head, readHead(fd)) === 0) return { file: new PinnedFile(fd, unifyMetaPages(head)), read };
       // There was a commit in between.
       read.release();
     }
   }
 
   /** All of it in pieces of so many bytes, each the receiver's own. */
-  *pieces(pieceBytes: number): Generator<Uint8Array<ArrayBuffer>, void> {
-    for (let at = 0; at < this.bytes; at += pieceBytes) {
-      const piece = new Uint8Array(Math.min(pieceBytes, this.bytes - at));
+  *chunks(chunkBytes: number): Generator<Uint8Array<ArrayBuffer>, void> {
+    for (let at = 0; at < this.bytes; at += chunkBytes) {
+      const chunk = new Uint8Array(Math.min(chunkBytes, this.bytes - at));
       // Pages that were taken and given back may lie behind the end: zeros do for them.
-      for (let done = 0, count = -1; done < piece.length && count !== 0; done += count)
-        count = readSync(this.#fd, piece, done, piece.length - done, at + done);
-      if (at < this.#head.length) piece.set(this.#head.subarray(at, at + piece.length));
-      yield piece;
+      for (let done = 0, count = -1; done < chunk.length && count !== 0; done += count)
+        count = readSync(this.#fd, chunk, done, chunk.length - done, at + done);
+      if (at < this.#head.length) chunk.set(this.#head.subarray(at, at + chunk.length));
+      yield chunk;
     }
   }
 
@@ -71,7 +71,7 @@ function readHead(fd: number): Uint8Array {
 }
 
 /** Has the meta pages, and that of the last flush in the first one's second half, all tell of the newest transaction. */
-function ofOneState(head: Uint8Array): Uint8Array {
+function unifyMetaPages(head: Uint8Array): Uint8Array {
   const view = viewOf(head);
   const second = head.length / 2;
   const isSecond = view.getBigUint64(second + transactionAt, true) > view.getBigUint64(transactionAt, true);

@@ -5,14 +5,14 @@
  */
 import { open, type Database, type RootDatabase } from "lmdb";
 import { copyOf } from "../../platform/base/index.js";
-import { emptyMaps, openRecordFile, type RecordFile, type RecordState } from "../../platform/native/index.js";
+import { dropMappedPages, openRecordFile, type RecordFile, type RecordSnapshot } from "../../platform/native/index.js";
 import { Bucket, buckets, type SmallBucket } from "./bucket.js";
-import { checksDatabase, checksKey, checkStored, damagedEntry, keyText } from "./checks.js";
+import { checksDatabase, checksKey, checkStored, corruptEntryError, keyText } from "./checks.js";
 import { loadDictionaries, type Dictionary } from "./dictionaries.js";
 import { environmentInode } from "./lmdb-file.js";
 import { environmentOptions } from "./lmdb-stores.js";
 import { PinnedFile } from "./pinned-file.js";
-import { plainBytesOf, RecordOpener } from "./record-opener.js";
+import { plainBytesOf, RecordUnpacker } from "./record-opener.js";
 
 /** Stands on one entry of a bucket after another, each verified; the arrays are valid until the next call. */
 export interface PinnedCursor {
@@ -47,8 +47,8 @@ class EntryView {
   valueLength = 0;
   storedLength = 0;
   #stored: Uint8Array = new Uint8Array(0);
-  readonly #opener = new RecordOpener();
-  #isOpened = false;
+  readonly #unpacker = new RecordUnpacker();
+  #isUnpacked = false;
 
   readKey = (bytes: Uint8Array, start: number, end: number): EntryView => {
     this.keyBytes = bytes;
@@ -60,10 +60,10 @@ class EntryView {
   decode = (bytes: Uint8Array, size: number): number => {
     checkStored(this.bucket, this.key, bytes, size);
     this.#stored = bytes;
-    this.#isOpened = false;
+    this.#isUnpacked = false;
     this.storedLength = size;
     this.valueLength = plainBytesOf(bytes, size);
-    if (this.valueLength < 0) this.#refuse();
+    if (this.valueLength < 0) this.#throwCorrupt();
     return this.valueLength;
   };
 
@@ -73,14 +73,14 @@ class EntryView {
 
   /** A compressed one is expanded only here: whoever sizes a file asks for lengths alone. */
   get value(): Uint8Array {
-    const opener = this.#opener;
-    this.#isOpened ||= opener.open(this.key, this.#stored, this.storedLength);
-    if (!this.#isOpened) this.#refuse();
-    return opener.bytes.subarray(0, opener.end);
+    const unpacker = this.#unpacker;
+    this.#isUnpacked ||= unpacker.unpack(this.key, this.#stored, this.storedLength);
+    if (!this.#isUnpacked) this.#throwCorrupt();
+    return unpacker.bytes.subarray(0, unpacker.end);
   }
 
-  #refuse(): never {
-    throw damagedEntry(this.bucket, `the entry ${keyText(this.key)}`);
+  #throwCorrupt(): never {
+    throw corruptEntryError(this.bucket, `the entry ${keyText(this.key)}`);
   }
 
   writeKey = (key: Uint8Array, target: Uint8Array, start: number): number => {
@@ -151,7 +151,7 @@ export class PinnedReader {
     return null;
   }
 
-  #recordsOf(transaction: ReadTransaction): RecordState | null {
+  #recordsOf(transaction: ReadTransaction): RecordSnapshot | null {
     this.#file ??= openRecordFile(this.#dbPath);
     if (this.isReplaced) return null;
     const newest = this.#file.newest();
@@ -166,8 +166,8 @@ export class PinnedReader {
    * Makes the closing of a file that was replaced quick. Only for whoever has replaced it: another reader may have been
    * opened in the midst of that, and not hold the map that is emptied.
    */
-  emptyMaps(): void {
-    emptyMaps(this.#dbPath, this.#inode);
+  dropMappedPages(): void {
+    dropMappedPages(this.#dbPath, this.#inode);
   }
 
   /** All pins must have been released. */
@@ -180,16 +180,16 @@ export class PinnedReader {
 /** The store at one commit. */
 export class PinnedRead {
   /** All records, for native code that is done with them before `release`; null: it cannot read this state. */
-  readonly records: RecordState | null;
+  readonly records: RecordSnapshot | null;
   readonly #transaction: ReadTransaction;
   readonly #databases: ReadonlyMap<Bucket, EntryDatabase>;
   readonly #view: EntryView;
-  readonly #cursors = new Set<EntryCursorOfLmdb>();
+  readonly #cursors = new Set<LmdbEntryCursor>();
   #released = false;
 
   constructor(
     transaction: ReadTransaction,
-    records: RecordState | null,
+    records: RecordSnapshot | null,
     databases: ReadonlyMap<Bucket, EntryDatabase>,
     view: EntryView,
   ) {
@@ -203,7 +203,7 @@ export class PinnedRead {
   open(bucket: Bucket, start: Uint8Array = firstKey): PinnedCursor {
     const database = this.#databases.get(bucket)!;
     const entries = database.getRange({ start, transaction: this.#transaction })[Symbol.iterator]();
-    const cursor = new EntryCursorOfLmdb(bucket, entries, this.#view, (closed) => this.#cursors.delete(closed));
+    const cursor = new LmdbEntryCursor(bucket, entries, this.#view, (closed) => this.#cursors.delete(closed));
     this.#cursors.add(cursor);
     return cursor;
   }
@@ -243,19 +243,14 @@ export class PinnedRead {
 /** Not above any key: none is empty. */
 const firstKey = new Uint8Array(1);
 
-class EntryCursorOfLmdb implements PinnedCursor {
+class LmdbEntryCursor implements PinnedCursor {
   readonly #bucket: Bucket;
   readonly #entries: Iterator<unknown>;
   readonly #view: EntryView;
-  readonly #onClose: (cursor: EntryCursorOfLmdb) => void;
+  readonly #onClose: (cursor: LmdbEntryCursor) => void;
   #closed = false;
 
-  constructor(
-    bucket: Bucket,
-    entries: Iterator<unknown>,
-    view: EntryView,
-    onClose: (cursor: EntryCursorOfLmdb) => void,
-  ) {
+  constructor(bucket: Bucket, entries: Iterator<unknown>, view: EntryView, onClose: (cursor: LmdbEntryCursor) => void) {
     this.#bucket = bucket;
     this.#entries = entries;
     this.#view = view;

@@ -8,7 +8,7 @@ import { rebuildPath } from "./lmdb-file.js";
 import type { LmdbBackendOptions } from "./lmdb-options.js";
 import { RebuildError, type Rebuild } from "./rebuild.js";
 
-export class Rebuilding {
+export class Rebuilder {
   readonly #options: LmdbBackendOptions;
   readonly #committer: LmdbCommitter;
   readonly #fail: (error: Error) => void;
@@ -36,7 +36,7 @@ export class Rebuilding {
       try {
         await flush();
         await rebuild.copy();
-        await this.#halted(() => rebuild.finish(), swap);
+        await this.#replaceWhileHalted(() => rebuild.finish(), swap);
       } finally {
         await this.#end();
       }
@@ -63,7 +63,7 @@ export class Rebuilding {
     assert(rebuild !== null, "backend: no rebuilt environment to install");
     return this.#run(async () => {
       try {
-        await this.#halted(() => rebuild.replace(), swap);
+        await this.#replaceWhileHalted(() => rebuild.replace(), swap);
       } finally {
         await this.#end();
       }
@@ -91,7 +91,7 @@ export class Rebuilding {
     return done;
   }
 
-  async #halted(replace: () => Promise<void>, swap: () => void): Promise<void> {
+  async #replaceWhileHalted(replace: () => Promise<void>, swap: () => void): Promise<void> {
     await this.#committer.halt();
     try {
       await replace();

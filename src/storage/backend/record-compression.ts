@@ -26,19 +26,19 @@ export class RecordCompression {
   constructor(stores: LmdbStores, first: Uint8Array | null = null) {
     this.#stores = stores;
     this.#next = first;
-    this.moved(stores);
+    this.switchTo(stores);
   }
 
   /** Goes on in another environment, which has dictionaries of its own. No transaction is under way. */
-  moved(stores: LmdbStores): void {
+  switchTo(stores: LmdbStores): void {
     this.#stores = stores;
     this.#use(stores.dictionary);
   }
 
   #use(dictionary: Dictionary | null): void {
     this.#number = Math.max(this.#number, dictionary?.number ?? 0);
-    const isOne = this.#packer.setDictionary(dictionary?.bytes ?? new Uint8Array(0), dictionary?.number ?? 0);
-    assert(isOne, "backend: invalid compression dictionary");
+    const isValid = this.#packer.setDictionary(dictionary?.bytes ?? new Uint8Array(0), dictionary?.number ?? 0);
+    assert(isValid, "backend: invalid compression dictionary");
   }
 
   /** Stores no new dictionary until `release`. */
@@ -53,7 +53,7 @@ export class RecordCompression {
   /** Has a new dictionary stored with this segment, if there is one. */
   addDictionary(segment: WriteSegment): void {
     if (this.#held) return;
-    const bytes = this.#next ?? this.#packer.takeMade();
+    const bytes = this.#next ?? this.#packer.takeTrainedDictionary();
     this.#next = null;
     if (bytes === null) return;
     const { checksDbi } = this.#stores;

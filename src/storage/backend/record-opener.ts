@@ -2,7 +2,7 @@
  * Gives the plain values of stored records that have passed their checksum. Compressed ones, whose form
  * `native/core/src/lmdb/compression/` has, are expanded into memory that the next one reuses.
  */
-import { expandRecord, plainLength } from "../../platform/native/index.js";
+import { decompressRecord, uncompressedLength } from "../../platform/native/index.js";
 import { checksumBytes } from "./checks.js";
 
 /** A compressed record begins with this; a plain one with the tag of its key. */
@@ -14,23 +14,23 @@ function isCompressed(stored: Uint8Array): boolean {
 
 /** The length of the plain value of `stored[0, length)`; −1: it cannot be one. */
 export function plainBytesOf(stored: Uint8Array, length: number): number {
-  return isCompressed(stored) ? plainLength(stored) : length - checksumBytes;
+  return isCompressed(stored) ? uncompressedLength(stored) : length - checksumBytes;
 }
 
-export class RecordOpener {
-  #room = new Uint8Array(0);
+export class RecordUnpacker {
+  #buffer = new Uint8Array(0);
   /** The value opened last is `bytes[0, end)`. */
-  bytes: Uint8Array = this.#room;
+  bytes: Uint8Array = this.#buffer;
   end = 0;
 
   /** Opens what is stored in `stored[0, length)`; false: it is damaged. */
-  open(key: Uint8Array, stored: Uint8Array, length: number): boolean {
+  unpack(key: Uint8Array, stored: Uint8Array, length: number): boolean {
     this.bytes = stored;
     this.end = plainBytesOf(stored, length);
     if (this.end < 0) return false;
     if (!isCompressed(stored)) return true;
-    if (this.end > this.#room.length) this.#room = new Uint8Array(2 * this.end);
-    this.bytes = this.#room;
-    return expandRecord(key, stored, length, this.#room);
+    if (this.end > this.#buffer.length) this.#buffer = new Uint8Array(2 * this.end);
+    this.bytes = this.#buffer;
+    return decompressRecord(key, stored, length, this.#buffer);
   }
 }

@@ -6,20 +6,20 @@
  * therefore serves all of them until the next flush.
  * Thread: apply.
  */
-import type { RecordState } from "../../platform/native/index.js";
+import type { RecordSnapshot } from "../../platform/native/index.js";
 import type { LmdbCommitter } from "./lmdb-committer.js";
 import type { LmdbStores } from "./lmdb-stores.js";
 import type { RecordPin } from "./backend.js";
 
 class Pin implements RecordPin {
-  readonly state: RecordState;
+  readonly state: RecordSnapshot;
   readonly endMain: number;
   readonly #transaction: { done(): void };
   readonly #onUnused: (pin: Pin) => void;
   #isHeld = true;
   users = 0;
 
-  constructor(state: RecordState, endMain: number, transaction: { done(): void }, onUnused: (pin: Pin) => void) {
+  constructor(state: RecordSnapshot, endMain: number, transaction: { done(): void }, onUnused: (pin: Pin) => void) {
     this.state = state;
     this.endMain = endMain;
     this.#transaction = transaction;
@@ -53,7 +53,7 @@ export class RecordPins {
   }
 
   /** The newest state; undefined when it cannot be told now. All records below `endMain` are on the disk. */
-  take(endMain: number): RecordPin | undefined {
+  acquire(endMain: number): RecordPin | undefined {
     if (this.#current === null && this.#committer.isSettled) this.#pin(endMain);
     if (this.#current === null) return undefined;
     this.#current.users++;
@@ -66,11 +66,11 @@ export class RecordPins {
     const transaction = root.useReadTransaction();
     const state = records.newest();
     if (state === null) return transaction.done();
-    this.#current = new Pin(state, endMain, transaction, this.#unused);
+    this.#current = new Pin(state, endMain, transaction, this.#onUnused);
     this.#pins.add(this.#current);
   }
 
-  readonly #unused = (pin: Pin): void => {
+  readonly #onUnused = (pin: Pin): void => {
     // While a transaction is on its way there would be no other for the next read.
     if (pin === this.#current && !this.#committer.isSettled) return;
     if (pin === this.#current) this.#current = null;
@@ -84,15 +84,15 @@ export class RecordPins {
 
   /** A transaction has been flushed, and no other has begun. */
   flushed(endMain: number): void {
-    const former = this.#current;
-    if (former === null) return;
+    const previous = this.#current;
+    if (previous === null) return;
     this.#current = null;
-    if (former.users === 0) this.#end(former);
+    if (previous.users === 0) this.#end(previous);
     else this.#pin(endMain);
   }
 
   /** Another file takes the place of the one that is open, which nobody writes any more: reads of it may go on. */
-  moved(stores: LmdbStores): void {
+  switchTo(stores: LmdbStores): void {
     this.close();
     this.#stores = stores;
   }

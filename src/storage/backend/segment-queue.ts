@@ -90,7 +90,7 @@ export class SegmentQueue {
       const record = segment.find(main, sub);
       if (record === -1) continue;
       if (segment.isTombstone(record) !== tombstone) return false;
-      segment.point(record, into);
+      segment.viewRecord(record, into);
       return true;
     }
     return false;
@@ -106,7 +106,7 @@ export class SegmentQueue {
       const segment = this.#segments[i]!;
       for (let r = segment.firstFrom(position.main, position.sub); r < segment.recordCount; r++) {
         if (records === limits.records || bytes >= limits.bytes) return true;
-        segment.point(r, this.#view);
+        segment.viewRecord(r, this.#view);
         const main = segment.mainOf(r, position.main);
         const sub = r - segment.firstRecordOf(main);
         const { start, end } = this.#view;

@@ -5,7 +5,7 @@
 import { statfsSync, type StatsFs } from "node:fs";
 import { statfs } from "node:fs/promises";
 
-const wholeBytes = 2 * 1024 ** 3;
+const fullShareVolumeBytes = 2 * 1024 ** 3;
 /** Log segments are made of blocks. */
 const blockBytes = 4096;
 const segmentBytesMin = 1 << 20;
@@ -31,43 +31,43 @@ export interface VolumeShares {
    */
   readonly reserveBytes: number;
   /** Writes are taken again when so much is free, so that they are not refused and taken by turns. */
-  readonly returnBytes: number;
+  readonly resumeBytes: number;
 }
 
 /** The shares of a volume of `volumeBytes`. */
 export function volumeShares(volumeBytes: number): VolumeShares {
-  const share = (bytes: number): number => Math.floor(bytes * Math.min(1, volumeBytes / wholeBytes));
+  const share = (bytes: number): number => Math.floor(bytes * Math.min(1, volumeBytes / fullShareVolumeBytes));
   const overlayBytesMax = share(64 << 20);
   return {
     segmentBytes: Math.max(segmentBytesMin, Math.floor(share(64 << 20) / blockBytes) * blockBytes),
     logBytesMax: share(256 << 20),
     overlayBytesMax,
     reserveBytes: 3 * overlayBytesMax,
-    returnBytes: 4 * overlayBytesMax,
+    resumeBytes: 4 * overlayBytesMax,
   };
 }
 
 /** Bytes that must be free on a volume of `volumeBytes` where a new environment of `bytes` is to be made. */
-export function rebuildRoom(bytes: number, volumeBytes: number): number {
-  const { returnBytes, overlayBytesMax } = volumeShares(volumeBytes);
+export function freeBytesForRebuild(bytes: number, volumeBytes: number): number {
+  const { resumeBytes, overlayBytesMax } = volumeShares(volumeBytes);
   const copyBytes = bytes + overlayBytesMax;
   // A large one must leave the member what it needs to take writes. A small one may be made on a disk that is nearly
   // full, as the way out of that.
-  return copyBytes <= returnBytes ? copyBytes : copyBytes + returnBytes;
+  return copyBytes <= resumeBytes ? copyBytes : copyBytes + resumeBytes;
 }
 
 /** The volume that holds `directory`. */
-export function spaceOf(directory: string): VolumeSpace {
-  return spaceIn(statfsSync(directory));
+export function volumeSpaceSync(directory: string): VolumeSpace {
+  return toVolumeSpace(statfsSync(directory));
 }
 
 /** Likewise, for a thread that a disk which hangs must not hold up. */
-export async function askSpaceOf(directory: string): Promise<VolumeSpace> {
-  return spaceIn(await statfs(directory));
+export async function volumeSpaceAsync(directory: string): Promise<VolumeSpace> {
+  return toVolumeSpace(await statfs(directory));
 }
 
 /** Some file systems report no size: ramfs, tmpfs with size=0, and many of FUSE. They count as unlimited. */
-function spaceIn({ bavail, blocks, bsize }: StatsFs): VolumeSpace {
+function toVolumeSpace({ bavail, blocks, bsize }: StatsFs): VolumeSpace {
   if (blocks === 0) return { freeBytes: Infinity, volumeBytes: Infinity };
   return { freeBytes: bavail * bsize, volumeBytes: blocks * bsize };
 }

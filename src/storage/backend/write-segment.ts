@@ -19,7 +19,7 @@ import { writeRevisionKey } from "./revision-key.js";
 const tailBytes = 32;
 /** Bytes of an instruction beside its key. */
 const instructionBytes = 48;
-const recordsAtFirst = 1024;
+const initialRecordCapacity = 1024;
 /** Of the table of entries to be stamped: numbers an entry, and the mark of a record. */
 const stampWords = 4;
 const recordMark = 1 << 31;
@@ -64,15 +64,15 @@ export class WriteSegment {
   lastMain = 0;
   #records = 0;
   /** By main − firstMain: its first record. */
-  #firstRecords = newTable(recordsAtFirst);
+  #firstRecords = newTable(initialRecordCapacity);
   /** By record: value block, start, end. */
-  #recordBlocks = newTable(recordsAtFirst);
-  #recordStarts = newTable(recordsAtFirst);
-  #recordEnds = newTable(recordsAtFirst);
-  #recordTombstones = new Uint8Array(recordsAtFirst);
+  #recordBlocks = newTable(initialRecordCapacity);
+  #recordStarts = newTable(initialRecordCapacity);
+  #recordEnds = newTable(initialRecordCapacity);
+  #recordTombstones = new Uint8Array(initialRecordCapacity);
 
   /** By put: where its key and value are, for `stamp`. */
-  #stampTable = newTable(stampWords * recordsAtFirst);
+  #stampTable = newTable(stampWords * initialRecordCapacity);
   #puts = 0;
   #stampedPuts = 0;
   #stampRuns: StampRun[] = [];
@@ -93,14 +93,14 @@ export class WriteSegment {
   }
 
   #newInstructionBlock(bytesNeeded: number): Block {
-    const block = this.#pool.take(bytesNeeded);
+    const block = this.#pool.acquire(bytesNeeded);
     this.#instructions.push(block);
     this.#memory += block.bytes.length;
     return block;
   }
 
   #newValueBlock(bytesNeeded: number): Block {
-    const block = this.#pool.take(bytesNeeded);
+    const block = this.#pool.acquire(bytesNeeded);
     this.#values.push(block);
     this.#memory += block.bytes.length;
     return block;
@@ -240,7 +240,7 @@ export class WriteSegment {
       const word = this.#word;
       this.#instructionBlock = this.#newInstructionBlock(needed);
       this.#word = 2;
-      point(full, word, this.#instructionBlock.address + 8);
+      writePointer(full, word, this.#instructionBlock.address + 8);
     }
     return this.#word;
   }
@@ -303,7 +303,7 @@ export class WriteSegment {
     return this.#recordTombstones[record] === 1;
   }
 
-  point(record: number, into: RecordView): void {
+  viewRecord(record: number, into: RecordView): void {
     into.bytes = this.#values[this.#recordBlocks[record]!]!.bytes;
     into.start = this.#recordStarts[record]!;
     into.end = this.#recordEnds[record]!;
@@ -336,7 +336,7 @@ export class WriteSegment {
 
   /** Lets LMDB go on with `next` in the same transaction; both are ended. */
   linkTo(next: WriteSegment): void {
-    point(this.#instructionBlock, this.#word, next.address);
+    writePointer(this.#instructionBlock, this.#word, next.address);
   }
 
   /** After the transaction: true when every append took effect. */
@@ -357,13 +357,13 @@ export class WriteSegment {
 
   /** Gives the blocks back; the segment is not to be touched again. */
   release(): void {
-    for (const block of this.#instructions) this.#pool.give(block);
-    for (const block of this.#values) this.#pool.give(block);
+    for (const block of this.#instructions) this.#pool.release(block);
+    for (const block of this.#values) this.#pool.release(block);
   }
 }
 
 /** Writes a pointer instruction at `word`. */
-function point(block: Block, word: number, address: number): void {
+function writePointer(block: Block, word: number, address: number): void {
   block.words[word] = Instruction.Pointer;
   block.doubles[(word >> 1) + 1] = address;
 }

@@ -26,7 +26,7 @@ export interface ByteSource {
 /** A page never has more bytes: no value of bbolt does. */
 const pageRunBytesMax = 2 ** 31;
 /** Pages that are read in their order are read ahead, up to so much at a time: each call of the system has its price. */
-const aheadBytesMax = 1 << 20;
+const readAheadBytesMax = 1 << 20;
 /** Levels of a tree; ten would hold more than any file. */
 const levelsMax = 64;
 
@@ -60,9 +60,9 @@ export class BoltFile {
   static open(path: string, bytes?: number): BoltFile {
     const fd = openSync(path, "r");
     try {
-      const { size: whole } = fstatSync(fd);
-      const size = Math.min(bytes ?? whole, whole);
-      return new BoltFile({ size, read: (at, into) => readWhole(fd, at, into) }, () => closeSync(fd), path);
+      const { size: fileSize } = fstatSync(fd);
+      const size = Math.min(bytes ?? fileSize, fileSize);
+      return new BoltFile({ size, read: (at, into) => readFully(fd, at, into) }, () => closeSync(fd), path);
     } catch (error) {
       closeSync(fd);
       throw error;
@@ -152,7 +152,7 @@ export class BoltFile {
     const end = this.#windowAt + this.#window.length;
     if (at < this.#windowAt || at + length > end) {
       const isInOrder = at > this.#windowAt && at <= end;
-      const ahead = isInOrder ? Math.min(this.#window.length * 2, aheadBytesMax) : this.meta.pageBytes;
+      const ahead = isInOrder ? Math.min(this.#window.length * 2, readAheadBytesMax) : this.meta.pageBytes;
       this.#window = new Uint8Array(Math.min(Math.max(length, ahead), this.#source.size - at));
       this.#windowAt = at;
       this.#source.read(at, this.#window);
@@ -222,7 +222,7 @@ function metaAt(source: ByteSource, at: number): Meta | undefined {
   return readMeta(bytes);
 }
 
-function readWhole(fd: number, at: number, into: Uint8Array): void {
+function readFully(fd: number, at: number, into: Uint8Array): void {
   for (let done = 0; done < into.length;) {
     const count = readSync(fd, into, done, into.length - done, at + done);
     if (count === 0) throw new BoltError("short", "the file was truncated while it was being read");

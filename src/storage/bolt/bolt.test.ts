@@ -5,11 +5,11 @@ import { BoltFile } from "./bolt-file.js";
 import { checkBolt } from "./check.js";
 import { BoltError } from "./errors.js";
 import { pageBytes, PageFlag, readMeta, writeMeta } from "./format.js";
-import { bytesSource, databaseOf, fileOf, randomEntries, type Database, type Manner } from "./rig.test-support.js";
+import { bytesSource, databaseOf, fileOf, randomEntries, type Database, type BucketShape } from "./rig.test-support.js";
 
 const seed = Number(process.env["SEED"] ?? 7);
 
-const manners: Readonly<Record<string, Manner>> = {
+const shapes: Readonly<Record<string, BucketShape>> = {
   empty: { entries: 0, keyBytesMax: 1, valueBytesMax: 0 },
   inline: { entries: 5, keyBytesMax: 20, valueBytesMax: 60 },
   "short values": { entries: 20_000, keyBytesMax: 17, valueBytesMax: 40 },
@@ -18,19 +18,19 @@ const manners: Readonly<Record<string, Manner>> = {
   "keys longer than pages": { entries: 60, keyBytesMax: 32_768, valueBytesMax: 5000 },
 };
 
-const databaseIn = (manner: Manner, ofSeed = seed): Database => [
-  ["a", randomEntries(new SeededPrng(ofSeed), manner)],
+const databaseIn = (shape: BucketShape, prngSeed = seed): Database => [
+  ["a", randomEntries(new SeededPrng(prngSeed), shape)],
   ["empty", []],
-  ["z", randomEntries(new SeededPrng(ofSeed + 1), { entries: 3, keyBytesMax: 8, valueBytesMax: 8 })],
+  ["z", randomEntries(new SeededPrng(prngSeed + 1), { entries: 3, keyBytesMax: 8, valueBytesMax: 8 })],
 ];
 
 const open = (bytes: Uint8Array): BoltFile => new BoltFile(bytesSource(bytes));
 
 describe("written files read back unchanged and pass the check", () => {
-  for (const [name, manner] of Object.entries(manners)) {
+  for (const [name, shape] of Object.entries(shapes)) {
     for (const freeList of [false, true]) {
       test(`${name}, ${freeList ? "with" : "without"} a free list (seed ${seed})`, () => {
-        const database = databaseIn(manner);
+        const database = databaseIn(shape);
         const bytes = fileOf(database, { freeList, txid: 9n });
         const file = open(bytes);
         assert.equal(bytes.length, file.meta.highWater * pageBytes);
@@ -62,8 +62,8 @@ describe("written files read back unchanged and pass the check", () => {
 });
 
 test("every branch has at least two children, because bbolt panics otherwise", () => {
-  for (const manner of Object.values(manners)) {
-    const bytes = fileOf(databaseIn(manner));
+  for (const shape of Object.values(shapes)) {
+    const bytes = fileOf(databaseIn(shape));
     const file = open(bytes);
     for (let id = 2; id < file.meta.highWater;) {
       const { page, header } = file.page(id);
@@ -74,7 +74,7 @@ test("every branch has at least two children, because bbolt panics otherwise", (
 });
 
 test("pages are about 90% full", () => {
-  const entries = randomEntries(new SeededPrng(seed), manners["short values"]!);
+  const entries = randomEntries(new SeededPrng(seed), shapes["short values"]!);
   const content = entries.reduce((sum, [key, value]) => sum + key.length + value.length + 16, 0);
   const filled = content / fileOf([["key", entries]]).length;
   assert.ok(filled > 0.85 && filled < 0.92, `${filled} of the file is content`);
@@ -88,18 +88,18 @@ test("two values slightly larger than a page share three pages", () => {
 
 describe("detects corruption", () => {
   const database = databaseIn({ entries: 3000, keyBytesMax: 20, valueBytesMax: 300 });
-  const whole = fileOf(database, { freeList: true, txid: 5n });
+  const intact = fileOf(database, { freeList: true, txid: 5n });
 
-  const faultOf = (bytes: Uint8Array): string => {
+  const problemOf = (bytes: Uint8Array): string => {
     try {
-      return checkBolt(open(bytes))[0]?.fault ?? "none";
+      return checkBolt(open(bytes))[0]?.kind ?? "none";
     } catch (error) {
       assert.ok(error instanceof BoltError, String(error));
-      return error.fault;
+      return error.kind;
     }
   };
   const changed = (change: (bytes: Buffer, view: DataView) => void): Buffer => {
-    const bytes = Buffer.from(whole);
+    const bytes = Buffer.from(intact);
     change(bytes, new DataView(bytes.buffer, bytes.byteOffset, bytes.length));
     return bytes;
   };
@@ -122,13 +122,13 @@ describe("detects corruption", () => {
     "a key that is too long": ["page", (_, view) => view.setUint32(firstLeaf + 16 + 8, 32_769, true)],
     "keys out of order": ["order", (_, view) => view.setUint32(firstLeaf + 16 + 8, 0, true)],
   };
-  for (const [name, [fault, change]] of Object.entries(cases)) {
-    test(name, () => assert.equal(faultOf(changed(change)), fault));
+  for (const [name, [kind, change]] of Object.entries(cases)) {
+    test(name, () => assert.equal(problemOf(changed(change)), kind));
   }
 
   test("a file truncated at any length", () => {
-    for (let length = 0; length < whole.length; length += 1789) {
-      assert.match(faultOf(whole.subarray(0, length)), /^(meta|short)$/);
+    for (let length = 0; length < intact.length; length += 1789) {
+      assert.match(problemOf(intact.subarray(0, length)), /^(meta|short)$/);
     }
   });
 
@@ -141,11 +141,11 @@ describe("detects corruption", () => {
   });
 
   test("terminates on a branch that points to itself", () => {
-    const file = open(whole);
+    const file = open(intact);
     const { root } = file.bucket("a")!;
     assert.equal(file.page(root).page.isLeaf, false);
     const looped = changed((_, view) => view.setUint32(root * pageBytes + 16 + 8, root, true));
-    assert.match(faultOf(looped), /^(twice|order)$/);
+    assert.match(problemOf(looped), /^(twice|order)$/);
     assert.throws(() => databaseOf(open(looped)), BoltError);
   });
 
@@ -155,19 +155,19 @@ describe("detects corruption", () => {
       view.setUint16(list + 10, 1, true);
       view.setUint32(list + 16, 5, true);
     });
-    assert.equal(faultOf(free), "twice");
-    const longer = Buffer.concat([whole, Buffer.alloc(pageBytes)]);
-    withMeta(longer, { highWater: whole.length / pageBytes + 1 });
-    assert.equal(faultOf(longer), "unreachable");
+    assert.equal(problemOf(free), "twice");
+    const longer = Buffer.concat([intact, Buffer.alloc(pageBytes)]);
+    withMeta(longer, { highWater: intact.length / pageBytes + 1 });
+    assert.equal(problemOf(longer), "unreachable");
   });
 });
 
 test(`the reader always terminates, and throws only BoltError, on randomly corrupted files (seed ${seed})`, () => {
   const prng = new SeededPrng(seed);
-  const whole = fileOf(databaseIn({ entries: 300, keyBytesMax: 20, valueBytesMax: 400 }), { freeList: true });
+  const intact = fileOf(databaseIn({ entries: 300, keyBytesMax: 20, valueBytesMax: 400 }), { freeList: true });
   const interesting = [0, 1, 2, 0x7f, 0x80, 0xff];
   for (let round = 0; round < 3000; round++) {
-    const bytes = Buffer.from(whole);
+    const bytes = Buffer.from(intact);
     const page = prng.below(bytes.length / pageBytes);
     for (let i = 1 + prng.below(4); i > 0; i--) {
       // Headers and elements rather than values; both metas stay, for what lies behind them is to be met.

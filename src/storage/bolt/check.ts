@@ -3,13 +3,13 @@
  * and only once; keys ascend and lie in the range of their branch; elements lie within their pages.
  */
 import { inlinePage, readBucketHeader, type BoltFile } from "./bolt-file.js";
-import { BoltError, type BoltFault } from "./errors.js";
+import { BoltError, type BoltErrorKind } from "./errors.js";
 import { bucketFlag, PageFlag, pageHeaderBytes, readPageNumber } from "./format.js";
 import { compareKeys, type TreePage } from "./page.js";
 
 /** Something wrong with a file. */
 interface BoltFinding {
-  readonly fault: BoltFault | "unreachable" | "twice";
+  readonly kind: BoltErrorKind | "unreachable" | "twice";
   readonly message: string;
 }
 
@@ -17,7 +17,7 @@ interface BoltFinding {
 const findingsMax = 100;
 const levelsMax = 64;
 /** Of a free list's page: the first element holds the count. */
-const countIsElsewhere = 0xffff;
+const extendedCountMarker = 0xffff;
 
 /** Keys that a page may hold: from `lo` on, below `hi`. */
 interface KeyRange {
@@ -46,15 +46,15 @@ class Checker {
   }
 
   run(): BoltFinding[] {
-    this.#guard(() => this.#freeList());
-    this.#tree(this.#file.meta.root, allKeys, 0, 0);
+    this.#guard(() => this.#checkFreeList());
+    this.#checkTree(this.#file.meta.root, allKeys, 0, 0);
     // Without a stored list, free is what nothing leads to.
-    if (this.#file.meta.freeList !== null) this.#unreachable();
+    if (this.#file.meta.freeList !== null) this.#checkUnreachable();
     return this.#findings;
   }
 
-  #find(fault: BoltFinding["fault"], message: string): void {
-    if (this.#findings.length < findingsMax) this.#findings.push({ fault, message });
+  #report(kind: BoltFinding["kind"], message: string): void {
+    if (this.#findings.length < findingsMax) this.#findings.push({ kind, message });
   }
 
   /** Damage is a finding and ends what was being read. */
@@ -64,11 +64,11 @@ class Checker {
       read();
     } catch (error) {
       if (!(error instanceof BoltError)) throw error;
-      this.#find(error.fault, error.message);
+      this.#report(error.kind, error.message);
     }
   }
 
-  #freeList(): void {
+  #checkFreeList(): void {
     const { freeList, highWater } = this.#file.meta;
     if (freeList === null) return;
     const header = this.#file.header(freeList);
@@ -76,14 +76,14 @@ class Checker {
     this.#mark(freeList, 1 + header.overflow);
     const bytes = this.#file.bytes(freeList, 1 + header.overflow);
     const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
-    const isLong = header.count === countIsElsewhere;
+    const isLong = header.count === extendedCountMarker;
     const count = isLong ? readPageNumber(view, pageHeaderBytes) : header.count;
     const from = pageHeaderBytes + (isLong ? 8 : 0);
     if (from + count * 8 > bytes.length) throw new BoltError("page", `the free list is too short for ${count} pages`);
     for (let i = 0; i < count; i++) {
       const id = readPageNumber(view, from + i * 8);
-      if (id < 2 || id >= highWater) this.#find("pointer", `page ${id} is free but not in the file`);
-      else if (!setBit(this.#free, id)) this.#find("twice", `page ${id} is free twice`);
+      if (id < 2 || id >= highWater) this.#report("pointer", `page ${id} is free but not in the file`);
+      else if (!setBit(this.#free, id)) this.#report("twice", `page ${id} is free twice`);
     }
   }
 
@@ -91,49 +91,49 @@ class Checker {
   #mark(id: number, pages: number): boolean {
     let once = true;
     for (let page = id; page < id + pages; page++) {
-      if (hasBit(this.#free, page)) this.#find("twice", `page ${page} is both reachable and free`);
+      if (hasBit(this.#free, page)) this.#report("twice", `page ${page} is both reachable and free`);
       if (setBit(this.#reached, page)) continue;
-      this.#find("twice", `page ${page} is reached twice`);
+      this.#report("twice", `page ${page} is reached twice`);
       once = false;
     }
     return once;
   }
 
-  #tree(id: number, keys: KeyRange, level: number, depth: number): void {
+  #checkTree(id: number, keys: KeyRange, level: number, depth: number): void {
     this.#guard(() => {
       const { page, header } = this.#file.page(id);
       if (!this.#mark(id, 1 + header.overflow)) return;
       if (level === levelsMax) throw new BoltError("pointer", `page ${id} is nested ${level} levels deep`);
-      this.#keys(page, keys, `page ${id}`);
-      if (page.isLeaf) this.#nested(page, depth);
-      else this.#children(page, keys, level, depth);
+      this.#checkKeys(page, keys, `page ${id}`);
+      if (page.isLeaf) this.#checkNestedBuckets(page, depth);
+      else this.#checkChildren(page, keys, level, depth);
     });
   }
 
-  #children(page: TreePage, keys: KeyRange, level: number, depth: number): void {
+  #checkChildren(page: TreePage, keys: KeyRange, level: number, depth: number): void {
     for (let i = 0; i < page.count; i++) {
       const hi = i + 1 < page.count ? page.key(i + 1) : keys.hi;
-      this.#tree(page.child(i), { lo: page.key(i), hi }, level + 1, depth);
+      this.#checkTree(page.child(i), { lo: page.key(i), hi }, level + 1, depth);
     }
   }
 
-  #keys(page: TreePage, { lo, hi }: KeyRange, name: string): void {
+  #checkKeys(page: TreePage, { lo, hi }: KeyRange, name: string): void {
     let last: Uint8Array | undefined;
     for (let i = 0; i < page.count; i++) {
       const key = page.key(i);
       if (page.isLeaf) page.value(i);
       if (last !== undefined && compareKeys(last, key) >= 0)
-        this.#find("order", `key ${i} of ${name} is not greater than the previous key`);
+        this.#report("order", `key ${i} of ${name} is not greater than the previous key`);
       else if (lo !== undefined && compareKeys(key, lo) < 0)
-        this.#find("order", `key ${i} of ${name} is below its range`);
+        this.#report("order", `key ${i} of ${name} is below its range`);
       else if (hi !== undefined && compareKeys(key, hi) >= 0)
-        this.#find("order", `key ${i} of ${name} is above its range`);
+        this.#report("order", `key ${i} of ${name} is above its range`);
       last = key;
     }
   }
 
   /** The buckets in a leaf. */
-  #nested(page: TreePage, depth: number): void {
+  #checkNestedBuckets(page: TreePage, depth: number): void {
     for (let i = 0; i < page.count; i++) {
       const flags = page.flags(i);
       if (flags === 0) continue;
@@ -141,18 +141,18 @@ class Checker {
         if (flags !== bucketFlag) throw new BoltError("page", `an element has unknown flags ${flags}`);
         if (depth === levelsMax) throw new BoltError("bucket", "buckets are nested too deeply");
         const { root, inline } = readBucketHeader(page.value(i));
-        if (inline === undefined) return this.#tree(root, allKeys, 0, depth + 1);
+        if (inline === undefined) return this.#checkTree(root, allKeys, 0, depth + 1);
         const leaf = inlinePage(inline);
-        this.#keys(leaf, allKeys, "an inline page");
-        this.#nested(leaf, depth + 1);
+        this.#checkKeys(leaf, allKeys, "an inline page");
+        this.#checkNestedBuckets(leaf, depth + 1);
       });
     }
   }
 
-  #unreachable(): void {
+  #checkUnreachable(): void {
     for (let id = 2; id < this.#file.meta.highWater; id++) {
       if (!hasBit(this.#reached, id) && !hasBit(this.#free, id)) {
-        this.#find("unreachable", `page ${id} is neither reachable nor free`);
+        this.#report("unreachable", `page ${id} is neither reachable nor free`);
       }
     }
   }

@@ -8,14 +8,14 @@
  * - bucket: no such bucket, or its header makes no sense
  * - order: keys do not ascend, or lie outside of their page's range
  */
-export type BoltFault = "meta" | "short" | "pointer" | "page" | "bucket" | "order";
+export type BoltErrorKind = "meta" | "short" | "pointer" | "page" | "bucket" | "order";
 
 export class BoltError extends Error {
   override readonly name = "BoltError";
-  readonly fault: BoltFault;
+  readonly kind: BoltErrorKind;
 
-  constructor(fault: BoltFault, message: string) {
+  constructor(kind: BoltErrorKind, message: string) {
     super(`bolt: ${message}`);
-    this.fault = fault;
+    this.kind = kind;
   }
 }

@@ -82,10 +82,10 @@ export interface BoltLayout {
 }
 
 /** Entries between two steps of the sizing pass. */
-const entriesAStep = 1024;
+const entriesPerStep = 1024;
 
 /** Takes all steps at once, for a caller whom nobody waits for. */
-export function drive<T>(steps: Generator<unknown, T>): T {
+export function runToCompletion<T>(steps: Generator<unknown, T>): T {
   for (;;) {
     const step = steps.next();
     if (step.done === true) return step.value;
@@ -120,7 +120,7 @@ function* sizeBucket(source: BucketSource): Generator<undefined, TreeSize> {
   try {
     while (cursor.next()) {
       sizer.add(cursor.keyLength, cursor.valueLength);
-      if (sizer.entries % entriesAStep === 0) yield;
+      if (sizer.entries % entriesPerStep === 0) yield;
     }
   } finally {
     cursor.close();
@@ -168,11 +168,11 @@ export function* writeBuckets(
 function writeHead({ options, rootPage, fileBytes }: BoltLayout, output: PageOutput): void {
   const { freeList = false, txid = 1n } = options;
   const meta = { pageBytes, root: rootPage, freeList: freeList ? 2 : null, highWater: fileBytes / pageBytes };
-  const at = output.take(2);
+  const at = output.allocate(2);
   writeMeta(output.bytes.subarray(at, at + pageBytes), 0, { ...meta, txid });
   writeMeta(output.bytes.subarray(at + pageBytes, at + 2 * pageBytes), 1, { ...meta, txid: txid - 1n });
   if (!freeList) return;
-  const page = output.take(1);
+  const page = output.allocate(1);
   const view = new DataView(output.bytes.buffer, page, pageHeaderBytes);
   writePageNumber(view, 0, 2);
   view.setUint16(8, PageFlag.FreeList, true);
@@ -200,7 +200,7 @@ function* writeTree(source: BucketSource, output: PageOutput, stepBytes: number)
   try {
     while (cursor.next()) {
       tree.add(0, cursor.key, cursor.value);
-      if (output.length >= stepBytes || ++entries % entriesAStep === 0) yield;
+      if (output.length >= stepBytes || ++entries % entriesPerStep === 0) yield;
     }
   } finally {
     cursor.close();

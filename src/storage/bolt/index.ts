@@ -18,7 +18,7 @@ export { BoltFile, type BoltEntry, type ByteSource } from "./bolt-file.js";
 export { checkBolt } from "./check.js";
 export { BoltError } from "./errors.js";
 export {
-  drive,
+  runToCompletion,
   sizeBuckets,
   writeBuckets,
   type BoltLayout,

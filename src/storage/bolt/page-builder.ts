@@ -11,7 +11,7 @@ const elementsMin = 256;
 export class PageBuilder {
   readonly #flag: number;
   /** Of each element: its flags (leaf) or child page (branch). */
-  #first = new Float64Array(elementsMin);
+  #flagsOrChild = new Float64Array(elementsMin);
   #keyLengths = new Uint32Array(elementsMin);
   #valueLengths = new Uint32Array(elementsMin);
   #data = new Uint8Array(dataBytesMin);
@@ -28,9 +28,9 @@ export class PageBuilder {
   }
 
   /** Adds an element; `first` is its flags or its child page. */
-  add(first: number, key: Uint8Array, value?: Uint8Array): void {
-    if (this.count === this.#first.length) this.#growElements();
-    this.#first[this.count] = first;
+  add(flagsOrChild: number, key: Uint8Array, value?: Uint8Array): void {
+    if (this.count === this.#flagsOrChild.length) this.#growElements();
+    this.#flagsOrChild[this.count] = flagsOrChild;
     this.#keyLengths[this.count] = key.length;
     this.#valueLengths[this.count] = value?.length ?? 0;
     this.count++;
@@ -50,10 +50,10 @@ export class PageBuilder {
   }
 
   #growElements(): void {
-    const { length } = this.#first;
-    const first = new Float64Array(length * 2);
-    first.set(this.#first);
-    this.#first = first;
+    const { length } = this.#flagsOrChild;
+    const grown = new Float64Array(length * 2);
+    grown.set(this.#flagsOrChild);
+    this.#flagsOrChild = grown;
     this.#keyLengths = enlarged(this.#keyLengths);
     this.#valueLengths = enlarged(this.#valueLengths);
   }
@@ -64,12 +64,12 @@ export class PageBuilder {
   }
 
   /** Takes the last element of a branch page away and returns it. */
-  takeLast(): { child: number; key: Uint8Array } {
+  popLast(): { child: number; key: Uint8Array } {
     this.count--;
     const length = this.#keyLengths[this.count]!;
     const key = copyOf(this.#data, this.#dataLength - length, this.#dataLength);
     this.#dataLength -= length;
-    return { child: this.#first[this.count]!, key };
+    return { child: this.#flagsOrChild[this.count]!, key };
   }
 
   /** Writes the page into `out` (zeros so far, from `at` on) as page `id` with `overflow` further pages; empties it. */
@@ -84,14 +84,14 @@ export class PageBuilder {
     for (let i = 0, element = pageHeaderBytes; i < this.count; i++, element += elementBytes) {
       const keyLength = this.#keyLengths[i]!;
       if (this.#flag === PageFlag.Leaf) {
-        view.setUint32(element, this.#first[i]!, true);
+        view.setUint32(element, this.#flagsOrChild[i]!, true);
         view.setUint32(element + 4, data - element, true);
         view.setUint32(element + 8, keyLength, true);
         view.setUint32(element + 12, this.#valueLengths[i]!, true);
       } else {
         view.setUint32(element, data - element, true);
         view.setUint32(element + 4, keyLength, true);
-        writePageNumber(view, element + 8, this.#first[i]!);
+        writePageNumber(view, element + 8, this.#flagsOrChild[i]!);
       }
       data += keyLength + this.#valueLengths[i]!;
     }

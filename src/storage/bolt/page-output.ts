@@ -12,7 +12,7 @@ export class PageOutput {
   nextPage = 0;
 
   /** Appends `pages` pages of zeros and returns where they begin in `bytes`. */
-  take(pages: number): number {
+  allocate(pages: number): number {
     const at = this.length;
     const end = at + pages * pageBytes;
     if (end > this.bytes.length) {
@@ -28,7 +28,7 @@ export class PageOutput {
 
   /** Appends up to `pages` pages, which `fill` writes and tells the length of; returns that. */
   append(pages: number, fill: (into: Uint8Array) => number): number {
-    const at = this.take(pages);
+    const at = this.allocate(pages);
     const written = fill(this.bytes.subarray(at, this.length));
     this.nextPage -= pages - written / pageBytes;
     this.length = at + written;

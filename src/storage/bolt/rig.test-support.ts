@@ -1,7 +1,13 @@
 /** Databases in memory for tests: random buckets, the file written of them, and what a file holds. */
 import { copyOf, type SeededPrng } from "../../platform/base/index.js";
 import type { BoltFile, ByteSource } from "./bolt-file.js";
-import { drive, sizeBuckets, writeBuckets, type BoltWriterOptions, type BucketSource } from "./file-writer.js";
+import {
+  runToCompletion,
+  sizeBuckets,
+  writeBuckets,
+  type BoltWriterOptions,
+  type BucketSource,
+} from "./file-writer.js";
 import { PageOutput } from "./page-output.js";
 
 type Pair = readonly [key: Buffer, value: Buffer];
@@ -36,7 +42,7 @@ function sourceOf([name, entries]: Database[number]): BucketSource {
 /** The whole file. */
 export function fileOf(database: Database, options: BoltWriterOptions = {}): Buffer {
   const sources = database.map(sourceOf);
-  const layout = drive(sizeBuckets(sources, options));
+  const layout = runToCompletion(sizeBuckets(sources, options));
   const output = new PageOutput();
   const parts: Buffer[] = [];
   for (const _ of writeBuckets(sources, layout, output, 64 << 10)) {
@@ -63,7 +69,7 @@ export function databaseOf(file: BoltFile): Database {
 }
 
 /** What a bucket of a random database is like. */
-export interface Manner {
+export interface BucketShape {
   readonly entries: number;
   readonly keyBytesMax: number;
   readonly valueBytesMax: number;
@@ -74,7 +80,7 @@ function randomBytes(prng: SeededPrng, length: number): Buffer {
 }
 
 /** Distinct keys in order, with values of any length up to the manner's. */
-export function randomEntries(prng: SeededPrng, { entries, keyBytesMax, valueBytesMax }: Manner): Pair[] {
+export function randomEntries(prng: SeededPrng, { entries, keyBytesMax, valueBytesMax }: BucketShape): Pair[] {
   const keys = new Map<string, Buffer>();
   for (let i = 0; i < entries; i++) {
     const key = randomBytes(prng, 1 + prng.below(keyBytesMax));

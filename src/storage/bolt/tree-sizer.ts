@@ -65,13 +65,13 @@ export class TreeSizer {
     this.#closeLeaf();
     for (let level = 0; this.#branches[level]!.count > 1; level++) {
       const { bytes, firstKey } = this.#branches[level]!;
-      this.#page(bytes);
+      this.#addPage(bytes);
       this.#addChild(level + 1, firstKey);
     }
   }
 
   #closeLeaf(): void {
-    this.#page(this.#bytes);
+    this.#addPage(this.#bytes);
     this.#addChild(0, this.#firstKey);
     this.#count = 0;
     this.#bytes = pageHeaderBytes;
@@ -82,7 +82,7 @@ export class TreeSizer {
     const added = elementBytes + keyLength;
     if (isBranchFull(branch.count, branch.bytes)) {
       const last = elementBytes + branch.lastKey;
-      this.#page(branch.bytes - last);
+      this.#addPage(branch.bytes - last);
       this.#addChild(level + 1, branch.firstKey);
       branch.count = 1;
       branch.bytes = pageHeaderBytes + last;
@@ -93,7 +93,7 @@ export class TreeSizer {
     branch.lastKey = keyLength;
   }
 
-  #page(bytes: number): void {
+  #addPage(bytes: number): void {
     this.rootPages = pagesFor(bytes);
     this.pages += this.rootPages;
   }

@@ -46,7 +46,7 @@ export class TreeWriter {
   #addChild(level: number, child: number, key: Uint8Array): void {
     const branch = (this.#branches[level] ??= new PageBuilder(PageFlag.Branch));
     if (isBranchFull(branch.count, branch.bytes)) {
-      const last = branch.takeLast();
+      const last = branch.popLast();
       this.#closeBranch(level);
       branch.add(last.child, last.key);
     }
@@ -57,7 +57,7 @@ export class TreeWriter {
     const output = this.#output;
     const id = output.nextPage;
     const pages = pagesFor(page.bytes);
-    const at = output.take(pages);
+    const at = output.allocate(pages);
     page.write(output.bytes, at, id, pages - 1);
     this.rootPage = id;
     return id;

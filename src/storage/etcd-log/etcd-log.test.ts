@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { EntryBatch } from "../../platform/base/index.js";
 import { emptyConfState } from "../../proto/index.js";
-import { entriesBehind, readEtcdLog, writeEtcdLog, type EtcdLogContent } from "./index.js";
+import { entriesAfter, readEtcdLog, writeEtcdLog, type EtcdLogContent } from "./index.js";
 
 const entries = (term: number, firstIndex: number, lengths: readonly number[]): EntryBatch => {
   let end = 0;
@@ -23,11 +23,11 @@ const content: EtcdLogContent = {
 };
 
 /** A folder with that log, and its one segment. */
-const written = (t: TestContext, what = content): { folder: string; segment: string } => {
-  const folder = mkdtempSync(join(tmpdir(), "etcd-log-"));
-  t.after(() => rmSync(folder, { recursive: true }));
-  writeEtcdLog(folder, what);
-  return { folder, segment: join(folder, readdirSync(folder)[0]!) };
+const writeTemporaryWal = (t: TestContext, walContent = content): { dir: string; segment: string } => {
+  const dir = mkdtempSync(join(tmpdir(), "etcd-log-"));
+  t.after(() => rmSync(dir, { recursive: true }));
+  writeEtcdLog(dir, walContent);
+  return { dir, segment: join(dir, readdirSync(dir)[0]!) };
 };
 
 const contentOf = (batches: Iterable<EntryBatch>): unknown =>
@@ -40,61 +40,61 @@ const contentOf = (batches: Iterable<EntryBatch>): unknown =>
   );
 
 test("reads back what was written, with entries from any index", (t) => {
-  const { folder } = written(t);
+  const { dir } = writeTemporaryWal(t);
   const { mark, hardState, memberId, clusterId } = content;
   const head = { memberId, clusterId, hardState, snapshots: [mark], lastIndex: 15, torn: null };
-  assert.deepEqual(readEtcdLog(folder), head);
-  assert.deepEqual(contentOf(entriesBehind(folder, 10)), contentOf(content.batches));
-  assert.deepEqual(contentOf(entriesBehind(folder, 14)), contentOf([content.batches[1]!.slice(15, 15)]));
-  assert.throws(() => contentOf(entriesBehind(folder, 8)), /entries 9 to 10 are missing/);
+  assert.deepEqual(readEtcdLog(dir), head);
+  assert.deepEqual(contentOf(entriesAfter(dir, 10)), contentOf(content.batches));
+  assert.deepEqual(contentOf(entriesAfter(dir, 14)), contentOf([content.batches[1]!.slice(15, 15)]));
+  assert.throws(() => contentOf(entriesAfter(dir, 8)), /entries 9 to 10 are missing/);
 });
 
 test("a rewritten entry replaces all entries from its index on (§5.3)", (t) => {
-  const { folder } = written(t, { ...content, batches: [...content.batches, entries(4, 12, [1])] });
+  const { dir } = writeTemporaryWal(t, { ...content, batches: [...content.batches, entries(4, 12, [1])] });
   assert.deepEqual(
-    [...entriesBehind(folder, 10)].map(({ term, firstIndex, lastIndex }) => [term, firstIndex, lastIndex]),
+    [...entriesAfter(dir, 10)].map(({ term, firstIndex, lastIndex }) => [term, firstIndex, lastIndex]),
     [
       [2, 11, 13],
       [3, 14, 15],
       [4, 12, 12],
     ],
   );
-  assert.equal(readEtcdLog(folder).lastIndex, 12);
+  assert.equal(readEtcdLog(dir).lastIndex, 12);
   // It has replaced 13 and those behind it even for who has 12 already.
-  assert.deepEqual([...entriesBehind(folder, 12)], []);
+  assert.deepEqual([...entriesAfter(dir, 12)], []);
 });
 
 test("ignores a snapshot beyond the commit index", (t) => {
-  const { folder } = written(t, { ...content, hardState: { term: 4, vote: 0n, commit: 9 } });
-  assert.deepEqual(readEtcdLog(folder).snapshots, []);
+  const { dir } = writeTemporaryWal(t, { ...content, hardState: { term: 4, vote: 0n, commit: 9 } });
+  assert.deepEqual(readEtcdLog(dir).snapshots, []);
 });
 
 test("skips a torn tail, and reports any other corruption with its location", (t) => {
-  const { folder, segment } = written(t);
+  const { dir, segment } = writeTemporaryWal(t);
   const bytes = readFileSync(segment);
-  const damaged = (from: number, to: number, value: number): void => {
+  const corrupt = (from: number, to: number, value: number): void => {
     writeFileSync(segment, Buffer.from(bytes).fill(value, from, to));
   };
   // The entry of 2,000 bytes is the last but two.
   const long = bytes.indexOf(Buffer.alloc(2000, 14));
-  damaged(long + 100, bytes.length, 0);
-  const { torn, lastIndex } = readEtcdLog(folder);
+  corrupt(long + 100, bytes.length, 0);
+  const { torn, lastIndex } = readEtcdLog(dir);
   assert.equal(lastIndex, 13);
   assert.ok(torn !== null && torn.offset < long && torn.offset > long - 40);
   truncateSync(segment, long + 100);
-  assert.deepEqual(readEtcdLog(folder).torn, torn);
+  assert.deepEqual(readEtcdLog(dir).torn, torn);
 
-  damaged(long + 100, long + 101, 1);
-  const place = new RegExp(`${segment}: the record at byte ${torn.offset} is corrupt: its checksum`);
-  assert.throws(() => readEtcdLog(folder), place);
-  damaged(long + 100, long + 1500, 0);
+  corrupt(long + 100, long + 101, 1);
+  const location = new RegExp(`${segment}: the record at byte ${torn.offset} is corrupt: its checksum`);
+  assert.throws(() => readEtcdLog(dir), location);
+  corrupt(long + 100, long + 1500, 0);
   // As the last segment it would count as torn.
-  renameSync(segment, join(folder, `${"0".repeat(16)}-${"0".repeat(16)}.wal`));
-  writeFileSync(join(folder, `${"1".padStart(16, "0")}-${"0".repeat(16)}.wal`), bytes);
-  assert.throws(() => readEtcdLog(folder), /0000\.wal: the record at byte \d+ is corrupt/);
+  renameSync(segment, join(dir, `${"0".repeat(16)}-${"0".repeat(16)}.wal`));
+  writeFileSync(join(dir, `${"1".padStart(16, "0")}-${"0".repeat(16)}.wal`), bytes);
+  assert.throws(() => readEtcdLog(dir), /0000\.wal: the record at byte \d+ is corrupt/);
   renameSync(
-    join(folder, `${"1".padStart(16, "0")}-${"0".repeat(16)}.wal`),
-    join(folder, `${"2".padStart(16, "0")}-${"0".repeat(16)}.wal`),
+    join(dir, `${"1".padStart(16, "0")}-${"0".repeat(16)}.wal`),
+    join(dir, `${"2".padStart(16, "0")}-${"0".repeat(16)}.wal`),
   );
-  assert.throws(() => readEtcdLog(folder), /the preceding segment is missing/);
+  assert.throws(() => readEtcdLog(dir), /the preceding segment is missing/);
 });

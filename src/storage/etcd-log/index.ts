@@ -10,5 +10,5 @@
  *   writeEtcdLog(folder, { metadata, mark, hardState, batches });
  */
 export { EtcdLogError, etcdSegments, type TornEnd } from "./segments.js";
-export { entriesBehind, readEtcdLog, type EtcdLogHead } from "./read.js";
+export { entriesAfter, readEtcdLog, type EtcdLogHead } from "./read.js";
 export { writeEtcdLog, type EtcdLogContent } from "./write.js";

@@ -27,8 +27,8 @@ export interface EtcdLogHead {
 }
 
 /** Reads the whole log once. Throws EtcdLogError. */
-export function readEtcdLog(folder: string): EtcdLogHead {
-  const reader = new SegmentReader(folder);
+export function readEtcdLog(dir: string): EtcdLogHead {
+  const reader = new SegmentReader(dir);
   let metadata: Uint8Array | null = null;
   let hardState: HardState = { term: 0, vote: 0n, commit: 0 };
   const snapshots: SnapshotMark[] = [];
@@ -36,18 +36,18 @@ export function readEtcdLog(folder: string): EtcdLogHead {
   for (const { type, data } of reader.records()) {
     if (type === RecordType.Metadata) {
       if (metadata !== null && Buffer.compare(metadata, data) !== 0)
-        throw new EtcdLogError(`${folder}: the segments belong to different members`);
+        throw new EtcdLogError(`${dir}: the segments belong to different members`);
       metadata = data;
     } else if (type === RecordType.State) hardState = hardStateOf(data);
     else if (type === RecordType.Snapshot) snapshots.push(markOf(data));
     else if (type === RecordType.Entry) lastEntry = decodeRaftEntry(data).Index ?? 0;
-    else throw new EtcdLogError(`${folder}: unknown record type ${type}`);
+    else throw new EtcdLogError(`${dir}: unknown record type ${type}`);
   }
-  if (metadata === null) throw new EtcdLogError(`${folder}: no segment contains a metadata record`);
+  if (metadata === null) throw new EtcdLogError(`${dir}: no segment contains a metadata record`);
   const { NodeID: memberId, ClusterID: clusterId } = decodeMetadata(metadata);
-  const counting = snapshots.filter(({ index }) => index <= hardState.commit);
-  const lastIndex = Math.max(lastEntry, counting.at(-1)?.index ?? 0);
-  return { memberId, clusterId, hardState, snapshots: counting, lastIndex, torn: reader.torn };
+  const committed = snapshots.filter(({ index }) => index <= hardState.commit);
+  const lastIndex = Math.max(lastEntry, committed.at(-1)?.index ?? 0);
+  return { memberId, clusterId, hardState, snapshots: committed, lastIndex, torn: reader.torn };
 }
 
 function hardStateOf(data: Uint8Array): HardState {
@@ -65,36 +65,36 @@ function markOf(data: Uint8Array): SnapshotMark {
  * The entries behind `index`, in the order of their writing: one that comes again replaces those from there on. Throws
  * EtcdLogError, also when entries are missing.
  */
-export function* entriesBehind(folder: string, index: number): Generator<EntryBatch> {
-  const gathered = new Gathered();
+export function* entriesAfter(dir: string, index: number): Generator<EntryBatch> {
+  const builder = new BatchBuilder();
   let last = index;
   // An entry up to `index` that comes again has replaced all that stand before it.
   let replaced = 0;
-  let place = 0;
-  for (const data of entryRecords(folder)) {
-    place++;
-    if ((decodeRaftEntry(data).Index ?? 0) <= index) replaced = place;
+  let position = 0;
+  for (const data of entryRecords(dir)) {
+    position++;
+    if ((decodeRaftEntry(data).Index ?? 0) <= index) replaced = position;
   }
-  place = 0;
-  for (const data of entryRecords(folder)) {
-    if (place++ < replaced) continue;
+  position = 0;
+  for (const data of entryRecords(dir)) {
+    if (position++ < replaced) continue;
     const { Type: kind = 0, Term: term = 0, Index: at = 0, Data: bytes = noBytes } = decodeRaftEntry(data);
-    if (at > last + 1) throw new EtcdLogError(`${folder}: entries ${last + 1} to ${at - 1} are missing`);
-    if (!gathered.takes(term, at)) yield gathered.batch();
-    gathered.add({ term, index: at, kind, bytes });
+    if (at > last + 1) throw new EtcdLogError(`${dir}: entries ${last + 1} to ${at - 1} are missing`);
+    if (!builder.canAppend(term, at)) yield builder.batch();
+    builder.add({ term, index: at, kind, bytes });
     last = at;
   }
-  if (!gathered.isEmpty) yield gathered.batch();
+  if (!builder.isEmpty) yield builder.batch();
 }
 
-function* entryRecords(folder: string): Generator<Uint8Array> {
-  for (const { type, data } of new SegmentReader(folder).records()) if (type === RecordType.Entry) yield data;
+function* entryRecords(dir: string): Generator<Uint8Array> {
+  for (const { type, data } of new SegmentReader(dir).records()) if (type === RecordType.Entry) yield data;
 }
 
 const noBytes = new Uint8Array(0);
 
 /** Entries that follow each other in one term. */
-class Gathered {
+class BatchBuilder {
   #term = 0;
   #first = 0;
   #kinds: number[] = [];
@@ -109,7 +109,7 @@ class Gathered {
     return this.#ends.at(-1) ?? 0;
   }
 
-  takes(term: number, index: number): boolean {
+  canAppend(term: number, index: number): boolean {
     if (this.isEmpty) return true;
     return term === this.#term && index === this.#first + this.#ends.length && this.#bytes < batchBytesMax;
   }

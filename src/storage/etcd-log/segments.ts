@@ -35,29 +35,27 @@ interface LogRecord {
 }
 
 /** Names of the segments in a folder, in order; none where there is no log of etcd's. */
-export function etcdSegments(folder: string): readonly string[] {
-  if (!existsSync(folder)) return [];
-  return readdirSync(folder)
+export function etcdSegments(dir: string): readonly string[] {
+  if (!existsSync(dir)) return [];
+  return readdirSync(dir)
     .filter((name) => /^[0-9a-f]{16}-[0-9a-f]{16}\.wal$/.test(name))
     .toSorted();
 }
 
 export class SegmentReader {
-  readonly #folder: string;
+  readonly #dir: string;
   readonly #names: readonly string[];
   #crc = 0;
   /** Known once all has been read. */
   torn: TornEnd | null = null;
 
-  constructor(folder: string) {
-    this.#folder = folder;
-    this.#names = etcdSegments(folder);
+  constructor(dir: string) {
+    this.#dir = dir;
+    this.#names = etcdSegments(dir);
     for (let i = 1; i < this.#names.length; i++) {
       const [before, name] = [this.#names[i - 1]!, this.#names[i]!];
       if (sequenceOf(name) !== sequenceOf(before) + 1n)
-        throw new EtcdLogError(
-          `${join(folder, name)}: the preceding segment is missing; the last one found is ${before}`,
-        );
+        throw new EtcdLogError(`${join(dir, name)}: the preceding segment is missing; the last one found is ${before}`);
     }
   }
 
@@ -67,7 +65,7 @@ export class SegmentReader {
   }
 
   *#segment(name: string, isLast: boolean): Generator<LogRecord> {
-    const bytes = readFileSync(join(this.#folder, name));
+    const bytes = readFileSync(join(this.#dir, name));
     for (let at = 0; at + frameBytes <= bytes.length;) {
       const low = bytes.readUInt32LE(at);
       const high = bytes.readUInt32LE(at + 4);
@@ -80,7 +78,7 @@ export class SegmentReader {
       const record = isWhole ? this.#read(bytes, start, end) : "it extends past the end of the segment";
       if (typeof record === "string") {
         if (!isLast || (isWhole && !hasEmptySector(bytes, start, end + padding)))
-          throw new EtcdLogError(`${join(this.#folder, name)}: the record at byte ${at} is corrupt: ${record}`);
+          throw new EtcdLogError(`${join(this.#dir, name)}: the record at byte ${at} is corrupt: ${record}`);
         this.torn = { segment: name, offset: at };
         return;
       }

@@ -27,10 +27,10 @@ export interface EtcdLogContent {
 }
 
 /** Makes the folder and the segment in it; both are on the disk when it returns. */
-export function writeEtcdLog(folder: string, content: EtcdLogContent): void {
+export function writeEtcdLog(dir: string, content: EtcdLogContent): void {
   const { memberId, clusterId, mark, hardState, batches } = content;
-  mkdirSync(folder, { recursive: true, mode: 0o700 });
-  const writer = new SegmentWriter(join(folder, `${hex(0)}-${hex(mark.index)}.wal`));
+  mkdirSync(dir, { recursive: true, mode: 0o700 });
+  const writer = new SegmentWriter(join(dir, `${hex(0)}-${hex(mark.index)}.wal`));
   try {
     writer.record(RecordType.Crc);
     writer.record(RecordType.Metadata, encodeMetadata({ NodeID: memberId, ClusterID: clusterId }));
@@ -41,7 +41,7 @@ export function writeEtcdLog(folder: string, content: EtcdLogContent): void {
   } finally {
     writer.close();
   }
-  syncPath(folder);
+  syncPath(dir);
 }
 
 const hex = (value: number): string => value.toString(16).padStart(16, "0");

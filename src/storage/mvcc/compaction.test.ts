@@ -154,8 +154,8 @@ const openLmdb = (dbPath: string): Backend =>
 
 for (const kind of ["memory", "LMDB"]) {
   test(`compaction at any revision, with writes between its steps: ${kind} (seed ${seed})`, async () => {
-    const folder = mkdtempSync(join(tmpdir(), "compaction-"));
-    const open = (): Backend => (kind === "memory" ? new MemoryBackend() : openLmdb(join(folder, "db")));
+    const dir = mkdtempSync(join(tmpdir(), "compaction-"));
+    const open = (): Backend => (kind === "memory" ? new MemoryBackend() : openLmdb(join(dir, "db")));
     const pair = await Pair.open(open(), new SeededPrng(seed));
     for (let round = 0; round < 40; round++) {
       for (let n = pair.prng.below(12); n > 0; n--) pair.write();
@@ -185,7 +185,7 @@ for (const kind of ["memory", "LMDB"]) {
       await pair.checkHashes();
     }
     await pair.backend.close();
-    rmSync(folder, { recursive: true });
+    rmSync(dir, { recursive: true });
   });
 }
 
@@ -207,7 +207,7 @@ test(`a compaction resumes after a crash at any step, with the same result (seed
     }
     await pair.reopen(backend.crashed());
     assert.deepEqual(
-      pair.store.pendingCompactions.map(({ revision, hashes }) => [revision, hashes]),
+      pair.store.pendingCompactions.map(({ revision, isHashValid }) => [revision, isHashValid]),
       [[target, false]],
     );
     assert.equal(pair.store.compactRevision, target);
@@ -265,8 +265,8 @@ test("an interrupted compaction to revision 0 is forgotten on restart; a finishe
   pair.write();
   assert.equal(pair.store.compact(0), RevisionStatus.Ok);
   backend.endEntry(backend.consistentIndex + 1, 1);
-  const again = await Pair.open(backend.crashed(), new SeededPrng(seed));
-  assert.deepEqual([again.store.compactRevision, again.store.pendingCompactions], [-1, []]);
+  const restarted = await Pair.open(backend.crashed(), new SeededPrng(seed));
+  assert.deepEqual([restarted.store.compactRevision, restarted.store.pendingCompactions], [-1, []]);
   const compaction = pair.store.beginCompaction()!;
   await run(compaction, 1000, () => {}, backend);
   pair.store.endCompaction(compaction);
@@ -361,10 +361,10 @@ test("Hash reads leases from the lease table in chunks, and yields between them"
   };
   const plain = await MvccStore.open(options);
   const expected = await plain.hash();
-  const pieces = ["1234", "", "5678lea", "", "", "se"].map((text) => Buffer.from(text));
-  const keyLeases = { keyPut: () => {}, keyDeleted: () => {}, bucketBytes: () => pieces, attached: () => [] };
+  const chunks = ["1234", "", "5678lea", "", "", "se"].map((text) => Buffer.from(text));
+  const keyLeases = { keyPut: () => {}, keyDeleted: () => {}, bucketBytes: () => chunks, attached: () => [] };
   const sliced = await MvccStore.open({ ...options, keyLeases });
   pauses = 0;
   assert.equal(await sliced.hash(), expected);
-  assert.ok(pauses >= pieces.length, `${pauses} pauses`);
+  assert.ok(pauses >= chunks.length, `${pauses} pauses`);
 });

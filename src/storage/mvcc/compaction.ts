@@ -28,7 +28,7 @@ export interface ScheduledCompaction {
   /** The compact revision before it: the hash is of all since. */
   readonly previousRevision: number;
   /** The one before it had finished when it was scheduled, so that its hash tells of everything since that. */
-  readonly hashes: boolean;
+  readonly isHashValid: boolean;
 }
 
 export class Compaction implements RecordVisitor {
@@ -38,8 +38,8 @@ export class Compaction implements RecordVisitor {
   readonly #scan: KeyIndexScan;
   readonly #position = { main: 0, sub: 0 };
   #hasher: KeyHasher | null = null;
-  #inChunk = 0;
-  #passed = false;
+  #recordsInChunk = 0;
+  #isPastRevision = false;
   #removed = 0;
   #indexDone = false;
 
@@ -70,21 +70,21 @@ export class Compaction implements RecordVisitor {
       revision,
       keep: this.#scan.available,
     });
-    const limits = { records: Math.min(sliceRecords, chunkMax - this.#inChunk), bytes: sliceBytes };
+    const limits = { records: Math.min(sliceRecords, chunkMax - this.#recordsInChunk), bytes: sliceBytes };
     const isEnd = !this.#backend.scanRecords(this.#position, limits, this);
-    if (isEnd || this.#passed) return CompactionStep.Done;
-    if (this.#inChunk < chunkMax) return CompactionStep.More;
-    this.#inChunk = 0;
+    if (isEnd || this.#isPastRevision) return CompactionStep.Done;
+    if (this.#recordsInChunk < chunkMax) return CompactionStep.More;
+    this.#recordsInChunk = 0;
     return CompactionStep.ChunkEnd;
   }
 
   /** Takes one record of the scan. */
   visit(main: number, sub: number, tombstone: boolean, bytes: Uint8Array, start: number, end: number): void {
     if (main > this.scheduled.revision) {
-      this.#passed = true;
+      this.#isPastRevision = true;
       return;
     }
-    this.#inChunk++;
+    this.#recordsInChunk++;
     if (!this.#scan.available.has(main, sub)) {
       this.#backend.deleteRecord(main, sub, tombstone);
       this.#removed++;
@@ -95,7 +95,7 @@ export class Compaction implements RecordVisitor {
   /** After the last record: the store says so on the disk, with the next commit. Returns the hash. */
   finish(): KeyValueHash {
     const { revision, previousRevision } = this.scheduled;
-    this.#backend.putApart(Bucket.Meta, metaKey.finishedCompactRevision, revisionKey(revision, 0));
+    this.#backend.putOutsideEntry(Bucket.Meta, metaKey.finishedCompactRevision, revisionKey(revision, 0));
     return { hash: this.#hasher!.finish(), compactRevision: previousRevision, revision };
   }
 }

@@ -69,7 +69,7 @@ export interface RangeSink {
   /** `bytes[start, end)` is one marshalled mvccpb.KeyValue, to be copied within the call. */
   record(bytes: Uint8Array, start: number, end: number): void;
   /** Where it is there, it gets in place of records their first `count` revisions, and says how many bytes it has copied. */
-  named?(mains: Float64Array, subs: Uint32Array, count: number): number;
+  recordRefs?(mains: Float64Array, subs: Uint32Array, count: number): number;
 }
 
 /** How much one slice of a range may take before others get their turn. */

@@ -46,8 +46,8 @@ async function hashFile(options: HistoryOptions, rules: HashRules, hasher: KeyHa
     reads.hash(pin.state, { crc: hasher.finish(), compactRevision, endRevision }, kept, (report) => {
       pin.release();
       // Whatever is damaged is met again by who reads from the start.
-      if (report.damagedMain > 0) return resolve(0);
-      hasher.goOnFrom(report.result);
+      if (report.corruptMain > 0) return resolve(0);
+      hasher.resumeFrom(report.result);
       resolve(endRevision);
     });
   });

@@ -7,7 +7,7 @@ import type { MvccStoreOptions } from "./store-options.js";
 import { hashRecords } from "./hash-records.js";
 import { KeyHasher } from "./key-hasher.js";
 
-const ignored = [metaKey.consistentIndex, metaKey.term, metaKey.storageVersion];
+const ignoredMetaKeys = [metaKey.consistentIndex, metaKey.term, metaKey.storageVersion];
 const encoder = new TextEncoder();
 
 export async function hashStore(options: MvccStoreOptions, currentRevision: number): Promise<number> {
@@ -23,8 +23,8 @@ export async function hashStore(options: MvccStoreOptions, currentRevision: numb
   for (const bucket of buckets) {
     if (bucket === Bucket.Lease && leases !== undefined) {
       crc = crc32c(crc, encoder.encode(bucket));
-      for (const piece of leases) {
-        crc = crc32c(crc, piece);
+      for (const chunk of leases) {
+        crc = crc32c(crc, chunk);
         await yieldNow();
       }
       continue;
@@ -44,7 +44,7 @@ export async function hashStore(options: MvccStoreOptions, currentRevision: numb
 function entriesOf(backend: Backend, bucket: SmallBucket): BackendEntry[] {
   const entries = backend.entries(bucket);
   if (bucket !== Bucket.Meta) return entries;
-  return entries.filter(({ key }) => !ignored.some((name) => Buffer.compare(name, key) === 0));
+  return entries.filter(({ key }) => !ignoredMetaKeys.some((name) => Buffer.compare(name, key) === 0));
 }
 
 function hashSmall(

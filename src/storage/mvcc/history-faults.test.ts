@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { encodeKeyValue } from "../../proto/index.js";
 import { Bucket, metaKey, revisionKey, type RecordVisitor, type ScanPosition } from "../backend/index.js";
-import { historyFaults } from "./history-faults.js";
+import { findHistoryProblems } from "./history-faults.js";
 
 interface Change {
   readonly main: number;
@@ -14,7 +14,7 @@ interface Change {
   readonly lease?: bigint;
 }
 
-const faultsOf = (changes: readonly Change[], compacted = 0): Promise<readonly string[]> => {
+const problemsOf = (changes: readonly Change[], compacted = 0): Promise<readonly string[]> => {
   const scanRecords = (position: ScanPosition, _: unknown, visitor: RecordVisitor): boolean => {
     if (position.main > 0) return false;
     for (const { main, sub = 0, key, version, created = main, lease = 0n } of changes) {
@@ -30,7 +30,7 @@ const faultsOf = (changes: readonly Change[], compacted = 0): Promise<readonly s
       ? revisionKey(compacted, 0)
       : undefined;
   const leases = [{ key: Buffer.from("000000000000000a", "hex"), value: new Uint8Array(0) }];
-  return historyFaults({ backend: { get, scanRecords }, yield: () => Promise.resolve(), leases });
+  return findHistoryProblems({ backend: { get, scanRecords }, yield: () => Promise.resolve(), leases });
 };
 
 test("finds no problems in a history without gaps, also after a compaction", async () => {
@@ -41,13 +41,13 @@ test("finds no problems in a history without gaps, also after a compaction", asy
     { main: 4, key: "a" },
     { main: 5, key: "a", version: 1 },
   ];
-  assert.deepEqual(await faultsOf(changes), []);
-  assert.deepEqual(await faultsOf(changes.slice(1), 3), []);
+  assert.deepEqual(await problemsOf(changes), []);
+  assert.deepEqual(await problemsOf(changes.slice(1), 3), []);
 });
 
 test("reports missing revisions and inconsistent records", async () => {
   const first = { main: 2, key: "a", version: 1 };
-  const faults: readonly [Change, RegExp][] = [
+  const cases: readonly [Change, RegExp][] = [
     [{ main: 4, key: "a", version: 2, created: 2 }, /revision 4\.0 comes after 2\.0: revisions are missing/],
     [{ main: 3, sub: 1, key: "b", version: 1 }, /revision 3\.1 comes after 2\.0/],
     [{ main: 3, key: "a", version: 3, created: 2 }, /at revision 3\.0 the key "a" is version 3 .*should be version 2/],
@@ -57,9 +57,9 @@ test("reports missing revisions and inconsistent records", async () => {
       /the key "b" belongs to the lease 000000000000000b, which does not/,
     ],
   ];
-  for (const [change, says] of faults) {
-    const found = await faultsOf([first, change]);
-    assert.equal(found.length, 1, String(says));
-    assert.match(found[0]!, says);
+  for (const [change, expected] of cases) {
+    const found = await problemsOf([first, change]);
+    assert.equal(found.length, 1, String(expected));
+    assert.match(found[0]!, expected);
   }
 });

@@ -11,7 +11,7 @@ import { readRevisions } from "./restore.js";
 
 const slice = { records: 1_000, bytes: 4 << 20 } as const;
 /** More are not told. */
-const faultsMax = 20;
+const problemsMax = 20;
 
 interface StoredHistory extends Pick<HistoryOptions, "backend" | "yield"> {
   /** The bucket `lease`. */
@@ -19,18 +19,18 @@ interface StoredHistory extends Pick<HistoryOptions, "backend" | "yield"> {
 }
 
 /** What is wrong, in words; empty: nothing. */
-export async function historyFaults(history: StoredHistory): Promise<readonly string[]> {
+export async function findHistoryProblems(history: StoredHistory): Promise<readonly string[]> {
   const { backend, yield: yieldNow, leases } = history;
   const { compactRevision } = readRevisions(backend, 0);
   const checker = new HistoryChecker(compactRevision);
   const position = { main: 0, sub: 0 };
-  while (checker.faults.length < faultsMax && backend.scanRecords(position, slice, checker)) await yieldNow();
+  while (checker.problems.length < problemsMax && backend.scanRecords(position, slice, checker)) await yieldNow();
   checker.checkLeases(new Set(Array.from(leases, ({ key }) => Buffer.from(key).toString("hex"))));
-  return checker.faults.slice(0, faultsMax);
+  return checker.problems.slice(0, problemsMax);
 }
 
 class HistoryChecker implements RecordVisitor {
-  readonly faults: string[] = [];
+  readonly problems: string[] = [];
   readonly #compactRevision: number;
   readonly #index = new KeyIndex();
   readonly #record = new KeyValueReader();
@@ -46,7 +46,7 @@ class HistoryChecker implements RecordVisitor {
   }
 
   visit(main: number, sub: number, tombstone: boolean, bytes: Uint8Array, start: number, end: number): void {
-    if (main > this.#compactRevision) this.#checkPlace(main, sub);
+    if (main > this.#compactRevision) this.#checkContiguous(main, sub);
     // A restore that bumps the revision leaves an empty record there.
     if (start === end) return;
     this.#record.read(bytes, start, end);
@@ -55,10 +55,10 @@ class HistoryChecker implements RecordVisitor {
   }
 
   /** No revision is left out. */
-  #checkPlace(main: number, sub: number): void {
+  #checkContiguous(main: number, sub: number): void {
     const isNext = sub === 0 ? main === this.#main + 1 : main === this.#main && sub === this.#sub + 1;
     if (!isNext)
-      this.faults.push(`revision ${main}.${sub} comes after ${this.#main}.${this.#sub}: revisions are missing`);
+      this.problems.push(`revision ${main}.${sub} comes after ${this.#main}.${this.#sub}: revisions are missing`);
     this.#main = main;
     this.#sub = sub;
   }
@@ -66,20 +66,20 @@ class HistoryChecker implements RecordVisitor {
   #tombstone(main: number, sub: number): void {
     const { bytes, keyStart, keyEnd } = this.#record;
     if (main > this.#compactRevision && !this.#index.get(bytes, keyStart, keyEnd, Infinity))
-      this.#fault(main, sub, "is deleted, but did not exist");
+      this.#report(main, sub, "is deleted, but did not exist");
     this.#index.restoreTombstone(bytes, keyStart, keyEnd, main, sub);
     if (this.#leases.size > 0) this.#leases.delete(this.#key());
   }
 
   #put(main: number, sub: number): void {
     const { bytes, keyStart, keyEnd, createRevision, modRevision, version, leaseLow, leaseHigh } = this.#record;
-    if (modRevision !== main) this.#fault(main, sub, `has the wrong mod revision ${modRevision}`);
+    if (modRevision !== main) this.#report(main, sub, `has the wrong mod revision ${modRevision}`);
     this.#index.restorePut(bytes, keyStart, keyEnd, createRevision, main, sub, version);
     this.#index.get(bytes, keyStart, keyEnd, Infinity);
     const { createMain, version: expected } = this.#index;
     if (createRevision !== createMain || version !== expected) {
       const found = `version ${version} with create revision ${createRevision}`;
-      this.#fault(main, sub, `is ${found}, but should be version ${expected} with create revision ${createMain}`);
+      this.#report(main, sub, `is ${found}, but should be version ${expected} with create revision ${createMain}`);
     }
     if (leaseLow !== 0 || leaseHigh !== 0) this.#leases.set(this.#key(), hex(leaseHigh) + hex(leaseLow));
     else if (this.#leases.size > 0) this.#leases.delete(this.#key());
@@ -89,7 +89,9 @@ class HistoryChecker implements RecordVisitor {
     for (const [key, lease] of this.#leases) {
       if (known.has(lease)) continue;
       const text = JSON.stringify(Buffer.from(key, "latin1").toString());
-      this.faults.push(`the key ${text} belongs to the lease ${lease}, which does not exist, so the key never expires`);
+      this.problems.push(
+        `the key ${text} belongs to the lease ${lease}, which does not exist, so the key never expires`,
+      );
     }
   }
 
@@ -98,9 +100,9 @@ class HistoryChecker implements RecordVisitor {
     return latin1Of(bytes, keyStart, keyEnd);
   }
 
-  #fault(main: number, sub: number, text: string): void {
+  #report(main: number, sub: number, text: string): void {
     const key = JSON.stringify(Buffer.from(this.#key(), "latin1").toString());
-    this.faults.push(`at revision ${main}.${sub} the key ${key} ${text}`);
+    this.problems.push(`at revision ${main}.${sub} the key ${key} ${text}`);
   }
 }
 

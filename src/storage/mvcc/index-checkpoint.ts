@@ -25,7 +25,7 @@ import { open, type FileHandle } from "node:fs/promises";
 import type { RecordsDigest } from "../backend/index.js";
 import type { HistoryOptions, KeyLeases } from "./contract.js";
 import { KeyIndexLoader } from "./key-index-image.js";
-import { LifeLog } from "./key-index-lives.js";
+import { LivenessLog } from "./key-index-lives.js";
 import { KeyIndex } from "./key-index.js";
 import { WordList } from "./word-list.js";
 
@@ -34,10 +34,10 @@ const formatVersion = 2;
 /** The checksum stands behind the numbers. */
 const headNumbers = 6;
 const headBytes = 8 * headNumbers + 8;
-const pieceHeadBytes = 8;
+const chunkHeadBytes = 8;
 const leaseWords = 3;
 /** Of attached keys in a piece: well below a millisecond. */
-const attachedPerPiece = 1_000;
+const attachedKeysPerChunk = 1_000;
 const unfinishedSuffix = ".new";
 
 type HeadNumbers = readonly [number, number, number, number, number, number];
@@ -49,7 +49,7 @@ export class CheckpointError extends Error {
 }
 
 /** What a checkpoint is of. */
-interface Subject {
+interface CheckpointState {
   readonly revision: number;
   /** Of all records up to the revision. */
   readonly records: RecordsDigest;
@@ -83,19 +83,19 @@ export class CheckpointWriter {
   }
 
   /** Adds a piece of the part, which must stay as it is until this resolves. */
-  async add(piece: Uint8Array): Promise<void> {
-    if (piece.length > 0) await this.#add(piece);
+  async add(chunk: Uint8Array): Promise<void> {
+    if (chunk.length > 0) await this.#add(chunk);
   }
 
   endPart(): Promise<void> {
     return this.#add(new Uint8Array(0));
   }
 
-  async #add(piece: Uint8Array): Promise<void> {
-    this.#crc = this.#crc32c(this.#crc, piece);
-    await this.#file.writeFile(new Uint8Array(Uint32Array.of(piece.length, this.#crc).buffer));
-    await this.#file.writeFile(piece);
-    this.bytes += pieceHeadBytes + piece.length;
+  async #add(chunk: Uint8Array): Promise<void> {
+    this.#crc = this.#crc32c(this.#crc, chunk);
+    await this.#file.writeFile(new Uint8Array(Uint32Array.of(chunk.length, this.#crc).buffer));
+    await this.#file.writeFile(chunk);
+    this.bytes += chunkHeadBytes + chunk.length;
   }
 
   /** Resolves when the disk has what was added. */
@@ -108,7 +108,7 @@ export class CheckpointWriter {
   }
 
   /** Takes the place of the former one. The database must have come to the entry `consistentIndex` on the disk. */
-  async end({ revision, records }: Subject, consistentIndex: number): Promise<void> {
+  async end({ revision, records }: CheckpointState, consistentIndex: number): Promise<void> {
     const head = Float64Array.of(formatVersion, revision, consistentIndex, records.count, records.sum, this.bytes, 0);
     head[headNumbers] = crcOfHead(head, this.#crc32c);
     await this.#file.write(head, 0, headBytes, 0);
@@ -125,7 +125,7 @@ export class CheckpointWriter {
 }
 
 /** Reads one. */
-export class IndexCheckpoint implements Subject {
+export class IndexCheckpoint implements CheckpointState {
   readonly path: string;
   readonly revision: number;
   readonly records: RecordsDigest;
@@ -171,18 +171,18 @@ export class IndexCheckpoint implements Subject {
   /** Reads the keys, in slices. Nothing need be open for that. */
   async load(yieldNow: () => Promise<void>): Promise<void> {
     const loader = new KeyIndexLoader(this.index);
-    for (const piece of this.#part()) {
-      loader.add(piece);
+    for (const chunk of this.#readPart()) {
+      loader.add(chunk);
       await yieldNow();
     }
     loader.end();
-    this.index.lives = new LifeLog(this.revision);
+    this.index.livenessLog = new LivenessLog(this.revision);
   }
 
   /** Then says which of them have which lease. */
   async attach(keyLeases: KeyLeases, yieldNow: () => Promise<void>): Promise<void> {
-    for (const piece of this.#part()) {
-      attachKeys(piece, keyLeases);
+    for (const chunk of this.#readPart()) {
+      attachKeys(chunk, keyLeases);
       await yieldNow();
     }
   }
@@ -192,20 +192,20 @@ export class IndexCheckpoint implements Subject {
   }
 
   /** The pieces of the next part; each holds until the next one is asked for. */
-  *#part(): Generator<Uint8Array> {
-    const head = new Uint32Array(pieceHeadBytes / 4);
+  *#readPart(): Generator<Uint8Array> {
+    const head = new Uint32Array(chunkHeadBytes / 4);
     for (;;) {
       this.#read(new Uint8Array(head.buffer));
       const length = head[0]!;
       const crc = head[1]!;
       if (length > this.#left) throw new CheckpointError("it is corrupt");
       if (length > this.#buffer.length) this.#buffer = new Uint8Array(length);
-      const piece = this.#buffer.subarray(0, length);
-      this.#read(piece);
-      this.#crc = this.#crc32c(this.#crc, piece);
+      const chunk = this.#buffer.subarray(0, length);
+      this.#read(chunk);
+      this.#crc = this.#crc32c(this.#crc, chunk);
       if (this.#crc !== crc) throw new CheckpointError("it is corrupt");
       if (length === 0) return;
-      yield piece;
+      yield chunk;
     }
   }
 
@@ -220,26 +220,26 @@ export class IndexCheckpoint implements Subject {
 }
 
 /** The attached keys in pieces. Others may be attached and detached meanwhile. */
-export function* attachedPieces(keyLeases: KeyLeases): Generator<Uint8Array> {
-  const piece = new WordList();
+export function* attachedKeyChunks(keyLeases: KeyLeases): Generator<Uint8Array> {
+  const chunk = new WordList();
   let keys = 0;
   for (const { key, low, high } of keyLeases.attached()) {
-    const at = piece.take(leaseWords);
-    piece.words.set([low, high, key.length], at);
-    piece.addBytes(key, 0, key.length);
-    if (++keys % attachedPerPiece > 0) continue;
-    yield piece.written;
-    piece.clear();
+    const at = chunk.allocate(leaseWords);
+    chunk.words.set([low, high, key.length], at);
+    chunk.addBytes(key, 0, key.length);
+    if (++keys % attachedKeysPerChunk > 0) continue;
+    yield chunk.written;
+    chunk.clear();
   }
-  yield piece.written;
+  yield chunk.written;
 }
 
-function attachKeys(piece: Uint8Array, keyLeases: KeyLeases): void {
-  const words = new Uint32Array(piece.buffer, piece.byteOffset, piece.length / 4);
+function attachKeys(chunk: Uint8Array, keyLeases: KeyLeases): void {
+  const words = new Uint32Array(chunk.buffer, chunk.byteOffset, chunk.length / 4);
   for (let at = 0; at < words.length;) {
     const [low, high, length] = [words[at]!, words[at + 1]!, words[at + 2]!];
     at += leaseWords;
-    keyLeases.keyPut(piece, at * 4, at * 4 + length, low, high);
+    keyLeases.keyPut(chunk, at * 4, at * 4 + length, low, high);
     at += (length + 3) >>> 2;
   }
 }

@@ -6,7 +6,7 @@ import { Bucket, writeRevisionKey, type RecordVisitor } from "../backend/index.j
 import type { RevisionSet } from "./key-index.js";
 
 /** Bytes gathered before one call of the native CRC. */
-const gatherBytes = 256 << 10;
+const bufferBytes = 256 << 10;
 const keyBytesMax = 18;
 
 export interface HashRules {
@@ -37,15 +37,15 @@ export class KeyHasher implements RecordVisitor {
   }
 
   visit(main: number, sub: number, tombstone: boolean, bytes: Uint8Array, start: number, end: number): void {
-    if (!this.#counts(main, sub, tombstone)) return;
+    if (!this.#isIncluded(main, sub, tombstone)) return;
     const needed = keyBytesMax + end - start;
-    if (this.#length + needed > this.#buffer.length) this.#makeRoom(needed);
+    if (this.#length + needed > this.#buffer.length) this.#ensureCapacity(needed);
     const at = writeRevisionKey(this.#view, this.#buffer, this.#length, main, sub, tombstone);
     this.#buffer.set(bytes.subarray(start, end), at);
     this.#length = at + end - start;
   }
 
-  #counts(main: number, sub: number, tombstone: boolean): boolean {
+  #isIncluded(main: number, sub: number, tombstone: boolean): boolean {
     const { compactRevision, revision } = this.#rules;
     if (main > revision) return false;
     // What a compaction at the compact revision drops, or has yet to drop.
@@ -54,10 +54,10 @@ export class KeyHasher implements RecordVisitor {
     return !(main === compactRevision && tombstone);
   }
 
-  #makeRoom(needed: number): void {
+  #ensureCapacity(needed: number): void {
     this.#flush();
     if (needed <= this.#buffer.length) return;
-    this.#buffer = new Uint8Array(Math.max(needed, gatherBytes));
+    this.#buffer = new Uint8Array(Math.max(needed, bufferBytes));
     this.#view = new DataView(this.#buffer.buffer);
   }
 
@@ -67,7 +67,7 @@ export class KeyHasher implements RecordVisitor {
   }
 
   /** Somebody else has hashed the next records. */
-  goOnFrom(crc: number): void {
+  resumeFrom(crc: number): void {
     this.#length = 0;
     this.#crc = crc;
   }

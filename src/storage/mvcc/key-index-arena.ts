@@ -63,7 +63,7 @@ export class KeyArena {
   /** Copies `bytes[start, end)` and returns its reference. */
   store(bytes: Uint8Array, start: number, end: number): number {
     const length = end - start;
-    if (length > chunkBytes) return this.#storeAlone(bytes, start, end);
+    if (length > chunkBytes) return this.#storeOversized(bytes, start, end);
     const ref = this.#allocate(classOf(Math.max(1, (length + 3) >>> 2)));
     const chunk = this.chunks[ref >>> arenaChunkShift]!;
     const to = (ref & arenaUnitMask) << 2;
@@ -77,22 +77,22 @@ export class KeyArena {
    * fit into a chunk.
    */
   storeBlocks(blocks: Uint8Array): number {
-    const ref = this.#take(blocks.length >>> 2);
+    const ref = this.#bumpAllocate(blocks.length >>> 2);
     this.chunks[ref >>> arenaChunkShift]!.set(blocks, (ref & arenaUnitMask) << 2);
     return ref;
   }
 
   release(ref: number, length: number): void {
-    const place = ref >>> arenaChunkShift;
+    const chunkIndex = ref >>> arenaChunkShift;
     if (length > chunkBytes) {
-      this.#memoryBytes -= this.chunks[place]!.length;
-      this.chunks[place] = new Uint8Array(0);
-      this.#words[place] = new Uint32Array(0);
-      this.#freeChunks.push(place);
+      this.#memoryBytes -= this.chunks[chunkIndex]!.length;
+      this.chunks[chunkIndex] = new Uint8Array(0);
+      this.#words[chunkIndex] = new Uint32Array(0);
+      this.#freeChunks.push(chunkIndex);
       return;
     }
     const cls = classOf(Math.max(1, (length + 3) >>> 2));
-    this.#words[place]![ref & arenaUnitMask] = this.#freeHeads[cls]!;
+    this.#words[chunkIndex]![ref & arenaUnitMask] = this.#freeHeads[cls]!;
     this.#freeHeads[cls] = ref;
   }
 
@@ -146,11 +146,11 @@ export class KeyArena {
       this.#freeHeads[cls] = this.#words[free >>> arenaChunkShift]![free & arenaUnitMask]!;
       return free;
     }
-    return this.#take(unitsOf(cls));
+    return this.#bumpAllocate(unitsOf(cls));
   }
 
   /** Memory that was never used. */
-  #take(units: number): number {
+  #bumpAllocate(units: number): number {
     while (this.#bumpUnit + units > this.#bumpCapacity) this.#grow();
     const ref = ((this.#bumpChunk << arenaChunkShift) | this.#bumpUnit) >>> 0;
     this.#bumpUnit += units;
@@ -173,11 +173,11 @@ export class KeyArena {
     this.#bumpUnit = this.#bumpChunk === 0 ? 1 : 0;
   }
 
-  #storeAlone(bytes: Uint8Array, start: number, end: number): number {
+  #storeOversized(bytes: Uint8Array, start: number, end: number): number {
     if (this.chunks.length === 0) this.#grow();
-    const place = this.#addChunk((end - start + 3) & ~3);
-    this.chunks[place]!.set(bytes.subarray(start, end));
-    return (place << arenaChunkShift) >>> 0;
+    const chunkIndex = this.#addChunk((end - start + 3) & ~3);
+    this.chunks[chunkIndex]!.set(bytes.subarray(start, end));
+    return (chunkIndex << arenaChunkShift) >>> 0;
   }
 
   #addChunk(size: number): number {

@@ -20,7 +20,7 @@ export const cursorMore = 2;
 const noBytes = new Uint8Array(0);
 const bufferBytesMin = 256;
 /** Of the two keys of a range that has a name. */
-const namedBytesMax = 1024;
+const cacheKeyBytesMax = 1024;
 
 /** `buffer`, or a larger one, with `bytes[start, end)` at its start. */
 export function copyInto(buffer: Uint8Array, bytes: Uint8Array, start: number, end: number): Uint8Array {
@@ -119,7 +119,7 @@ export class KeyIndexCursor {
       visited++;
       if (!this.#parts.records.read(record, this.#atRevision)) continue;
       this.count++;
-      this.#show(record);
+      this.#setItem(record);
       return cursorItem;
     }
     return cursorMore;
@@ -155,12 +155,12 @@ export class KeyIndexCursor {
   }
 
   /** Counts what is left, at most `visitMax` keys a call: cursorEnd when done, else cursorMore. */
-  countRest(visitMax: number): number {
-    const count = this.#mustWalk ? Number.NaN : this.#countAtOnce();
+  countRemaining(visitMax: number): number {
+    const count = this.#mustWalk ? Number.NaN : this.#countFromTree();
     this.#mustWalk = Number.isNaN(count);
     if (!this.#mustWalk) {
       this.count += count;
-      this.visited += 1 + this.#parts.lives.visited;
+      this.visited += 1 + this.#parts.livenessLog.visited;
       this.#done = true;
       return cursorEnd;
     }
@@ -174,10 +174,10 @@ export class KeyIndexCursor {
   }
 
   /** Equal for all cursors that have the same range left at the same revision. Null: at most one key is, or keys are long. */
-  nameOfRest(): string | null {
+  remainingRangeKey(): string | null {
     if (this.#done || this.#single) return null;
     this.pause();
-    if (this.#positionLength + this.#endLength > namedBytesMax) return null;
+    if (this.#positionLength + this.#endLength > cacheKeyBytesMax) return null;
     const from = latin1Of(this.#position, 0, this.#positionLength) + (this.#afterPosition ? "\0" : "");
     return `${this.#atRevision} ${from.length} ${from}${latin1Of(this.#end, 0, this.#endLength)}`;
   }
@@ -198,11 +198,11 @@ export class KeyIndexCursor {
   }
 
   /** Counts what is left without a look at each key; NaN: too much has changed since the range's revision. */
-  #countAtOnce(): number {
+  #countFromTree(): number {
     if (this.#done || this.#single) return Number.NaN;
-    const { arena, lives, records, tree } = this.#parts;
+    const { arena, livenessLog, records, tree } = this.#parts;
     this.pause();
-    const growth = lives.growthSince(this.#atRevision, (record) => {
+    const growth = livenessLog.growthSince(this.#atRevision, (record) => {
       const [ref, length] = [records.keyRef(record), records.keyLength(record)];
       const order = arena.compare(ref, length, this.#position, 0, this.#positionLength, 0);
       if (this.#afterPosition ? order >= 0 : order > 0) return false;
@@ -262,7 +262,7 @@ export class KeyIndexCursor {
     if (order <= 0) this.#limit = tree.nodes.lowerBound(leaf, leafKind, this.#end, 0, this.#endLength);
   }
 
-  #show(record: number): void {
+  #setItem(record: number): void {
     const { records, arena } = this.#parts;
     const ref = records.keyRef(record);
     this.keyBytes = arena.chunks[ref >>> arenaChunkShift]!;

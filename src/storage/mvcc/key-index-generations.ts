@@ -179,12 +179,12 @@ export class GenerationTable {
       const history = words[w + historyAt]!;
       const count = words[w + historyCountAt]!;
       const modMain = doubles[d + modMainAt]!;
-      const isWhole = modMain <= atMain;
-      const newer = isWhole ? 0 : this.#history.find(history, count, atMain);
+      const includesNewest = modMain <= atMain;
+      const newer = includesNewest ? 0 : this.#history.find(history, count, atMain);
       if (newer < 0) continue;
-      if (isWhole) addRevision(into, modMain, words[w + modSubAt]!);
+      if (includesNewest) addRevision(into, modMain, words[w + modSubAt]!);
       this.#history.list(history, count, newer, into);
-      listed += (isWhole ? 1 : 0) + count - newer;
+      listed += (includesNewest ? 1 : 0) + count - newer;
       // Of a tombstone without the puts before it nobody reads more than its revision.
       const isBare = count === 0 && words[w + modSubAt]! >= closedBit;
       this.createMain = isBare ? 0 : doubles[d + createMainAt]!;
@@ -361,17 +361,17 @@ export class GenerationTable {
 
   #grow(): void {
     const first = this.#words[0];
-    const place = this.#capacity < chunkRecords ? 0 : this.#words.length;
-    const records = first === undefined ? firstChunkRecords : place === 0 ? 2 * this.#capacity : chunkRecords;
+    const chunkIndex = this.#capacity < chunkRecords ? 0 : this.#words.length;
+    const records = first === undefined ? firstChunkRecords : chunkIndex === 0 ? 2 * this.#capacity : chunkRecords;
     const words = new Uint32Array(records * recordWords);
     const valueBytes = new Uint32Array(records);
-    if (first !== undefined && place === 0) {
+    if (first !== undefined && chunkIndex === 0) {
       words.set(first);
       valueBytes.set(this.#valueBytes[0]!);
     }
-    this.#valueBytes[place] = valueBytes;
-    this.#words[place] = words;
-    this.#doubles[place] = new Float64Array(words.buffer);
-    this.#capacity = place * chunkRecords + records;
+    this.#valueBytes[chunkIndex] = valueBytes;
+    this.#words[chunkIndex] = words;
+    this.#doubles[chunkIndex] = new Float64Array(words.buffer);
+    this.#capacity = chunkIndex * chunkRecords + records;
   }
 }

@@ -21,7 +21,7 @@ const classOfCount = Uint8Array.from({ length: plainMax + 1 }, (_, count) => cap
 
 /** Adds a revision to a list as it is in a history. */
 export function addRevision(into: WordList, main: number, sub: number): void {
-  const at = into.take(3);
+  const at = into.allocate(3);
   into.words[at] = main % two32;
   into.words[at + 1] = Math.floor(main / two32);
   into.words[at + 2] = sub;
@@ -41,7 +41,7 @@ export class RevisionHistory {
 
   /** Appends a revision to a history of `count` and returns its new reference. */
   append(ref: number, count: number, main: number, sub: number): number {
-    const to = count < plainMax ? this.#roomPlain(ref, count) : this.#roomLong(ref, count);
+    const to = count < plainMax ? this.#reservePlain(ref, count) : this.#reserveLong(ref, count);
     const words = this.#slab.chunks[to >>> slabChunkShift]!;
     let at = to & slabChunkMask;
     at += count < plainMax ? count * 3 : longHeaderWords + words[at + 1]!++ * 3;
@@ -81,7 +81,7 @@ export class RevisionHistory {
       const held = isPlain ? count : words[start + 1]!;
       const first = isPlain ? start : start + longHeaderWords;
       const listed = Math.max(0, held - skip);
-      let to = into.take(3 * listed);
+      let to = into.allocate(3 * listed);
       for (let at = first + 3 * (listed - 1); at >= first; at -= 3) {
         into.words[to++] = words[at]!;
         into.words[to++] = words[at + 1]!;
@@ -126,7 +126,7 @@ export class RevisionHistory {
   }
 
   /** A plain block of `count` revisions with room for one more. */
-  #roomPlain(ref: number, count: number): number {
+  #reservePlain(ref: number, count: number): number {
     const cls = classOfCount[count + 1]!;
     if (count === 0) return this.#slab.allocate(cls);
     const clsNow = classOfCount[count]!;
@@ -138,7 +138,7 @@ export class RevisionHistory {
   }
 
   /** The newest long block with room for one more; a full plain block becomes a chain here. */
-  #roomLong(ref: number, count: number): number {
+  #reserveLong(ref: number, count: number): number {
     const words = this.#slab.chunks[ref >>> slabChunkShift]!;
     if (count > plainMax && words[(ref & slabChunkMask) + 1]! < longCapacity) return ref;
     const to = this.#slab.allocate(longClass);
@@ -211,9 +211,9 @@ export class RevisionHistory {
       const words = this.#slab.chunks[block >>> slabChunkShift]!;
       const at = block & slabChunkMask;
       const blockCount = words[at + 1]!;
-      const take = Math.min(left, blockCount);
-      left -= take;
-      this.#copyWords(at + longHeaderWords + (blockCount - take) * 3, block, toAt + left * 3, to, take * 3);
+      const copied = Math.min(left, blockCount);
+      left -= copied;
+      this.#copyWords(at + longHeaderWords + (blockCount - copied) * 3, block, toAt + left * 3, to, copied * 3);
       block = words[at]!;
     }
   }

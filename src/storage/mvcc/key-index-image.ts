@@ -19,8 +19,8 @@ const headWords = 7;
 const revisionWords = 3;
 const two32 = 4294967296;
 /** Of a piece: well below a millisecond. */
-const pieceKeys = 2_000;
-const pieceWords = 64 << 10;
+const imageChunkKeys = 2_000;
+const imageChunkWords = 64 << 10;
 const nothing = new Uint8Array(0);
 
 /**
@@ -31,20 +31,20 @@ export function* imageOf(index: KeyIndexParts, atRevision: number): Generator<Ui
   const cursor = new KeyIndexCursor(index);
   const openEnd = new Uint8Array(1);
   cursor.seek(openEnd, 0, 0, openEnd, 0, 1, atRevision);
-  const [piece, blocks] = [new WordList(), new WordList()];
+  const [chunk, blocks] = [new WordList(), new WordList()];
   while (!cursor.isDone) {
-    piece.clear();
+    chunk.clear();
     blocks.clear();
-    piece.take(1);
-    for (let keys = 0; keys < pieceKeys && piece.length + blocks.length < pieceWords; keys++) {
+    chunk.allocate(1);
+    for (let keys = 0; keys < imageChunkKeys && chunk.length + blocks.length < imageChunkWords; keys++) {
       const record = cursor.nextRecord();
       if (record === 0) break;
-      addKey(index, record, atRevision, piece, blocks);
+      addKey(index, record, atRevision, chunk, blocks);
     }
     cursor.pause();
-    piece.words[0] = piece.length - 1;
-    piece.addBytes(blocks.written, 0, blocks.written.length);
-    yield piece.length === 1 ? nothing : piece.written;
+    chunk.words[0] = chunk.length - 1;
+    chunk.addBytes(blocks.written, 0, blocks.written.length);
+    yield chunk.length === 1 ? nothing : chunk.written;
   }
 }
 
@@ -52,16 +52,16 @@ function addKey(
   { arena, records }: KeyIndexParts,
   record: number,
   atRevision: number,
-  piece: WordList,
+  chunk: WordList,
   blocks: WordList,
 ): void {
-  const head = piece.length;
-  piece.take(headWords);
-  const revisions = records.list(record, atRevision, piece);
+  const head = chunk.length;
+  chunk.allocate(headWords);
+  const revisions = records.list(record, atRevision, chunk);
   // The key is newer.
-  if (revisions === 0) return piece.clear(head);
+  if (revisions === 0) return chunk.clear(head);
   const length = records.keyLength(record);
-  const { words } = piece;
+  const { words } = chunk;
   words[head] = length;
   words[head + 1] = revisions;
   words[head + 2] = records.createMain % two32;
@@ -86,17 +86,17 @@ export class KeyIndexLoader {
     this.#index = index;
   }
 
-  add(piece: Uint8Array): void {
+  add(chunk: Uint8Array): void {
     const { arena } = this.#index;
-    const words = new Uint32Array(piece.buffer, piece.byteOffset, piece.length / 4);
+    const words = new Uint32Array(chunk.buffer, chunk.byteOffset, chunk.length / 4);
     const end = 1 + words[0]!;
-    const blocks = piece.subarray(end * 4);
+    const blocks = chunk.subarray(end * 4);
     // A key that is longer than a chunk has one of its own.
-    const isWhole = blocks.length <= chunkBytes;
-    const first = isWhole ? arena.storeBlocks(blocks) : 0;
+    const fitsArenaChunk = blocks.length <= chunkBytes;
+    const first = fitsArenaChunk ? arena.storeBlocks(blocks) : 0;
     for (let at = 1, block = 0; at < end;) {
       const length = words[at]!;
-      const ref = isWhole ? first + block : arena.store(blocks, block * 4, block * 4 + length);
+      const ref = fitsArenaChunk ? first + block : arena.store(blocks, block * 4, block * 4 + length);
       this.#addRecord(this.#recordOf(words, at, ref));
       block += blockWords(length);
       at += headWords + revisionWords * words[at + 1]!;

@@ -5,23 +5,23 @@
  */
 
 /** A page finds its count unless so many others were asked for since the one before it. */
-const restsMax = 1024;
+const entriesMax = 1024;
 /** Fewer keys are soon counted. */
 const keysMin = 256;
 
-export class RestCounts {
+export class RemainingCountCache {
   /** By `KeyIndexCursor.nameOfRest`; the oldest first. */
   readonly #counts = new Map<string, number>();
 
   /** NaN: not known. */
-  of(name: string | null): number {
-    return name === null ? Number.NaN : (this.#counts.get(name) ?? Number.NaN);
+  get(rangeKey: string | null): number {
+    return rangeKey === null ? Number.NaN : (this.#counts.get(rangeKey) ?? Number.NaN);
   }
 
-  keep(name: string | null, keys: number): void {
-    if (name === null || keys < keysMin) return;
-    this.#counts.delete(name);
-    this.#counts.set(name, keys);
-    if (this.#counts.size > restsMax) this.#counts.delete(this.#counts.keys().next().value!);
+  set(rangeKey: string | null, keys: number): void {
+    if (rangeKey === null || keys < keysMin) return;
+    this.#counts.delete(rangeKey);
+    this.#counts.set(rangeKey, keys);
+    if (this.#counts.size > entriesMax) this.#counts.delete(this.#counts.keys().next().value!);
   }
 }

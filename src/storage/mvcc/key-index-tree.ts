@@ -6,7 +6,7 @@
  */
 import { arenaChunkShift, arenaUnitMask, type KeyArena } from "./key-index-arena.js";
 import type { GenerationTable } from "./key-index-generations.js";
-import type { LifeLog } from "./key-index-lives.js";
+import type { LivenessLog } from "./key-index-lives.js";
 import { innerKind, KeyNodes, leafKind, slotsMax, type NodeKind } from "./key-index-nodes.js";
 
 const half = slotsMax / 2;
@@ -21,7 +21,7 @@ export interface KeyIndexParts {
   readonly arena: KeyArena;
   readonly records: GenerationTable;
   readonly tree: KeyTree;
-  readonly lives: LifeLog;
+  readonly livenessLog: LivenessLog;
 }
 
 export class KeyTree {
@@ -72,10 +72,10 @@ export class KeyTree {
   }
 
   /** Keys that live now and stand before `bytes[start, end)`, or with `andThis` that one too. */
-  liveBefore(bytes: Uint8Array, start: number, end: number, andThis: boolean): number {
+  liveBefore(bytes: Uint8Array, start: number, end: number, inclusive: boolean): number {
     const leaf = this.descend(bytes, start, end);
     const slot = this.nodes.lowerBound(leaf, leafKind, bytes, start, end);
-    let live = this.nodes.liveBefore(leaf, leafKind, this.nodes.matched && andThis ? slot + 1 : slot);
+    let live = this.nodes.liveBefore(leaf, leafKind, this.nodes.matched && inclusive ? slot + 1 : slot);
     for (let depth = 0; depth < this.#height; depth++)
       live += this.nodes.liveBefore(this.#pathNodes[depth]!, innerKind, this.#pathSlots[depth]!);
     return live;
@@ -121,7 +121,7 @@ export class KeyTree {
     else this.nodes.insert(right, leafKind, slot === slotsMax ? 0 : slot - half, record, ref, length);
     this.nodes.recountLive(leaf, leafKind);
     this.nodes.recountLive(right, leafKind);
-    this.#insertBesideLeaf(leaf, right);
+    this.#insertAfterLeaf(leaf, right);
   }
 
   /** Adds up to `slotsMax` records in order of their keys, which are above all others, as a leaf of their own. */
@@ -138,7 +138,7 @@ export class KeyTree {
     this.nodes.fill(leaf, records);
     const [keys, bytes] = [this.nodes.live(leaf), this.nodes.liveBytes(leaf)];
     for (let depth = 0; depth < this.#height; depth++) this.nodes.addLive(this.#pathNodes[depth]!, keys, bytes);
-    this.#insertBesideLeaf(last, leaf);
+    this.#insertAfterLeaf(last, leaf);
   }
 
   /**
@@ -160,7 +160,7 @@ export class KeyTree {
   }
 
   /** Gives the parent a separator between two leaves, the second of which is new. */
-  #insertBesideLeaf(leaf: number, right: number): void {
+  #insertAfterLeaf(leaf: number, right: number): void {
     const last = this.nodes.count(leaf) - 1;
     const lastRef = this.nodes.keyRef(leaf, last, leafKind);
     const firstRef = this.nodes.keyRef(right, 0, leafKind);

@@ -64,7 +64,7 @@ function finish(scan: KeyIndexScan, keysMax: number): KeyIndexScan {
   while (scan.step(keysMax));
   return scan;
 }
-function sameSet(scan: KeyIndexScan, expected: Set<string>): void {
+function assertKeptRevisions(scan: KeyIndexScan, expected: Set<string>): void {
   assert.equal(scan.available.size, expected.size);
   for (const revision of expected) {
     const [main, sub] = revision.split(".").map(Number);
@@ -76,7 +76,7 @@ function count(index: KeyIndex, key: string, end: string, atRevision: number, re
   const cursor = new KeyIndexCursor(index);
   seek(cursor, key, end, atRevision);
   for (let i = 0; i < read; i++) cursor.next(Infinity);
-  while (cursor.countRest(10) === cursorMore);
+  while (cursor.countRemaining(10) === cursorMore);
   return cursor.count;
 }
 function liveBytes(index: KeyIndex, key: string, end: string): number {
@@ -84,7 +84,7 @@ function liveBytes(index: KeyIndex, key: string, end: string): number {
   return index.liveBytesBetween(bytes, 0, key.length, key.length, bytes.length);
 }
 /** Everything that can be asked of the two indexes at a revision. */
-function sameAt(index: KeyIndex, model: ModelIndex, atRevision: number): void {
+function assertSameAt(index: KeyIndex, model: ModelIndex, atRevision: number): void {
   const all = model.range("", "", atRevision);
   assert.deepEqual(range(index, "", "\0", atRevision), all);
   const names = [...model.keys.keys()].toSorted();
@@ -104,7 +104,7 @@ function sameAt(index: KeyIndex, model: ModelIndex, atRevision: number): void {
     );
   }
 }
-function same(index: KeyIndex, model: ModelIndex, revisions: number[]): void {
+function assertSame(index: KeyIndex, model: ModelIndex, revisions: number[]): void {
   assert.equal(index.keys, model.keys.size);
   assert.equal(index.liveKeys, [...model.keys.keys()].filter((key) => model.alive(key)).length);
   for (const [key, end] of [
@@ -120,13 +120,13 @@ function same(index: KeyIndex, model: ModelIndex, revisions: number[]): void {
     assert.equal(liveBytes(index, key, end), bytes, `${key} to ${end}`);
   }
   for (const atRevision of revisions) {
-    sameAt(index, model, atRevision);
+    assertSameAt(index, model, atRevision);
     for (const key of model.keys.keys()) assert.deepEqual(get(index, key, atRevision), model.get(key, atRevision));
   }
 }
 
 /** put 2, 4.1 and 4.3, delete 6, put 8, delete 9.2, put 12: the lives of one key. */
-function lives(index: KeyIndex): void {
+function addGenerations(index: KeyIndex): void {
   put(index, "foo", 2);
   put(index, "foo", 4, 1);
   put(index, "foo", 4, 3);
@@ -138,7 +138,7 @@ function lives(index: KeyIndex): void {
 
 test("get returns the mod revision, create revision and version at each revision", () => {
   const index = new KeyIndex();
-  lives(index);
+  addGenerations(index);
   const expected: [at: number, found: [main: number, sub: number, create: number, version: number] | undefined][] = [
     [1, undefined],
     [2, [2, 0, 2, 1]],
@@ -195,14 +195,14 @@ test("compaction keeps the newest revision, and a tombstone exactly at it", () =
     [13, ["12.0"], ["12.0"]],
   ];
   for (const [at, available, keep] of expected) {
-    const whole = new KeyIndex();
+    const uncompacted = new KeyIndex();
     const index = new KeyIndex();
-    lives(whole);
-    lives(index);
-    sameSet(finish(index.keep(at), 1), new Set(keep));
-    sameSet(finish(index.compaction(at), 1), new Set(available));
+    addGenerations(uncompacted);
+    addGenerations(index);
+    assertKeptRevisions(finish(index.keep(at), 1), new Set(keep));
+    assertKeptRevisions(finish(index.compaction(at), 1), new Set(available));
     for (let read = at; read < 14; read++) {
-      assert.deepEqual(get(index, "foo", read), get(whole, "foo", read), `compacted at ${at}, read at ${read}`);
+      assert.deepEqual(get(index, "foo", read), get(uncompacted, "foo", read), `compacted at ${at}, read at ${read}`);
     }
     assert.equal(index.keys, 1);
   }
@@ -212,9 +212,9 @@ test("a key leaves the index when compaction passes its last tombstone", () => {
   const index = new KeyIndex();
   put(index, "a", 2);
   tombstone(index, "a", 3);
-  sameSet(finish(index.compaction(3), 10), new Set(["3.0"]));
+  assertKeptRevisions(finish(index.compaction(3), 10), new Set(["3.0"]));
   assert.equal(index.keys, 1);
-  sameSet(finish(index.compaction(4), 10), new Set());
+  assertKeptRevisions(finish(index.compaction(4), 10), new Set());
   assert.equal(index.keys, 0);
   put(index, "a", 5);
   assert.deepEqual([index.createMain, index.version, index.keys], [5, 1, 1]);
@@ -226,9 +226,9 @@ test("a put after a delete in the same transaction outlives compaction at that r
   put(index, "a", 2);
   tombstone(index, "a", 3, 0);
   put(index, "a", 3, 1);
-  sameSet(finish(index.keep(3), 10), new Set());
-  sameSet(finish(index.keep(4), 10), new Set(["3.1"]));
-  sameSet(finish(index.compaction(3), 10), new Set(["3.1"]));
+  assertKeptRevisions(finish(index.keep(3), 10), new Set());
+  assertKeptRevisions(finish(index.keep(4), 10), new Set(["3.1"]));
+  assertKeptRevisions(finish(index.compaction(3), 10), new Set(["3.1"]));
   assert.deepEqual(get(index, "a", 3), { key: "a", modMain: 3, modSub: 1, createMain: 3, version: 1 });
 });
 
@@ -344,7 +344,7 @@ test("a key with very many revisions and generations", () => {
     }
     if (random(4) === 0) {
       compacted += random(main - compacted);
-      sameSet(finish(index.compaction(compacted), 1 + random(9)), model.compact(compacted));
+      assertKeptRevisions(finish(index.compaction(compacted), 1 + random(9)), model.compact(compacted));
     }
     for (let i = 0; i < 200; i++) {
       const at = compacted + random(main - compacted + 2);
@@ -391,17 +391,17 @@ test("matches the model for random sequences of operations", () => {
         const [a, b] = [randomKey(random, alphabets[random(4)]!), randomKey(random, alphabets[random(4)]!)];
         const at = compacted + random(main - compacted + 1);
         assert.deepEqual(range(index, a, b, at), model.range(a, b === "\0" ? "" : b, at), `seed ${seed + round}`);
-        sameSet(finish(index.keep(at), 1 + random(50)), model.keep(at));
+        assertKeptRevisions(finish(index.keep(at), 1 + random(50)), model.keep(at));
       }
       if (random(150) === 0) {
         compacted += random(main - compacted + 1);
-        sameSet(finish(index.compaction(compacted), 1 + random(200)), model.compact(compacted));
+        assertKeptRevisions(finish(index.compaction(compacted), 1 + random(200)), model.compact(compacted));
       }
     }
-    same(index, model, [compacted, compacted + random(main - compacted), main]);
+    assertSame(index, model, [compacted, compacted + random(main - compacted), main]);
     finish(index.compaction(main), 1000);
     model.compact(main);
-    same(index, model, [main]);
+    assertSame(index, model, [main]);
   }
 });
 
@@ -423,17 +423,17 @@ test("an index restored from records equals the original", () => {
       if (dead) restoredModel.restoreTombstone(key, modMain, modSub);
       else restoredModel.put(key, modMain, modSub, createMain, version);
     }
-    same(restored, restoredModel, [compacted, 500, 600]);
-    same(restored, model, [compacted, 500, 600]);
+    assertSame(restored, restoredModel, [compacted, 500, 600]);
+    assertSame(restored, model, [compacted, 500, 600]);
   }
 });
 
 test("an image taken during concurrent writes reflects its revision, and loads into an equal index", () => {
   const random = prng(seed + 3);
   const index = new KeyIndex();
-  const bytes = (pieces: Iterable<Uint8Array>): Buffer => {
+  const bytes = (chunks: Iterable<Uint8Array>): Buffer => {
     const copies: Uint8Array[] = [];
-    for (const piece of pieces) copies.push(Uint8Array.from(piece));
+    for (const chunk of chunks) copies.push(Uint8Array.from(chunk));
     return Buffer.concat(copies);
   };
   let main = 2;
@@ -451,15 +451,15 @@ test("an image taken during concurrent writes reflects its revision, and loads i
   finish(index.compaction(main / 3), 1000);
   const revision = main - 1;
   const atOnce = bytes(imageOf(index, revision));
-  const pieces: Uint8Array[] = [];
-  for (const piece of imageOf(index, revision)) {
-    pieces.push(Uint8Array.from(piece));
+  const chunks: Uint8Array[] = [];
+  for (const chunk of imageOf(index, revision)) {
+    chunks.push(Uint8Array.from(chunk));
     change(500);
   }
-  assert.ok(pieces.length > 3);
+  assert.ok(chunks.length > 3);
   const loaded = new KeyIndex();
   const loader = new KeyIndexLoader(loaded);
-  for (const piece of pieces) loader.add(piece);
+  for (const chunk of chunks) loader.add(chunk);
   loader.end();
   assert.ok(bytes(imageOf(loaded, Infinity)).equals(atOnce));
   for (const at of [revision, Math.floor(revision / 2)])
@@ -478,9 +478,9 @@ test("an index loaded from an image has correct live key and byte counts", () =>
   for (let main = 2; main < 600; main++) randomTxn(index, model, main, random);
   const loaded = new KeyIndex();
   const loader = new KeyIndexLoader(loaded);
-  for (const piece of imageOf(index, Infinity)) loader.add(Uint8Array.from(piece));
+  for (const chunk of imageOf(index, Infinity)) loader.add(Uint8Array.from(chunk));
   loader.end();
-  same(loaded, model, [600]);
+  assertSame(loaded, model, [600]);
 });
 
 test("a paused cursor resumes correctly after puts, deletes and compaction", () => {
@@ -507,7 +507,7 @@ test("a paused cursor resumes correctly after puts, deletes and compaction", () 
       compaction ??= index.compaction(random(at + 1));
       compaction.step(1 + random(30));
       if (state !== cursorEnd && random(10) === 0) {
-        while (cursor.countRest(1 + random(40)) === cursorMore) cursor.pause();
+        while (cursor.countRemaining(1 + random(40)) === cursorMore) cursor.pause();
         break;
       }
     }
@@ -572,7 +572,7 @@ test("counts without visiting keys at current and recent revisions, but visits t
   const visited = (atRevision: number): [count: number, visited: number] => {
     const cursor = new KeyIndexCursor(index);
     seek(cursor, name(0), "l", atRevision);
-    while (cursor.countRest(1000) === cursorMore);
+    while (cursor.countRemaining(1000) === cursorMore);
     return [cursor.count, cursor.visited];
   };
   assert.deepEqual(visited(Infinity), [keys, 1]);

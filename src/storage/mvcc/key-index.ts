@@ -9,8 +9,8 @@
 import { fail } from "../../platform/base/index.js";
 import { KeyArena } from "./key-index-arena.js";
 import { GenerationTable } from "./key-index-generations.js";
-import { LifeLog } from "./key-index-lives.js";
-import { RestCounts } from "./key-index-rests.js";
+import { LivenessLog } from "./key-index-lives.js";
+import { RemainingCountCache } from "./key-index-rests.js";
 import { KeyIndexScan } from "./key-index-scan.js";
 import { KeyTree } from "./key-index-tree.js";
 
@@ -23,16 +23,16 @@ export class KeyIndex {
   arena: KeyArena = new KeyArena();
   records: GenerationTable = new GenerationTable();
   tree: KeyTree = new KeyTree(this.arena, this.records);
-  lives: LifeLog = new LifeLog();
-  rests: RestCounts = new RestCounts();
+  livenessLog: LivenessLog = new LivenessLog();
+  remainingCounts: RemainingCountCache = new RemainingCountCache();
 
   /** Becomes what `other` is, which must not be used any more. Cursors must be paused; scans must begin anew. */
   adopt(other: KeyIndex): void {
     this.arena = other.arena;
     this.records = other.records;
     this.tree = other.tree;
-    this.lives = other.lives;
-    this.rests = other.rests;
+    this.livenessLog = other.livenessLog;
+    this.remainingCounts = other.remainingCounts;
   }
 
   /* Results of the last get, put or tombstone. */
@@ -104,7 +104,7 @@ export class KeyIndex {
   /** Adds a tombstone. False, and nothing changes, when the key is not alive. */
   tombstone(bytes: Uint8Array, start: number, end: number, main: number, sub: number): boolean {
     const leaf = this.tree.descend(bytes, start, end);
-    return this.#end(leaf, this.tree.nodes.find(leaf, bytes, start, end), main, sub);
+    return this.#addTombstone(leaf, this.tree.nodes.find(leaf, bytes, start, end), main, sub);
   }
 
   /**
@@ -140,7 +140,7 @@ export class KeyIndex {
     }
     if (this.records.put(record, main, sub)) {
       this.tree.addLive(leaf, 1, end - start + valueBytes);
-      this.lives.add(record, main, true);
+      this.livenessLog.add(record, main, true);
     } else {
       this.replacedBytes = this.records.valueBytes(record);
       if (valueBytes !== this.replacedBytes) this.tree.addLive(leaf, 0, valueBytes - this.replacedBytes);
@@ -153,7 +153,7 @@ export class KeyIndex {
     const leaf = this.tree.descend(bytes, start, end);
     const record = this.tree.nodes.find(leaf, bytes, start, end);
     if (record === 0) this.#create(leaf, bytes, start, end, main, sub, 0, 1, -1);
-    else this.#end(leaf, record, main, sub);
+    else this.#addTombstone(leaf, record, main, sub);
   }
 
   /**
@@ -170,11 +170,11 @@ export class KeyIndex {
   }
 
   /** Ends the life of a key in the leaf that was found last; false when it has none. */
-  #end(leaf: number, record: number, main: number, sub: number): boolean {
+  #addTombstone(leaf: number, record: number, main: number, sub: number): boolean {
     if (record === 0 || !this.records.tombstone(record, main, sub)) return false;
     this.replacedBytes = this.records.valueBytes(record);
     this.tree.addLive(leaf, -1, -this.records.keyLength(record) - this.replacedBytes);
-    this.lives.add(record, main, false);
+    this.livenessLog.add(record, main, false);
     return true;
   }
 
@@ -195,7 +195,7 @@ export class KeyIndex {
     const record = this.records.create(ref, end - start, main, sub, createMain, version, closed);
     this.records.setValueBytes(record, closed ? 0 : valueBytes);
     this.tree.insert(leaf, record);
-    if (!closed) this.lives.add(record, main, true);
+    if (!closed) this.livenessLog.add(record, main, true);
   }
 }
 

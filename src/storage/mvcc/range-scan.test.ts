@@ -13,7 +13,7 @@ interface Page {
 }
 
 /** A store, and the keys that live in it. */
-class Rig {
+class Harness {
   readonly keys = new Set<string>();
   readonly prng = new SeededPrng(Number(process.env["SEED"] ?? 7));
   readonly store: MvccStore;
@@ -25,11 +25,14 @@ class Rig {
     this.#backend = backend;
   }
 
-  static async open(): Promise<Rig> {
+  static async open(): Promise<Harness> {
     const backend = new MemoryBackend();
-    const rig = new Rig(await MvccStore.open({ backend, yield: () => Promise.resolve(), crc32c: () => 0 }), backend);
-    rig.txn(() => rig.churn(6000));
-    return rig;
+    const harness = new Harness(
+      await MvccStore.open({ backend, yield: () => Promise.resolve(), crc32c: () => 0 }),
+      backend,
+    );
+    harness.txn(() => harness.churn(6000));
+    return harness;
   }
 
   txn(changes: () => void): void {
@@ -55,9 +58,9 @@ class Rig {
   /** `visited`: the keys that it has looked at. */
   read({ from, end, limit, revision }: Page): { count: number; last: string; visited: number } {
     const bytes = Buffer.from(from + end);
-    const places = { bytes, keyStart: 0, keyEnd: from.length, endStart: from.length, endEnd: bytes.length };
+    const offsets = { bytes, keyStart: 0, keyEnd: from.length, endStart: from.length, endEnd: bytes.length };
     const scan = this.store.newRangeScan();
-    const status = scan.start({ ...places, revision, limit, count: true, countOnly: false, keysOnly: false });
+    const status = scan.start({ ...offsets, revision, limit, count: true, countOnly: false, keysOnly: false });
     assert.equal(status, RevisionStatus.Ok);
     const kv = new KeyValueReader();
     let [last, visited] = ["", 0];
@@ -78,36 +81,36 @@ const countOf = (keys: Iterable<string>, { from, end }: Page): number =>
   [...keys].filter((key) => key >= from && (end === "\0" || key < end)).length;
 
 test("pages at one revision get their counts without a full scan, however much changes between them", async () => {
-  const rig = await Rig.open();
+  const harness = await Harness.open();
   const limit = 100;
   const lists = ["b", "c", "\0", "\0"].flatMap((end) => {
-    rig.txn(() => rig.churn(50));
-    const list = { from: "a", end, limit, revision: rig.store.currentRevision, keys: [...rig.keys] };
+    harness.txn(() => harness.churn(50));
+    const list = { from: "a", end, limit, revision: harness.store.currentRevision, keys: [...harness.keys] };
     // Two clients in step, whose first pages are of the present.
-    return [list, list].map((one) => ({ ...one, from: `${rig.read({ ...one, revision: 0 }).last}\0` }));
+    return [list, list].map((one) => ({ ...one, from: `${harness.read({ ...one, revision: 0 }).last}\0` }));
   });
   for (let page = 2; page <= 6; page++) {
-    rig.txn(() => rig.churn(10_000));
+    harness.txn(() => harness.churn(10_000));
     for (const list of lists) {
-      const { count, last, visited } = rig.read(list);
+      const { count, last, visited } = harness.read(list);
       assert.equal(count, countOf(list.keys, list));
       // Three in ten of all keys lived then.
       assert.ok(count > 5 * limit && visited < 5 * limit, `visited ${visited} keys for a count of ${count}`);
       list.from = `${last}\0`;
       for (const other of [{ from: last }, { from: `${last}\0\0` }, { end: "b/5" }]) {
-        assert.equal(rig.read({ ...list, ...other }).count, countOf(list.keys, { ...list, ...other }));
+        assert.equal(harness.read({ ...list, ...other }).count, countOf(list.keys, { ...list, ...other }));
       }
     }
   }
 });
 
 test("a count made inside a transaction is not cached for its revision", async () => {
-  const rig = await Rig.open();
+  const harness = await Harness.open();
   const page = { from: "a", end: "\0", limit: 10, revision: 0 };
-  rig.txn(() => {
-    rig.churn(1);
-    page.from = `${rig.read(page).last}\0`;
-    rig.churn(501);
+  harness.txn(() => {
+    harness.churn(1);
+    page.from = `${harness.read(page).last}\0`;
+    harness.churn(501);
   });
-  assert.equal(rig.read({ ...page, revision: rig.store.currentRevision }).count, countOf(rig.keys, page));
+  assert.equal(harness.read({ ...page, revision: harness.store.currentRevision }).count, countOf(harness.keys, page));
 });

@@ -45,12 +45,12 @@ export class RangeScan {
   #count = 0;
   #visitedBefore = 0;
   /** True: the rest is counted. False: one key more is looked for. */
-  #countRest = false;
+  #countsAll = false;
   /** The count, as the page before has left it; NaN: it is not known. */
   #knownCount = Number.NaN;
   /** What the next page would ask for, and how many keys stand before that. */
-  #rest: string | null = null;
-  #countBeforeRest = 0;
+  #nextPageKey: string | null = null;
+  #countBeforeNextPage = 0;
 
   /** Made by `MvccStore.newRangeScan`. */
   constructor(revisions: Revisions, index: KeyIndex, backend: Backend) {
@@ -73,7 +73,7 @@ export class RangeScan {
     return this.#returned;
   }
   /** All records are given: what is left is counted. */
-  get isGiven(): boolean {
+  get isCounting(): boolean {
     return this.#phase === Phase.Count;
   }
   /** Keys that the last `next` has looked at. */
@@ -93,7 +93,7 @@ export class RangeScan {
     this.#revision = query.revision > 0 ? query.revision : this.#revisions.visibleRevision;
     this.#keysOnly = query.keysOnly;
     this.#limit = query.countOnly ? 0 : query.limit > 0 ? query.limit : Infinity;
-    this.#countRest = query.count || query.countOnly;
+    this.#countsAll = query.count || query.countOnly;
     this.#bounds = query.bounds ?? null;
     this.#hasMore = false;
     this.#returned = 0;
@@ -101,8 +101,10 @@ export class RangeScan {
     this.#phase = query.countOnly ? Phase.Count : Phase.Records;
     const { bytes, keyStart, keyEnd, endStart, endEnd } = query;
     this.#cursor.seek(bytes, keyStart, keyEnd, bytes, endStart, endEnd, this.#revision);
-    this.#knownCount = this.#index.rests.of(this.#countRest && query.revision > 0 ? this.#cursor.nameOfRest() : null);
-    this.#rest = null;
+    this.#knownCount = this.#index.remainingCounts.get(
+      this.#countsAll && query.revision > 0 ? this.#cursor.remainingRangeKey() : null,
+    );
+    this.#nextPageKey = null;
     return status;
   }
 
@@ -117,12 +119,12 @@ export class RangeScan {
     this.#visitedBefore = this.#cursor.visited;
     if (this.#phase === Phase.Records) {
       keys =
-        sink.named === undefined
+        sink.recordRefs === undefined
           ? this.#nextRecords(sink, keys, limits.bytes)
-          : this.#nameRecords(sink, keys, limits.bytes);
+          : this.#nextRecordRefs(sink, keys, limits.bytes);
     }
     if (this.#phase === Phase.More) keys = this.#lookForMore(keys);
-    if (this.#phase === Phase.Count && keys > 0) this.#countOn(keys);
+    if (this.#phase === Phase.Count && keys > 0) this.#countBeyondLimit(keys);
     this.#count = this.#cursor.count;
     const isDone = this.#isDone();
     if (!isDone) this.#cursor.pause();
@@ -154,13 +156,13 @@ export class RangeScan {
       keys--;
       if (!this.#isWithinBounds) continue;
       this.#returned++;
-      bytes += this.#keysOnly ? this.#giveKey(sink) : this.#giveRecord(sink);
+      bytes += this.#keysOnly ? this.#emitKey(sink) : this.#emitRecord(sink);
     }
     return 0;
   }
 
   /** As `#nextRecords`, but tells where the records are. */
-  #nameRecords(sink: RangeSink, keysMax: number, bytesMax: number): number {
+  #nextRecordRefs(sink: RangeSink, keysMax: number, bytesMax: number): number {
     const cursor = this.#cursor;
     let keys = keysMax;
     let bytes = 0;
@@ -173,7 +175,7 @@ export class RangeScan {
       const found = cursor.nextRevisions(Math.min(visitMax, left), this.#mains, this.#subs, this.#bounds);
       this.#returned += found;
       keys -= visitMax;
-      if (found > 0) bytes += sink.named!(this.#mains, this.#subs, found);
+      if (found > 0) bytes += sink.recordRefs!(this.#mains, this.#subs, found);
       if (cursor.isDone) {
         this.#phase = Phase.Done;
         return 0;
@@ -191,8 +193,9 @@ export class RangeScan {
   #lookForMore(keysMax: number): number {
     if (this.#bounds === null) {
       // An open transaction may still change what lives at its revision.
-      if (this.#countRest && this.#revision <= this.#revisions.currentRevision) this.#rest = this.#cursor.nameOfRest();
-      this.#countBeforeRest = this.#cursor.count;
+      if (this.#countsAll && this.#revision <= this.#revisions.currentRevision)
+        this.#nextPageKey = this.#cursor.remainingRangeKey();
+      this.#countBeforeNextPage = this.#cursor.count;
       this.#phase = Phase.Count;
       return keysMax;
     }
@@ -210,14 +213,14 @@ export class RangeScan {
     return 0;
   }
 
-  #giveRecord(sink: RangeSink): number {
+  #emitRecord(sink: RangeSink): number {
     const view = this.#view;
     readIndexed(this.#backend, this.#cursor.modMain, this.#cursor.modSub, view);
     sink.record(view.bytes, view.start, view.end);
     return view.end - view.start;
   }
 
-  #giveKey(sink: RangeSink): number {
+  #emitKey(sink: RangeSink): number {
     const { keyBytes, keyStart, keyEnd, createMain, modMain, version } = this.#cursor;
     const needed = keyEnd - keyStart + keyValueOverheadMax;
     if (needed > this.#scratch.length) this.#scratch = new Uint8Array(needed * 2);
@@ -228,13 +231,13 @@ export class RangeScan {
   }
 
   /** Counts what lies beyond the limit, or only looks whether anything does. */
-  #countOn(keysMax: number): void {
+  #countBeyondLimit(keysMax: number): void {
     const cursor = this.#cursor;
-    if (!this.#countRest) {
+    if (!this.#countsAll) {
       if (cursor.next(keysMax) === cursorMore) return;
     } else if (!Number.isNaN(this.#knownCount)) cursor.count = this.#knownCount;
-    else if (cursor.countRest(keysMax) === cursorMore) return;
-    this.#index.rests.keep(this.#rest, cursor.count - this.#countBeforeRest);
+    else if (cursor.countRemaining(keysMax) === cursorMore) return;
+    this.#index.remainingCounts.set(this.#nextPageKey, cursor.count - this.#countBeforeNextPage);
     this.#phase = Phase.Done;
   }
 }

@@ -144,11 +144,11 @@ class Pair {
     const from = this.key();
     const end = this.end(from);
     const bytes = Buffer.from(from + end, "latin1");
-    const places = { bytes, keyStart: 0, keyEnd: from.length, endStart: from.length, endEnd: bytes.length };
+    const offsets = { bytes, keyStart: 0, keyEnd: from.length, endStart: from.length, endEnd: bytes.length };
     const limit = this.prng.below(3) === 0 ? 0 : 1 + this.prng.below(6);
     const kind = this.prng.below(4);
     const wanted = { count: this.prng.below(2) === 0, countOnly: kind === 0, keysOnly: kind === 1 };
-    return { ...places, ...wanted, revision: this.revision(), limit, from, end };
+    return { ...offsets, ...wanted, revision: this.revision(), limit, from, end };
   }
 
   /** Reads a range in random slices; `between` runs between them. */
@@ -344,10 +344,10 @@ function etcdHistory(store: MvccStore): void {
     () => [put("x", "1"), put("y", "2"), remove("b")],
     () => remove("x", "\0"),
   ];
-  for (const transaction of transactions) putAlone(store, transaction);
+  for (const transaction of transactions) runTransaction(store, transaction);
 }
 
-function putAlone(store: MvccStore, transaction: () => void): void {
+function runTransaction(store: MvccStore, transaction: () => void): void {
   store.begin();
   transaction();
   store.end();
@@ -360,7 +360,7 @@ async function compactedAt(backend: Backend, revision: number): Promise<MvccStor
 
 function putZ(store: MvccStore, value: string): void {
   const bytes = Buffer.from("z" + value);
-  putAlone(store, () => store.put(bytes, 0, 1, bytes, 1, 2, 0, 0));
+  runTransaction(store, () => store.put(bytes, 0, 1, bytes, 1, 2, 0, 0));
 }
 
 test("hashes match those of a real etcd for the same history", async () => {

@@ -20,7 +20,7 @@ import {
 import type { MvccStoreOptions } from "./store-options.js";
 import { hashKv } from "./hash-kv.js";
 import { hashStore } from "./hash-store.js";
-import { attachedPieces } from "./index-checkpoint.js";
+import { attachedKeyChunks } from "./index-checkpoint.js";
 import { readIndexed } from "./indexed-record.js";
 import { imageOf } from "./key-index-image.js";
 import { cursorItem, cursorMore, KeyIndex, KeyIndexCursor } from "./key-index.js";
@@ -31,7 +31,7 @@ import { readRevisions, restoreFrom, restoreIndex } from "./restore.js";
 /** Keys that a cursor may look at in one call of a delete. */
 const visitMax = 1024;
 /** A transaction with so many changes is a long one: who is told of them may look at them as they are made. */
-const partChanges = 1024;
+const changesPerNotification = 1024;
 
 /** The changes of the transaction just ended, read from the backend's memory. */
 class Changes implements TxnChanges {
@@ -122,7 +122,7 @@ export class MvccStore implements Revisions {
     this.#currentRevision = currentRevision;
     this.#compactRevision = compactRevision;
     if (compactRevision === finishedCompaction) return;
-    this.#compactions.push({ revision: compactRevision, previousRevision: finishedCompaction, hashes: false });
+    this.#compactions.push({ revision: compactRevision, previousRevision: finishedCompaction, isHashValid: false });
   }
 
   /** The revision of the last ended write transaction that changed something; 1 in an empty store. */
@@ -270,7 +270,7 @@ export class MvccStore implements Revisions {
 
   #changed(isDelete: boolean): void {
     this.#changes.add(isDelete);
-    if (this.#changes.count % partChanges === 0) this.changeListener?.keysChanging?.(this.#changes);
+    if (this.#changes.count % changesPerNotification === 0) this.changeListener?.keysChanging?.(this.#changes);
   }
 
   /** Ends the transaction; returns the header's revision (grown by one if something changed). */
@@ -292,8 +292,8 @@ export class MvccStore implements Revisions {
     assert(!this.#inTxn, "mvcc: a compaction within a write transaction");
     if (revision <= this.#compactRevision) return RevisionStatus.Compacted;
     if (revision > this.#currentRevision) return RevisionStatus.Future;
-    const hashes = this.#compactions.length === 0;
-    this.#compactions.push({ revision, previousRevision: this.#compactRevision, hashes });
+    const isHashValid = this.#compactions.length === 0;
+    this.#compactions.push({ revision, previousRevision: this.#compactRevision, isHashValid });
     this.#compactRevision = revision;
     this.#backend.put(Bucket.Meta, metaKey.scheduledCompactRevision, revisionKey(revision, 0));
     return RevisionStatus.Ok;
@@ -314,7 +314,7 @@ export class MvccStore implements Revisions {
     }
     const hash = compaction.finish();
     this.#compactions.shift();
-    if (compaction.scheduled.hashes) this.compactionHashes.store(hash);
+    if (compaction.scheduled.isHashValid) this.compactionHashes.store(hash);
     return hash;
   }
 
@@ -353,7 +353,7 @@ export class MvccStore implements Revisions {
   }
 
   /** Points `into` at the record of a put that the index names, until the next call of store or backend. */
-  readNamed(main: number, sub: number, into: RecordView): void {
+  readRevision(main: number, sub: number, into: RecordView): void {
     readIndexed(this.#backend, main, sub, into);
   }
 
@@ -363,7 +363,7 @@ export class MvccStore implements Revisions {
    */
   checkpointParts(revision: number): readonly Iterable<Uint8Array>[] {
     const { keyLeases } = this.#options;
-    return [imageOf(this.#index, revision), keyLeases === undefined ? [] : attachedPieces(keyLeases)];
+    return [imageOf(this.#index, revision), keyLeases === undefined ? [] : attachedKeyChunks(keyLeases)];
   }
 
   /** Bytes of memory that the key index takes. */
@@ -379,9 +379,9 @@ export class MvccStore implements Revisions {
       while (compaction.step(Infinity));
     }
     const others = imageOf(other.#index, Infinity);
-    for (const piece of imageOf(this.#index, Infinity)) {
+    for (const chunk of imageOf(this.#index, Infinity)) {
       const theirs = others.next();
-      if (theirs.done === true || Buffer.compare(piece, theirs.value) !== 0) return false;
+      if (theirs.done === true || Buffer.compare(chunk, theirs.value) !== 0) return false;
     }
     return others.next().done === true;
   }

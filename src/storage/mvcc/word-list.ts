@@ -21,7 +21,7 @@ export class WordList {
   }
 
   /** Adds `count` words, to be filled by the caller, and returns where the first one is. */
-  take(count: number): number {
+  allocate(count: number): number {
     const at = this.length;
     this.length += count;
     if (this.length > this.words.length) this.#grow();
@@ -30,7 +30,7 @@ export class WordList {
 
   /** Adds bytes, and zeros behind them up to so many words. */
   addBytes(source: Uint8Array, start: number, end: number, words = (end - start + 3) >>> 2): void {
-    const at = this.take(words);
+    const at = this.allocate(words);
     let to = at * 4;
     if (end - start > loopBytesMax) {
       this.#bytes.set(source.subarray(start, end), to);

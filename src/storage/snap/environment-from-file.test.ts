@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { SeededPrng } from "../../platform/base/index.js";
-import { BoltFile, drive } from "../bolt/index.js";
+import { BoltFile, runToCompletion } from "../bolt/index.js";
 import { checkEnvironment, LmdbBackend, lmdbBackendDefaults, PinnedReader, type Backend } from "../backend/index.js";
 import { copyFile, SnapshotFileWriter } from "./index.js";
 
@@ -44,22 +44,22 @@ function put(backend: Backend, main: number, length: number): void {
 }
 
 test("LMDB can keep writing to a copied environment, with records of any length", async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), "etcd-ts-copy-"));
-  t.after(() => rmSync(folder, { recursive: true, force: true }));
+  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-copy-"));
+  t.after(() => rmSync(dir, { recursive: true, force: true }));
   const prng = new SeededPrng(seed);
-  const source = open(join(folder, "source"));
+  const source = open(join(dir, "source"));
   for (let main = 2; main < records; main++) put(source, main, lengthOf(prng));
   await source.flush();
-  const reader = new PinnedReader(join(folder, "source"));
+  const reader = new PinnedReader(join(dir, "source"));
   const read = reader.pin();
   const writer = new SnapshotFileWriter(read);
-  const path = join(folder, "file");
-  const pieces = [...writer.write(drive(writer.size()))].filter((piece) => piece !== null);
-  writeFileSync(path, Buffer.concat(pieces));
+  const path = join(dir, "file");
+  const chunks = [...writer.write(runToCompletion(writer.size()))].filter((chunk) => chunk !== null);
+  writeFileSync(path, Buffer.concat(chunks));
   read.release();
   await reader.close();
 
-  const dbPath = join(folder, "copy");
+  const dbPath = join(dir, "copy");
   const from = BoltFile.open(path);
   const { into, lastMain } = await copyFile({ from, dbPath, quotaBytes: 0 });
   from.close();
@@ -72,9 +72,10 @@ test("LMDB can keep writing to a copied environment, with records of any length"
 
   // Pages are emptied, merged and split.
   for (const backend of [source, copy]) {
-    const chance = new SeededPrng(seed);
-    for (let main = 2; main < records; main++) if (chance.below(5) > 0) backend.deleteRecord(main, 0, main % 9 === 0);
-    for (let main = records; main < records + 500; main++) put(backend, main, lengthOf(chance));
+    const changePrng = new SeededPrng(seed);
+    for (let main = 2; main < records; main++)
+      if (changePrng.below(5) > 0) backend.deleteRecord(main, 0, main % 9 === 0);
+    for (let main = records; main < records + 500; main++) put(backend, main, lengthOf(changePrng));
     await backend.flush();
   }
   assert.deepEqual(contentsOf(copy), contentsOf(source));

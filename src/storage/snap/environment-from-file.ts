@@ -11,16 +11,16 @@ import {
   type NewEnvironment,
   type SmallBucket,
 } from "../backend/index.js";
-import { loadFrom, readOn, soundEntriesOf } from "./snapshot-file.js";
+import { loadFrom, loadNextRecords, validatedEntriesOf } from "./snapshot-file.js";
 
 interface FileCopy extends NewEnvironment {
   readonly from: BoltFile;
   /** Which entries are wanted, but for records; all when not given. */
-  readonly takes?: (bucket: SmallBucket, key: Uint8Array) => boolean;
+  readonly filter?: (bucket: SmallBucket, key: Uint8Array) => boolean;
   /** Hears often how many bytes have been read. */
   readonly onProgress?: ((bytes: number) => void) | undefined;
   /** Called as often; what it returns is awaited, and what it throws ends the copy. */
-  readonly turn?: (() => Promise<void> | undefined) | undefined;
+  readonly maybeYield?: (() => Promise<void> | undefined) | undefined;
 }
 
 /** An environment that others may be added to before the caller's `flush`, and the main revision of its last record. */
@@ -32,12 +32,12 @@ export interface CopiedFile {
 /** Throws SnapshotFileError or BoltError for what is damaged, and may leave a part of the environment then. */
 export async function copyFile(copy: FileCopy): Promise<CopiedFile> {
   const loaded = await copyRecords(copy);
-  const { from, takes = () => true } = copy;
+  const { from, filter = () => true } = copy;
   const into = new EnvironmentWriter(copy, loaded);
   try {
     for (const bucket of smallBuckets)
-      for (const { key, value } of soundEntriesOf(from, bucket))
-        if (takes(bucket, key)) into.put(bucket, key, value, false);
+      for (const { key, value } of validatedEntriesOf(from, bucket))
+        if (filter(bucket, key)) into.put(bucket, key, value, false);
     return { into, lastMain: loaded.lastMain };
   } catch (error) {
     into.close();
@@ -45,13 +45,13 @@ export async function copyFile(copy: FileCopy): Promise<CopiedFile> {
   }
 }
 
-async function copyRecords({ from, onProgress, turn, dbPath, quotaBytes }: FileCopy): Promise<LoadedRecords> {
+async function copyRecords({ from, onProgress, maybeYield, dbPath, quotaBytes }: FileCopy): Promise<LoadedRecords> {
   const load = loadFrom(from, makeEnvironment({ dbPath, quotaBytes }));
   let done = 0;
   try {
-    for (let bytes = readOn(load); bytes > 0; bytes = readOn(load)) {
+    for (let bytes = loadNextRecords(load); bytes > 0; bytes = loadNextRecords(load)) {
       onProgress?.((done += bytes));
-      const pause = turn?.();
+      const pause = maybeYield?.();
       if (pause !== undefined) await pause;
     }
     return load.finish();

@@ -22,9 +22,9 @@ export {
   SnapshotFileError,
   snapshotIndexOf,
   snapshotPath,
-  soundEntriesOf,
+  validatedEntriesOf,
   valueOf,
   type SnapshotPosition,
 } from "./snapshot-file.js";
-export { pieceBytes, SnapshotFileWriter, type SnapshotState } from "./snapshot-file-writer.js";
+export { snapshotChunkBytes, SnapshotFileWriter, type SnapshotState } from "./snapshot-file-writer.js";
 export { digestBytes, SnapshotWriter, windowBytes } from "./snapshot-writer.js";

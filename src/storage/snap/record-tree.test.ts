@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { SeededPrng } from "../../platform/base/index.js";
-import { drive, PageOutput, sizeBuckets, writeBuckets, type BucketSource } from "../bolt/index.js";
+import { runToCompletion, PageOutput, sizeBuckets, writeBuckets, type BucketSource } from "../bolt/index.js";
 import { writeUntilCompressed, wordsOf } from "../backend/compression.test-support.js";
 import {
   Bucket,
@@ -21,7 +21,7 @@ const seed = Number(process.env["SEED"] ?? 3);
 
 function fileOf(sources: readonly BucketSource[]): Buffer {
   const output = new PageOutput();
-  drive(writeBuckets(sources, drive(sizeBuckets(sources)), output, 1 << 20));
+  runToCompletion(writeBuckets(sources, runToCompletion(sizeBuckets(sources)), output, 1 << 20));
   return Buffer.from(output.bytes.subarray(0, output.length));
 }
 
@@ -31,16 +31,16 @@ async function assertSameFile(dbPath: string): Promise<void> {
   const read = reader.pin();
   const sources = bucketSources(read);
   assert.ok(sources.some(({ tree }) => tree !== undefined));
-  const made = fileOf(sources);
-  assert.ok(made.equals(fileOf(sources.map(({ name, open }) => ({ name, open })))));
+  const nativeFile = fileOf(sources);
+  assert.ok(nativeFile.equals(fileOf(sources.map(({ name, open }) => ({ name, open })))));
   read.release();
   await reader.close();
 }
 
-function folderOf(t: TestContext): string {
-  const folder = mkdtempSync(join(tmpdir(), "etcd-ts-tree-"));
-  t.after(() => rmSync(folder, { recursive: true, force: true }));
-  return folder;
+function temporaryDir(t: TestContext): string {
+  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-tree-"));
+  t.after(() => rmSync(dir, { recursive: true, force: true }));
+  return dir;
 }
 
 /** Begins as a marshalled KeyValue does. */
@@ -52,7 +52,7 @@ function recordOf(prng: SeededPrng): Buffer {
 
 test(`records of any number and length (seed ${seed})`, async (t) => {
   for (const count of [0, 3, 30, 9000]) {
-    const dbPath = join(folderOf(t), "db");
+    const dbPath = join(temporaryDir(t), "db");
     const prng = new SeededPrng(seed);
     const writer = new EnvironmentWriter({ dbPath, quotaBytes: 0 });
     for (let main = 2; main < count + 2; main++) {
@@ -67,7 +67,7 @@ test(`records of any number and length (seed ${seed})`, async (t) => {
 });
 
 test("compressed records", async (t) => {
-  const dbPath = join(folderOf(t), "db");
+  const dbPath = join(temporaryDir(t), "db");
   const onFatal = (error: Error): void => assert.fail(error);
   const backend = LmdbBackend.open({ dbPath, ...lmdbBackendDefaults, compresses: true, onFatal });
   const index = await writeUntilCompressed(backend, dbPath);
@@ -81,7 +81,7 @@ test("compressed records", async (t) => {
 });
 
 test("native code can still read the pinned records after a later commit", async (t) => {
-  const dbPath = join(folderOf(t), "db");
+  const dbPath = join(temporaryDir(t), "db");
   const backend = LmdbBackend.open({ dbPath, ...lmdbBackendDefaults, onFatal: (error) => assert.fail(error) });
   const commit = (main: number): Promise<void> => {
     backend.endRecord(backend.beginRecord(main, 0, false, 10) + 10);
@@ -95,7 +95,7 @@ test("native code can still read the pinned records after a later commit", async
   const read = reader.pin();
   await commit(2);
   assert.ok(bucketSources(read).some(({ tree }) => tree !== undefined));
-  assert.equal(read.records!.etcdTree(null).count()!.entries, 1);
+  assert.equal(read.records!.bboltTree(null).count()!.entries, 1);
   read.release();
   await reader.close();
   await backend.close();

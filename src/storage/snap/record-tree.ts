@@ -1,23 +1,23 @@
 /** The records' tree in a bbolt file, which is nearly all of it: native code makes it from the pages of LMDB's file. */
 import { pageBytes, type PageOutput, type TreeSize, type TreeSource } from "../bolt/index.js";
-import type { RecordState } from "../../platform/native/index.js";
-import { StoreDamagedError } from "../backend/index.js";
+import type { RecordSnapshot } from "../../platform/native/index.js";
+import { StoreCorruptError } from "../backend/index.js";
 
 /** Made at a time, in less than a millisecond unless a record is longer. */
-const pagesAStep = 64;
+const pagesPerStep = 64;
 
 export class RecordTree implements TreeSource {
-  readonly #records: RecordState;
+  readonly #records: RecordSnapshot;
 
-  constructor(records: RecordState) {
+  constructor(records: RecordSnapshot) {
     this.#records = records;
   }
 
   *size(): Generator<undefined, TreeSize> {
-    const tree = this.#records.etcdTree(null);
+    const tree = this.#records.bboltTree(null);
     try {
       for (;;) {
-        const size = sound(() => tree.count());
+        const size = withCorruptionErrors(() => tree.count());
         if (size !== null) return size;
         yield;
       }
@@ -27,9 +27,13 @@ export class RecordTree implements TreeSource {
   }
 
   *write(output: PageOutput): Generator<undefined, void> {
-    const tree = this.#records.etcdTree(output.nextPage);
+    const tree = this.#records.bboltTree(output.nextPage);
     try {
-      while (output.append(pagesAStep, (into) => sound(() => tree.read(into))) === pagesAStep * pageBytes) yield;
+      while (
+        output.append(pagesPerStep, (into) => withCorruptionErrors(() => tree.read(into))) ===
+        pagesPerStep * pageBytes
+      )
+        yield;
     } finally {
       tree.close();
     }
@@ -37,10 +41,10 @@ export class RecordTree implements TreeSource {
 }
 
 /** Native code says what is wrong by an error of no class. */
-function sound<T>(read: () => T): T {
+function withCorruptionErrors<T>(read: () => T): T {
   try {
     return read();
   } catch (error) {
-    throw new StoreDamagedError(`backend: ${(error as Error).message}`);
+    throw new StoreCorruptError(`backend: ${(error as Error).message}`);
   }
 }

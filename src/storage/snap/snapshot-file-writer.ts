@@ -38,7 +38,7 @@ export interface SnapshotState {
 }
 
 /** Bytes of a piece. */
-export const pieceBytes = 512 << 10;
+export const snapshotChunkBytes = 512 << 10;
 
 const encoder = new TextEncoder();
 const noBytes = new Uint8Array(0);
@@ -114,18 +114,19 @@ export class SnapshotFileWriter {
   /** A step yields the next piece, the receiver's own, or null: nothing is complete yet. */
   *write(layout: BoltLayout): Generator<Uint8Array<ArrayBuffer> | null, void> {
     const output = new PageOutput();
-    for (const _ of writeBuckets(this.#sources, layout, output, pieceBytes)) {
-      if (output.length < pieceBytes) yield null;
-      else yield* pieces(output, false);
+    for (const _ of writeBuckets(this.#sources, layout, output, snapshotChunkBytes)) {
+      if (output.length < snapshotChunkBytes) yield null;
+      else yield* drainChunks(output, false);
     }
-    yield* pieces(output, true);
+    yield* drainChunks(output, true);
   }
 }
 
 /** Whole pieces of what was written, and at the end the rest. */
-function* pieces(output: PageOutput, isEnd: boolean): Generator<Uint8Array<ArrayBuffer>, void> {
+function* drainChunks(output: PageOutput, isEnd: boolean): Generator<Uint8Array<ArrayBuffer>, void> {
   let from = 0;
-  for (; output.length - from >= pieceBytes; from += pieceBytes) yield copyOf(output.bytes, from, from + pieceBytes);
+  for (; output.length - from >= snapshotChunkBytes; from += snapshotChunkBytes)
+    yield copyOf(output.bytes, from, from + snapshotChunkBytes);
   if (isEnd && from < output.length) yield copyOf(output.bytes, from, output.length);
   output.drop(isEnd ? output.length : from);
 }

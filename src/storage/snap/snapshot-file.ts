@@ -5,7 +5,7 @@
  */
 import { join } from "node:path";
 import { BoltFile, type BoltEntry } from "../bolt/index.js";
-import { environmentPosition, loadRecords, type RecordLoad } from "../../platform/native/index.js";
+import { readLmdbPosition, loadRecords, type RecordLoader } from "../../platform/native/index.js";
 import { AlarmMemberDescriptor, LeaseDescriptor, validate } from "../../proto/index.js";
 import { Bucket, decodeUint64, isEnvironmentFile, metaKey, smallBuckets, type SmallBucket } from "../backend/index.js";
 
@@ -35,12 +35,12 @@ export function snapshotIndexOf(name: string): number {
 
 /** Throws unless the file holds the state at `position`, and all of it can be read. */
 export function checkSnapshotFile(path: string, position: SnapshotPosition): void {
-  if (isEnvironmentFile(path)) return checkPosition(environmentPosition(path), position);
+  if (isEnvironmentFile(path)) return checkPosition(readLmdbPosition(path), position);
   const file = BoltFile.open(path);
   try {
     checkPosition(positionOf(file), position);
     checkRecords(file);
-    for (const bucket of smallBuckets) for (const _ of soundEntriesOf(file, bucket));
+    for (const bucket of smallBuckets) for (const _ of validatedEntriesOf(file, bucket));
   } finally {
     file.close();
   }
@@ -86,14 +86,14 @@ export function valueOf(file: BoltFile, bucket: Bucket, key: Uint8Array): Uint8A
 }
 
 /** The records of a file, which go into the LMDB file at `into`; null: they are only checked. */
-export function loadFrom(file: BoltFile, into: string | null): RecordLoad {
+export function loadFrom(file: BoltFile, into: string | null): RecordLoader {
   const { root = 0, inline = null } = file.bucket(Bucket.Key) ?? {};
   const { pageBytes, highWater: pages } = file.meta;
   return loadRecords({ path: file.path, pageBytes, pages, root, page: inline }, into);
 }
 
 /** Goes on with the records; the bytes read, 0 at the end. Throws SnapshotFileError for what is damaged. */
-export function readOn(load: RecordLoad): number {
+export function loadNextRecords(load: RecordLoader): number {
   try {
     return load.read();
   } catch (error) {
@@ -103,7 +103,7 @@ export function readOn(load: RecordLoad): number {
 
 function checkRecords(file: BoltFile): void {
   const load = loadFrom(file, null);
-  while (readOn(load) > 0);
+  while (loadNextRecords(load) > 0);
 }
 
 /** Throws SnapshotFileError when an entry could not be read once it is stored. */
@@ -111,27 +111,27 @@ function checkEntry(bucket: SmallBucket, key: Uint8Array, value: Uint8Array): vo
   if (key.length === 0 || key.length > smallKeyBytesMax) {
     throw new SnapshotFileError(`the bucket ${bucket} has a key of ${key.length} bytes`);
   }
-  const fault = faultOf(bucket, key, value);
-  if (fault !== undefined) throw new SnapshotFileError(`an entry of the bucket ${bucket} is corrupt: ${fault}`);
+  const problem = entryProblem(bucket, key, value);
+  if (problem !== undefined) throw new SnapshotFileError(`an entry of the bucket ${bucket} is corrupt: ${problem}`);
 }
 
 /** What is wrong with an entry, as far as its form goes: once Raft counts on the snapshot, it must be readable. */
-function faultOf(bucket: SmallBucket, key: Uint8Array, value: Uint8Array): string | undefined {
+function entryProblem(bucket: SmallBucket, key: Uint8Array, value: Uint8Array): string | undefined {
   switch (bucket) {
     case Bucket.Lease:
       return key.length === 8 ? validate(LeaseDescriptor, value, 0, value.length) : "the key is not a lease ID";
     case Bucket.Alarm:
       return validate(AlarmMemberDescriptor, key, 0, key.length);
     case Bucket.Members:
-      return jsonFault(value);
+      return jsonProblem(value);
     case Bucket.Meta:
-      return Buffer.compare(key, metaKey.confState) === 0 ? jsonFault(value) : undefined;
+      return Buffer.compare(key, metaKey.confState) === 0 ? jsonProblem(value) : undefined;
     default:
       return undefined;
   }
 }
 
-function jsonFault(value: Uint8Array): string | undefined {
+function jsonProblem(value: Uint8Array): string | undefined {
   try {
     const parsed: unknown = JSON.parse(Buffer.from(value).toString());
     return typeof parsed === "object" && parsed !== null ? undefined : "not a JSON object";
@@ -151,7 +151,7 @@ export function* entriesOf(file: BoltFile, bucket: Bucket): Generator<BoltEntry>
 }
 
 /** As `entriesOf`; what is out of order, or could not be read once it is stored, throws SnapshotFileError. */
-export function* soundEntriesOf(file: BoltFile, bucket: Bucket): Generator<BoltEntry> {
+export function* validatedEntriesOf(file: BoltFile, bucket: Bucket): Generator<BoltEntry> {
   if (bucket === Bucket.Key) {
     checkRecords(file);
     yield* entriesOf(file, bucket);

@@ -75,17 +75,17 @@ export class SnapshotWriter {
   }
 
   /** Messages of `length` bytes of what has been written; the last may ask to be told when it has been taken. */
-  #blobs(length: number, replies: ReplyBatchWriter, ask: boolean, from = 0): void {
+  #blobs(length: number, replies: ReplyBatchWriter, notifyWhenSent: boolean, from = 0): void {
     const end = from + length;
     for (let at = from; at < end; at += blobBytes) {
       const blob = this.#output.bytes.subarray(at, Math.min(end, at + blobBytes));
       this.#hash.update(blob);
       this.#remaining -= blob.length;
-      this.#message(blob, replies, ask && at + blobBytes >= end);
+      this.#message(blob, replies, notifyWhenSent && at + blobBytes >= end);
     }
   }
 
-  #message(blob: Uint8Array, replies: ReplyBatchWriter, ask: boolean): void {
+  #message(blob: Uint8Array, replies: ReplyBatchWriter, notifyWhenSent: boolean): void {
     const version = this.#version;
     let at = replies.begin(this.#callId, ReplyKind.Message, blob.length + version.length + fieldBytesMax);
     const { bytes } = replies;
@@ -95,7 +95,7 @@ export class SnapshotWriter {
     }
     at = writeBytes(blobTag, blob, bytes, at);
     if (version.length > 0) at = writeBytes(versionTag, version, bytes, at);
-    replies.finish(at, ask);
+    replies.finish(at, notifyWhenSent);
   }
 }
 

@@ -12,7 +12,14 @@
  *   wal.appendSnapshotMark({ index, term, confState }, token);
  *   wal.release(index);                                            // entries up to it are in the store
  */
-export { Wal, type ReplayVisitor, type WalAppend, type WalCut, type WalDoors, type WalOptions } from "./wal.js";
+export {
+  Wal,
+  type ReplayVisitor,
+  type WalAppend,
+  type WalTruncation,
+  type WalHandleFactory,
+  type WalOptions,
+} from "./wal.js";
 export { type WalStats } from "./stats.js";
 export {
   walBuckets,

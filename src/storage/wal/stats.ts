@@ -1,7 +1,7 @@
 /**
  * The log's counters, for etcd_disk_wal_*; they are counted in Rust and read when metrics are asked for.
  */
-import { walBuckets, walStatsNumbers, type WalDoor } from "../../platform/native/index.js";
+import { walBuckets, walStatsNumbers, type WalHandle } from "../../platform/native/index.js";
 
 /** Observations by bucket of `walBuckets`, one more for those above; sums in seconds. */
 export interface WalStats {
@@ -12,9 +12,9 @@ export interface WalStats {
   readonly writtenBytes: number;
 }
 
-export function readStats(door: Pick<WalDoor, "stats">): WalStats {
+export function readStats(handle: Pick<WalHandle, "stats">): WalStats {
   const numbers = new Float64Array(walStatsNumbers);
-  door.stats(numbers);
+  handle.stats(numbers);
   const counts = walBuckets.length + 1;
   return {
     fsyncCounts: numbers.subarray(0, counts),

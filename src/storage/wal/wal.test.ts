@@ -91,7 +91,7 @@ class Session {
 }
 
 /** What a replay told. */
-class Log {
+class ReplayedLog {
   readonly entries = new Map<number, { term: number; type: number; data: string }>();
   hardState: HardState | null = null;
   mark: SnapshotMark | null = null;
@@ -110,8 +110,8 @@ class Log {
     this.mark = mark;
   }
 
-  static async of(wal: Wal): Promise<Log> {
-    const log = new Log();
+  static async of(wal: Wal): Promise<ReplayedLog> {
+    const log = new ReplayedLog();
     await wal.replay(log);
     return log;
   }
@@ -166,9 +166,9 @@ describe("wal", () => {
 
     const second = await Session.open();
     assert.deepEqual(Buffer.from(second.wal.metadata), metadata);
-    assert.equal(second.wal.cut, null);
-    const log = await Log.of(second.wal);
-    const expected = new Log();
+    assert.equal(second.wal.truncation, null);
+    const log = await ReplayedLog.of(second.wal);
+    const expected = new ReplayedLog();
     batches.forEach((batch) => expected.entriesRecord(batch));
     assert.deepEqual(log.entries, expected.entries);
     assert.deepEqual(log.hardState, { term: 4, vote: 2n ** 64n - 1n, commit: 103 });
@@ -179,7 +179,7 @@ describe("wal", () => {
     await second.wal.close();
 
     const third = await Session.open();
-    const end = await Log.of(third.wal);
+    const end = await ReplayedLog.of(third.wal);
     assert.deepEqual(end.mark, { index: 104, term: 4, confState });
     assert.deepEqual([...end.entries.keys()], [105]);
     assert.equal(end.hardState?.commit, 104);
@@ -188,16 +188,16 @@ describe("wal", () => {
 
   test("a synchronous append is durable on return, skips onDurable, and is replayed", async () => {
     const session = await Session.create();
-    let atOnce = 0;
+    let synchronous = 0;
     for (let index = 1; index <= 300; index++) {
       const work = { batches: [oneEntry(index, `entry ${index}`)], hardState: null, token: index };
-      if (session.wal.appendHere(work)) atOnce++;
+      if (session.wal.appendInline(work)) synchronous++;
       else await session.until(index);
     }
     await session.wal.close();
-    assert.ok(session.calls <= 300 - atOnce, `${session.calls} calls, ${atOnce} synchronous appends`);
+    assert.ok(session.calls <= 300 - synchronous, `${session.calls} calls, ${synchronous} synchronous appends`);
     const reopened = await Session.open();
-    assert.equal((await Log.of(reopened.wal)).entries.size, 300);
+    assert.equal((await ReplayedLog.of(reopened.wal)).entries.size, 300);
     await reopened.wal.close();
   });
 
@@ -216,7 +216,7 @@ describe("wal", () => {
     });
     session.wal.append({ batches: [batchOf(2, 3, [Buffer.from("C")])], hardState: null, token: 2 });
     await session.wal.close();
-    const log = await Log.of((await reopened()).wal);
+    const log = await ReplayedLog.of((await reopened()).wal);
     assert.deepEqual(
       [...log.entries].map(([index, { term, data }]) => [index, term, Buffer.from(data, "base64").toString()]),
       [
@@ -233,7 +233,7 @@ describe("wal", () => {
     session.wal.appendInstall({ index: 50, term: 9, confState }, { term: 9, vote: 0n, commit: 50 }, 2);
     session.wal.append({ batches: [oneEntry(51, "new")], hardState: null, token: 3 });
     await session.wal.close();
-    const log = await Log.of((await reopened()).wal);
+    const log = await ReplayedLog.of((await reopened()).wal);
     assert.deepEqual([...log.entries.keys()], [51]);
     assert.equal(log.mark?.index, 50);
   });
@@ -272,7 +272,7 @@ describe("wal", () => {
     session.wal.release(55);
     await session.wal.close();
     assert.ok(segments().length < before - 3, `${before} segments before, ${segments().length} after`);
-    const log = await Log.of((await reopened()).wal);
+    const log = await ReplayedLog.of((await reopened()).wal);
     assert.deepEqual([...log.entries.keys()], [56, 57, 58, 59, 60]);
   });
 
@@ -305,13 +305,13 @@ describe("wal", () => {
     bytes.fill(0, last + 512, last + 1024);
     writeFileSync(join(dir, name), bytes);
     const next = await reopened();
-    assert.deepEqual(next.wal.cut, { segment: name, offset: last, bytes: 8192 });
-    const log = await Log.of(next.wal);
+    assert.deepEqual(next.wal.truncation, { segment: name, offset: last, bytes: 8192 });
+    const log = await ReplayedLog.of(next.wal);
     assert.deepEqual([...log.entries.keys()], [1, 2]);
     next.wal.append({ batches: [oneEntry(3, "again")], hardState: null, token: 1 });
     await next.until(1);
     await next.wal.close();
-    assert.equal((await Log.of((await reopened()).wal)).entries.size, 3);
+    assert.equal((await ReplayedLog.of((await reopened()).wal)).entries.size, 3);
   });
 
   test("fails if the WAL is absent, already exists or is locked", async () => {
@@ -350,7 +350,7 @@ describe("wal", () => {
     await appendEach(session, 1, 10);
     await session.wal.close();
     assert.deepEqual(session.buffered, []);
-    assert.equal((await Log.of((await reopened()).wal)).entries.size, 10);
+    assert.equal((await ReplayedLog.of((await reopened()).wal)).entries.size, 10);
   });
 
   test("without fsync, appends are acknowledged and nothing is counted as synced", async () => {
@@ -378,7 +378,7 @@ describe("wal", () => {
     });
     await session.until(1);
     await session.wal.close();
-    const log = await Log.of((await reopened()).wal);
+    const log = await ReplayedLog.of((await reopened()).wal);
     assert.ok(Buffer.from(log.entries.get(1)!.data, "base64").equals(large));
     assert.equal(Buffer.from(log.entries.get(4001)!.data, "base64").toString(), "3999");
     assert.equal(log.entries.size, 5001);

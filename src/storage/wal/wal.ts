@@ -14,7 +14,7 @@ import {
   walErrorOf,
   WalFlag,
   withWalErrors,
-  type WalDoor,
+  type WalHandle,
   type WalDoorOptions,
   type WalError,
   type WalRecovered,
@@ -52,12 +52,12 @@ export interface WalOptions {
 }
 
 /** Where the log's bytes go: files, by way of Rust, or a simulation's disk. */
-export interface WalDoors {
+export interface WalHandleFactory {
   readonly create: typeof createWalDoor;
   readonly open: typeof openWalDoor;
 }
 
-const diskDoors: WalDoors = { create: createWalDoor, open: openWalDoor };
+const nativeHandleFactory: WalHandleFactory = { create: createWalDoor, open: openWalDoor };
 
 /** What one append holds. */
 export interface WalAppend {
@@ -75,7 +75,7 @@ export interface ReplayVisitor {
 }
 
 /** A torn batch that was cut at open: the last one, which nobody had been told of. */
-export interface WalCut {
+export interface WalTruncation {
   readonly segment: string;
   readonly offset: number;
   readonly bytes: number;
@@ -87,7 +87,7 @@ export class Wal {
   readonly #options: WalOptions;
   readonly #writer = new RecordWriter();
   readonly #progress = new Float64Array(2);
-  #door: WalDoor | null = null;
+  #handle: WalHandle | null = null;
   #recovered: WalRecovered = { metadata: new Uint8Array(0), lastIndex: 0, direct: true };
   /** Entries may be appended: a new log, or one that has been replayed. */
   #ready = false;
@@ -101,17 +101,21 @@ export class Wal {
   }
 
   /** Makes a log that begins at entry 1; `metadata` is kept with it. Throws WalError. */
-  static async create(options: WalOptions, metadata: Uint8Array, doors: WalDoors = diskDoors): Promise<Wal> {
+  static async create(
+    options: WalOptions,
+    metadata: Uint8Array,
+    factory: WalHandleFactory = nativeHandleFactory,
+  ): Promise<Wal> {
     const wal = new Wal(options);
-    wal.#attach(await doors.create(doorOptions(options), metadata, () => wal.#poll()));
+    wal.#attach(await factory.create(toNativeOptions(options), metadata, () => wal.#poll()));
     wal.#ready = true;
     return wal;
   }
 
   /** Opens a log; `replay` must follow. Throws WalError, WalCorruptError with the place among them. */
-  static async open(options: WalOptions, doors: WalDoors = diskDoors): Promise<Wal> {
+  static async open(options: WalOptions, factory: WalHandleFactory = nativeHandleFactory): Promise<Wal> {
     const wal = new Wal(options);
-    wal.#attach(await doors.open(doorOptions(options), () => wal.#poll()));
+    wal.#attach(await factory.open(toNativeOptions(options), () => wal.#poll()));
     return wal;
   }
 
@@ -134,7 +138,7 @@ export class Wal {
   }
 
   /** The torn batch that opening the log has cut. */
-  get cut(): WalCut | null {
+  get truncation(): WalTruncation | null {
     return this.#recovered.cut ?? null;
   }
 
@@ -171,11 +175,11 @@ export class Wal {
    * Like `append`, but where the log rests and its disk has been quick lately, this thread itself writes and waits for
    * the disk, some 0.1 ms. True: all is durable up to the token, and `onDurable` is not called for it.
    */
-  appendHere(work: WalAppend): boolean {
+  appendInline(work: WalAppend): boolean {
     this.#encode(work);
     this.#checkToken(work.token);
     const writer = this.#writer;
-    const isDurable = this.#opened().appendHere(writer.bytes, writer.length, work.token);
+    const isDurable = this.#opened().appendInline(writer.bytes, writer.length, work.token);
     writer.clear();
     if (isDurable) this.#durableToken = work.token;
     return isDurable;
@@ -226,21 +230,21 @@ export class Wal {
 
   /** Writes what is queued, tells of it, and gives everything back. */
   async close(): Promise<void> {
-    const door = this.#opened();
-    await door.close();
+    const handle = this.#opened();
+    await handle.close();
     this.#poll();
   }
 
-  #opened(): WalDoor {
-    assert(this.#door !== null, "wal: not open");
-    return this.#door;
+  #opened(): WalHandle {
+    assert(this.#handle !== null, "wal: not open");
+    return this.#handle;
   }
 
-  #attach(door: WalDoor): void {
-    const recovered = door.takeRecovered();
+  #attach(handle: WalHandle): void {
+    const recovered = handle.takeRecovered();
     assert(recovered !== null, "wal: opened twice");
     this.#recovered = recovered;
-    this.#door = door;
+    this.#handle = handle;
     if (!recovered.direct && (this.#options.direct ?? true)) this.#options.onBuffered?.("O_DIRECT: invalid argument");
     // A wake-up may have come before there was anything to poll.
     this.#poll();
@@ -248,18 +252,18 @@ export class Wal {
 
   /** Looks how far the log is, and tells it. */
   #poll(): void {
-    if (this.#door === null) return;
-    this.#door.poll(this.#progress);
+    if (this.#handle === null) return;
+    this.#handle.poll(this.#progress);
     const durable = this.#progress[0]!;
     const flags = this.#progress[1]!;
-    if (flags !== 0 || this.#spaceLow) this.#flags(flags);
+    if (flags !== 0 || this.#spaceLow) this.#handleFlags(flags);
     if (durable > this.#durableToken) {
       this.#durableToken = durable;
       this.#options.onDurable(durable);
     }
   }
 
-  #flags(flags: number): void {
+  #handleFlags(flags: number): void {
     const low = (flags & WalFlag.SpaceLow) !== 0;
     if (low !== this.#spaceLow) {
       this.#spaceLow = low;
@@ -272,7 +276,7 @@ export class Wal {
   }
 }
 
-function doorOptions(options: WalOptions): WalDoorOptions {
+function toNativeOptions(options: WalOptions): WalDoorOptions {
   return {
     dir: options.dir,
     segmentBytes: options.segmentBytes ?? 64 << 20,

@@ -3,16 +3,16 @@
  * goes wrong is said in its words.
  */
 import { isTypoOf, type Environment } from "../../platform/base/index.js";
-import { truth, FlagSet, type Flags, type Values } from "./flags.js";
+import { boolFlag, FlagSet, type Flags, type Values } from "./flags.js";
 
 /** A command that was found, with its flags read. */
-export interface Call<F extends Flags = Flags> {
+export interface Invocation<F extends Flags = Flags> {
   readonly args: readonly string[];
   readonly flags: Values<F>;
   /** All that followed the command's name, flags and "--" included. */
-  readonly line: readonly string[];
+  readonly rawArgs: readonly string[];
   /** All flags, those of the commands above it, too. */
-  readonly set: FlagSet;
+  readonly flagSet: FlagSet;
   readonly command: Command;
   readonly environment: Environment;
   /** Called when it is done, however it ended. */
@@ -36,12 +36,12 @@ interface CommandSpec<F extends Flags, P extends Flags> {
   /** The words that may follow, and only one of them. */
   readonly choices?: readonly string[];
   /** Its line in the help says nothing of flags. */
-  readonly noFlagsInUse?: boolean;
-  readonly run?: (call: Call<F & P>) => Promise<void> | void;
+  readonly omitsFlagsInUseLine?: boolean;
+  readonly run?: (invocation: Invocation<F & P>) => Promise<void> | void;
   /** Flags that must be given. */
   readonly required?: readonly string[];
   /** Its flags are not read here: `args` has them all. */
-  readonly passesFlagsOn?: boolean;
+  readonly skipsFlagParsing?: boolean;
   /** It is run when it is named, but no list has it. */
   readonly isHidden?: boolean;
   /** etcd lacks this command. The help lists it in a section of its own, and its name cannot be abbreviated. */
@@ -56,7 +56,7 @@ interface Style {
   /** What ends each help. */
   readonly footer?: string;
   /** Helps do not show the flags of all commands. */
-  readonly hidesFlags?: boolean;
+  readonly hidesGlobalFlags?: boolean;
   /** Helps say nothing but how a command is used. */
   readonly isBrief?: boolean;
   /** An error of the command line is printed again behind its explanation, or the bare text of it at the very end. */
@@ -65,7 +65,7 @@ interface Style {
 
 export const helpUse = "help [command]";
 
-const helpFlag = (name: string): Flags => ({ help: truth(`help for ${name}`, false, { short: "h" }) });
+const helpFlag = (name: string): Flags => ({ help: boolFlag(`help for ${name}`, false, { short: "h" }) });
 
 export class Command {
   readonly name: string;
@@ -101,19 +101,22 @@ export class Command {
   /** What is its own; with `help`, which a command gets when it is run. */
   ownFlags(): FlagSet {
     const set = new FlagSet();
-    const isQuiet = this.parent === undefined && this.style.hidesFlags === true;
+    const isHidden = this.parent === undefined && this.style.hidesGlobalFlags === true;
     set.add(this.spec.flags ?? {});
     set.add(this.spec.extensionFlags ?? {}, true);
-    set.add(this.spec.persistentFlags ?? {}, isQuiet);
-    set.add(helpFlag(this.name), isQuiet);
+    set.add(this.spec.persistentFlags ?? {}, isHidden);
+    set.add(helpFlag(this.name), isHidden);
     return set;
   }
 
   /** What it has from the commands above; a root's are hidden in all helps. */
   inheritedFlags(): FlagSet {
     const set = new FlagSet();
-    for (let at = this.parent; at !== undefined; at = at.parent)
-      set.add(at.spec.persistentFlags ?? {}, at.parent === undefined && this.style.hidesFlags === true);
+    for (let ancestor = this.parent; ancestor !== undefined; ancestor = ancestor.parent)
+      set.add(
+        ancestor.spec.persistentFlags ?? {},
+        ancestor.parent === undefined && this.style.hidesGlobalFlags === true,
+      );
     return set;
   }
 
@@ -122,7 +125,8 @@ export class Command {
     set.add(this.spec.flags ?? {});
     set.add(this.spec.extensionFlags ?? {}, true);
     set.add(this.spec.persistentFlags ?? {});
-    for (let at = this.parent; at !== undefined; at = at.parent) set.add(at.spec.persistentFlags ?? {});
+    for (let ancestor = this.parent; ancestor !== undefined; ancestor = ancestor.parent)
+      set.add(ancestor.spec.persistentFlags ?? {});
     set.add(helpFlag(this.name));
     return set;
   }
@@ -130,18 +134,18 @@ export class Command {
   /** The command that `args` name, and the arguments without its name. */
   find(args: readonly string[]): { command: Command; rest: readonly string[] } {
     const set = this.allFlags();
-    const at = nextWord(args, set);
-    const next = at === -1 ? undefined : this.#next(args[at]!);
+    const at = firstPositionalIndex(args, set);
+    const next = at === -1 ? undefined : this.#findSubcommand(args[at]!);
     return next === undefined
       ? { command: this, rest: args }
       : next.find([...args.slice(0, at), ...args.slice(at + 1)]);
   }
 
   /** By its name, or by the beginning of it that no other has. */
-  #next(word: string): Command | undefined {
+  #findSubcommand(word: string): Command | undefined {
     const exact = this.commands.find(({ name }) => name === word);
-    const short = this.listedCommands.filter(({ name }) => name.startsWith(word));
-    return exact ?? (short.length === 1 ? short[0] : undefined);
+    const abbreviated = this.listedCommands.filter(({ name }) => name.startsWith(word));
+    return exact ?? (abbreviated.length === 1 ? abbreviated[0] : undefined);
   }
 
   /** Returns the subcommands of which `word` may be a misspelling. */
@@ -164,11 +168,11 @@ export function command<F extends Flags = Flags, P extends Flags = Flags>(spec: 
 }
 
 /** Where the first argument is that is neither a flag nor a flag's value; -1 if there is none. */
-export function nextWord(args: readonly string[], set: FlagSet): number {
+export function firstPositionalIndex(args: readonly string[], set: FlagSet): number {
   for (let at = 0; at < args.length; at++) {
     const arg = args[at]!;
     if (arg === "--") return -1;
-    if (set.takesNext(arg)) at++;
+    if (set.consumesNextArg(arg)) at++;
     else if (arg !== "" && !arg.startsWith("-")) return at;
   }
   return -1;

@@ -2,7 +2,7 @@
  * Completion of command lines. A shell's script asks the tool itself, by the hidden command `__complete`, in the
  * protocol of Go's cobra package: a candidate a line with its description, then a number that says what else fits.
  */
-import { command, nextWord, type Command } from "./command.js";
+import { command, firstPositionalIndex, type Command } from "./command.js";
 import { FlagSet } from "./flags.js";
 import { print, printError } from "./output.js";
 
@@ -35,9 +35,9 @@ const visible = (set: FlagSet): ReturnType<FlagSet["entries"]> => set.entries().
 export function candidates(root: Command, before: readonly string[], typed: string): Candidates {
   const { command: found, rest } = root.find(before);
   const all = found.allFlags();
-  if (found === root && nextWord(rest, all) !== -1) return { lines: [], directive: Directive.Default };
+  if (found === root && firstPositionalIndex(rest, all) !== -1) return { lines: [], directive: Directive.Default };
   const last = before.at(-1) ?? "";
-  const isValue = last.startsWith("-") && last !== "--" && all.takesNext(last);
+  const isValue = last.startsWith("-") && last !== "--" && all.consumesNextArg(last);
   if (isValue || /^--[^=]+=/.test(typed)) {
     const name = (isValue ? last : typed).replace(/^--?/, "").replace(/=.*$/s, "");
     const flag = all.entries().find((entry) => entry.name === name || entry.flag.short === name)?.flag;
@@ -51,8 +51,8 @@ export function candidates(root: Command, before: readonly string[], typed: stri
       ? { lines: choices, directive: Directive.NoFiles }
       : { lines: [], directive: Directive.Default };
   const parent = found.name === "help" ? root.find(rest).command : found;
-  const below = parent.commands.filter(({ name, spec }) => name.startsWith(typed) && spec.isHidden !== true);
-  const lines = below.map(({ name, spec }) => `${name}\t${spec.short}`).sort();
+  const subcommands = parent.commands.filter(({ name, spec }) => name.startsWith(typed) && spec.isHidden !== true);
+  const lines = subcommands.map(({ name, spec }) => `${name}\t${spec.short}`).sort();
   return { lines, directive: parent.commands.length > 0 ? Directive.NoFiles : Directive.Default };
 }
 
@@ -143,7 +143,7 @@ export function completionCommand(tool: string, group?: string): Command {
     use: "completion [bash|zsh|fish|powershell]",
     short: "Generate completion script",
     long: longText(tool),
-    noFlagsInUse: true,
+    omitsFlagsInUseLine: true,
     choices: Object.keys(scripts),
     ...(group === undefined ? {} : { group }),
     run: ({ args }) => print(scripts[args[0]!]!(tool)),

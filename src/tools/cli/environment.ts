@@ -14,10 +14,10 @@ export function readEnvironment(
   { names, prefix, known }: { names: readonly string[]; prefix: string; known: readonly string[] },
 ): void {
   const flags = new Map(names.map((name) => [`${prefix}_${name.toUpperCase().replaceAll("-", "_")}`, name]));
-  const fromLine = new Set([...flags].filter(([, name]) => set.isChanged(name)).map(([variable]) => variable));
+  const shadowed = new Set([...flags].filter(([, name]) => set.isChanged(name)).map(([variable]) => variable));
   for (const [variable, value] of Object.entries(environment)) {
     const name = flags.get(variable);
-    if (fromLine.has(variable)) {
+    if (shadowed.has(variable)) {
       const reason = "either unset environment variable or disable flag)";
       const message = `conflicting environment variable is shadowed by corresponding command-line flag (${reason})`;
       log("fatal", message, { "environment-variable": variable });

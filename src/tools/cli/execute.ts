@@ -1,11 +1,11 @@
 /** Runs a command line: finds the command, parses its flags, and reports errors with the same text as Go's cobra. */
 import { suggestionText, type Environment } from "../../platform/base/index.js";
 import { reportFailure } from "./failure.js";
-import { truth, FlagError, FlagSet, UnknownFlagError } from "./flags.js";
+import { boolFlag, FlagError, FlagSet, UnknownFlagError } from "./flags.js";
 import { ExitCode, print, printError } from "./output.js";
 import { quoted } from "./text.js";
 import { helpText, usageText } from "./usage.js";
-import { command, type Command, helpUse, nextWord } from "./command.js";
+import { command, type Command, helpUse, firstPositionalIndex } from "./command.js";
 
 function helpCommand(root: Command, group: string): Command {
   return command({
@@ -34,8 +34,8 @@ export function withHelp(root: Command, group = ""): Command {
 /** Runs what `args` say. The result is the process's exit code. */
 export async function execute(root: Command, args: readonly string[], environment: Environment): Promise<number> {
   const { command: found, rest } = root.find(args);
-  const set = found.allFlags();
-  const unknown = unknownCommandText(found, rest[nextWord(rest, set)]);
+  const flagSet = found.allFlags();
+  const unknown = unknownCommandText(found, rest[firstPositionalIndex(rest, flagSet)]);
   if (unknown !== null) {
     printError(`Error: ${unknown}\nRun '${found.path} --help' for usage.\n`);
     if (root.style.repeatsErrors === true) printError(`Error: ${unknown}\n`);
@@ -43,14 +43,14 @@ export async function execute(root: Command, args: readonly string[], environmen
   }
   const cleanups: (() => void)[] = [];
   try {
-    const positional = found.spec.passesFlagsOn === true ? rest : set.parse(rest);
-    const { help } = set.values({ help: truth("") });
+    const positional = found.spec.skipsFlagParsing === true ? rest : flagSet.parse(rest);
+    const { help } = flagSet.values({ help: boolFlag("") });
     if (help || found.spec.run === undefined) print(helpText(found));
     else {
       checkChoice(found, positional);
-      checkRequired(found, set);
-      const flags = set.values({ ...found.spec.flags, ...found.spec.persistentFlags });
-      await found.spec.run({ args: positional, line: rest, flags, set, command: found, environment, cleanups });
+      checkRequired(found, flagSet);
+      const flags = flagSet.values({ ...found.spec.flags, ...found.spec.persistentFlags });
+      await found.spec.run({ args: positional, rawArgs: rest, flags, flagSet, command: found, environment, cleanups });
     }
     return 0;
   } catch (error) {

@@ -24,9 +24,9 @@ interface Flag<T> {
   /** One letter, or "". */
   readonly short: string;
   /** Throws FlagError with the cause alone. */
-  parse(text: string, before: T, isFirst: boolean): T;
+  parse(text: string, previous: T, isFirst: boolean): T;
   /** The default as the help shows it; "" when it is nothing. */
-  readonly shown: string;
+  readonly defaultText: string;
   /** What completion offers. */
   readonly choices: readonly string[];
 }
@@ -34,26 +34,41 @@ interface Flag<T> {
 export type Flags = Readonly<Record<string, Flag<unknown>>>;
 export type Values<F extends Flags> = { readonly [K in keyof F]: F[K] extends Flag<infer T> ? T : never };
 
-interface More {
+interface FlagOptions {
   readonly short?: string;
   readonly choices?: readonly string[];
 }
 
-function flag<T>(type: string, value: T, shown: string, usage: string, parse: Flag<T>["parse"], more: More): Flag<T> {
-  return { type, usage, default: value, shown, parse, short: more.short ?? "", choices: more.choices ?? [] };
+function flag<T>(
+  type: string,
+  value: T,
+  defaultText: string,
+  usage: string,
+  parse: Flag<T>["parse"],
+  options: FlagOptions,
+): Flag<T> {
+  return {
+    type,
+    usage,
+    default: value,
+    defaultText,
+    parse,
+    short: options.short ?? "",
+    choices: options.choices ?? [],
+  };
 }
 
-export function truth(usage: string, value = false, more: More = {}): Flag<boolean> {
+export function boolFlag(usage: string, value = false, options: FlagOptions = {}): Flag<boolean> {
   const parse = (text: string): boolean => {
     if (/^(1|t|T|true|TRUE|True)$/.test(text)) return true;
     if (/^(0|f|F|false|FALSE|False)$/.test(text)) return false;
     throw new FlagError(`strconv.ParseBool: parsing ${quoted(text)}: invalid syntax`);
   };
-  return flag("", value, value ? "true" : "", usage, parse, more);
+  return flag("", value, value ? "true" : "", usage, parse, options);
 }
 
-export function text(usage: string, value = "", more: More = {}): Flag<string> {
-  return flag("string", value, value === "" ? "" : quoted(value), usage, (given) => given, more);
+export function stringFlag(usage: string, value = "", options: FlagOptions = {}): Flag<string> {
+  return flag("string", value, value === "" ? "" : quoted(value), usage, (input) => input, options);
 }
 
 const int64Min = -(2n ** 63n);
@@ -62,16 +77,16 @@ const int64Max = 2n ** 63n - 1n;
 /** Reads an integer as Go's strconv does, or throws its error. */
 export function parseInteger(input: string, radix: 0 | 10 | 16, isUnsigned = false): bigint {
   const name = isUnsigned ? "ParseUint" : "ParseInt";
-  const syntax = radix === 0 ? parseGoInteger(input) : plainInteger(input, radix);
-  if (syntax === undefined || (isUnsigned && /^[+-]/.test(input)))
+  const parsed = radix === 0 ? parseGoInteger(input) : parsePlainInteger(input, radix);
+  if (parsed === undefined || (isUnsigned && /^[+-]/.test(input)))
     throw new FlagError(`strconv.${name}: parsing ${quoted(input)}: invalid syntax`);
   const [min, max] = isUnsigned ? [0n, 2n ** 64n - 1n] : [int64Min, int64Max];
-  if (syntax < min || syntax > max)
+  if (parsed < min || parsed > max)
     throw new FlagError(`strconv.${name}: parsing ${quoted(input)}: value out of range`);
-  return syntax;
+  return parsed;
 }
 
-function plainInteger(input: string, radix: 10 | 16): bigint | undefined {
+function parsePlainInteger(input: string, radix: 10 | 16): bigint | undefined {
   const match = (radix === 10 ? /^([+-]?)([0-9]+)$/ : /^([+-]?)([0-9a-fA-F]+)$/).exec(input);
   if (match === null) return undefined;
   const magnitude = BigInt(radix === 10 ? match[2]! : `0x${match[2]!}`);
@@ -79,31 +94,31 @@ function plainInteger(input: string, radix: 10 | 16): bigint | undefined {
 }
 
 /** Servers compare such numbers and no more: beyond 2^53 they are saturated. */
-export function saturated(value: bigint): number {
+export function clampToSafeInteger(value: bigint): number {
   const bound = BigInt(Number.MAX_SAFE_INTEGER);
   return Number(value > bound ? bound : value < -bound ? -bound : value);
 }
 
-export function integer(usage: string, value = 0, more: More = {}): Flag<number> {
-  const parse = (given: string): number => saturated(parseInteger(given, 0));
-  return flag("int", value, value === 0 ? "" : String(value), usage, parse, more);
+export function intFlag(usage: string, value = 0, options: FlagOptions = {}): Flag<number> {
+  const parse = (input: string): number => clampToSafeInteger(parseInteger(input, 0));
+  return flag("int", value, value === 0 ? "" : String(value), usage, parse, options);
 }
 
-export function unsigned(usage: string, value = 0, more: More & { readonly bits?: 32 } = {}): Flag<number> {
-  const parse = (given: string): number => {
-    const number = saturated(parseInteger(given, 0, true));
-    if (more.bits === undefined || number < 2 ** more.bits) return number;
-    throw new FlagError(`strconv.ParseUint: parsing ${quoted(given)}: value out of range`);
+export function uintFlag(usage: string, value = 0, options: FlagOptions & { readonly bits?: 32 } = {}): Flag<number> {
+  const parse = (input: string): number => {
+    const number = clampToSafeInteger(parseInteger(input, 0, true));
+    if (options.bits === undefined || number < 2 ** options.bits) return number;
+    throw new FlagError(`strconv.ParseUint: parsing ${quoted(input)}: value out of range`);
   };
-  return flag(`uint${more.bits ?? ""}`, value, value === 0 ? "" : String(value), usage, parse, more);
+  return flag(`uint${options.bits ?? ""}`, value, value === 0 ? "" : String(value), usage, parse, options);
 }
 
 /** A number of bytes, with an optional decimal (50MB, 1.5G) or binary (64MiB, 2Gi) unit. */
-export function size(usage: string): Flag<number> {
-  const parse = (given: string): number => {
-    const match = /^(\d+(?:\.\d+)?) ?(?:([kmgt])(i?)b?|b)$/i.exec(given);
+export function sizeFlag(usage: string): Flag<number> {
+  const parse = (input: string): number => {
+    const match = /^(\d+(?:\.\d+)?) ?(?:([kmgt])(i?)b?|b)$/i.exec(input);
     if (match === null) {
-      if (parseGoInteger(given) !== undefined) return saturated(parseInteger(given, 0, true));
+      if (parseGoInteger(input) !== undefined) return clampToSafeInteger(parseInteger(input, 0, true));
       throw new FlagError("expected a size such as 5000, 50MB or 2GiB");
     }
     const [, amount, prefix = "b", binary] = match;
@@ -116,23 +131,32 @@ export function size(usage: string): Flag<number> {
 }
 
 /** In milliseconds; `shown` as Go prints it. */
-export function duration(usage: string, value: number, shown: string, more: More = {}): Flag<number> {
-  const parse = (given: string): number => {
-    const ms = parseGoDuration(given);
+export function durationFlag(
+  usage: string,
+  value: number,
+  defaultText: string,
+  options: FlagOptions = {},
+): Flag<number> {
+  const parse = (input: string): number => {
+    const ms = parseGoDuration(input);
     if (ms !== undefined) return ms;
-    const missing = /^[+-]?(\d+\.?\d*|\.\d+)$/.test(given);
-    throw new FlagError(`time: ${missing ? "missing unit in" : "invalid"} duration ${quoted(given)}`);
+    const missing = /^[+-]?(\d+\.?\d*|\.\d+)$/.test(input);
+    throw new FlagError(`time: ${missing ? "missing unit in" : "invalid"} duration ${quoted(input)}`);
   };
-  return flag("duration", value, shown, usage, parse, more);
+  return flag("duration", value, defaultText, usage, parse, options);
 }
 
 /** Between commas; given again, the flag adds to what it had. */
-export function texts(usage: string, value: readonly string[], more: More = {}): Flag<readonly string[]> {
-  const parse = (given: string, before: readonly string[], isFirst: boolean): readonly string[] => {
-    const items = given === "" ? [] : given.split(",").map((item) => item.replace(/^"(.*)"$/s, "$1"));
-    return isFirst ? items : [...before, ...items];
+export function stringListFlag(
+  usage: string,
+  value: readonly string[],
+  options: FlagOptions = {},
+): Flag<readonly string[]> {
+  const parse = (input: string, previous: readonly string[], isFirst: boolean): readonly string[] => {
+    const items = input === "" ? [] : input.split(",").map((item) => item.replace(/^"(.*)"$/s, "$1"));
+    return isFirst ? items : [...previous, ...items];
   };
-  return flag("strings", value, value.length === 0 ? "" : `[${value.join(",")}]`, usage, parse, more);
+  return flag("strings", value, value.length === 0 ? "" : `[${value.join(",")}]`, usage, parse, options);
 }
 
 interface Entry {
@@ -149,11 +173,11 @@ export class FlagSet {
   readonly #byShort = new Map<string, Entry>();
 
   add(flags: Flags, isHidden = false): void {
-    for (const [name, one] of Object.entries(flags)) {
+    for (const [name, definition] of Object.entries(flags)) {
       if (this.#entries.has(name)) continue;
-      const entry = { name, flag: one, isHidden, value: one.default, isChanged: false };
+      const entry = { name, flag: definition, isHidden, value: definition.default, isChanged: false };
       this.#entries.set(name, entry);
-      if (one.short !== "") this.#byShort.set(one.short, entry);
+      if (definition.short !== "") this.#byShort.set(definition.short, entry);
     }
   }
 
@@ -171,15 +195,15 @@ export class FlagSet {
   }
 
   /** Throws FlagError. */
-  set(name: string, given: string): void {
-    this.#set(this.#entries.get(name)!, given);
+  set(name: string, input: string): void {
+    this.#set(this.#entries.get(name)!, input);
   }
 
   /** Whether `arg` is a flag whose value is the next argument. */
-  takesNext(arg: string): boolean {
+  consumesNextArg(arg: string): boolean {
     if (arg.includes("=")) return false;
-    if (arg.startsWith("--")) return !isTruth(this.#entries.get(arg.slice(2)));
-    return arg.startsWith("-") && arg.length === 2 && !isTruth(this.#byShort.get(arg[1]!));
+    if (arg.startsWith("--")) return !isBoolFlag(this.#entries.get(arg.slice(2)));
+    return arg.startsWith("-") && arg.length === 2 && !isBoolFlag(this.#byShort.get(arg[1]!));
   }
 
   /** Sets what `args` hold; gives what are no flags. Throws FlagError. */
@@ -189,24 +213,24 @@ export class FlagSet {
       const arg = args[at++]!;
       if (arg === "--") return [...rest, ...args.slice(at)];
       if (!arg.startsWith("-") || arg === "-") rest.push(arg);
-      else at += arg.startsWith("--") ? this.#long(arg, args[at]) : this.#shorts(arg.slice(1), args[at]);
+      else at += arg.startsWith("--") ? this.#parseLong(arg, args[at]) : this.#parseShorthands(arg.slice(1), args[at]);
     }
     return rest;
   }
 
   /** How many of the following arguments were taken. */
-  #long(arg: string, next: string | undefined): 0 | 1 {
+  #parseLong(arg: string, next: string | undefined): 0 | 1 {
     if (/^--[-=]/.test(arg)) throw new FlagError(`bad flag syntax: ${arg}`);
     const [, name, , value] = /^--([^=]*)(=(.*))?$/s.exec(arg)!;
     const entry = this.#entries.get(name!);
     if (entry === undefined) throw new UnknownFlagError(name!);
-    if (value === undefined && !isTruth(entry) && next === undefined)
+    if (value === undefined && !isBoolFlag(entry) && next === undefined)
       throw new FlagError(`flag needs an argument: --${name}`);
-    this.#set(entry, value ?? (isTruth(entry) ? "true" : next!));
-    return value === undefined && !isTruth(entry) ? 1 : 0;
+    this.#set(entry, value ?? (isBoolFlag(entry) ? "true" : next!));
+    return value === undefined && !isBoolFlag(entry) ? 1 : 0;
   }
 
-  #shorts(letters: string, next: string | undefined): 0 | 1 {
+  #parseShorthands(letters: string, next: string | undefined): 0 | 1 {
     for (let at = 0; at < letters.length; at++) {
       const rest = letters.slice(at);
       const entry = this.#byShort.get(rest[0]!);
@@ -215,7 +239,7 @@ export class FlagSet {
         this.#set(entry, rest.slice(2));
         return 0;
       }
-      if (isTruth(entry)) {
+      if (isBoolFlag(entry)) {
         this.#set(entry, "true");
         continue;
       }
@@ -227,27 +251,27 @@ export class FlagSet {
     return 0;
   }
 
-  #set(entry: Entry, given: string): void {
+  #set(entry: Entry, input: string): void {
     try {
-      entry.value = entry.flag.parse(given, entry.value, !entry.isChanged);
+      entry.value = entry.flag.parse(input, entry.value, !entry.isChanged);
     } catch (error) {
       if (!(error instanceof FlagError)) throw error;
       const short = entry.flag.short === "" ? "" : `-${entry.flag.short}, `;
-      throw new FlagError(`invalid argument ${quoted(given)} for "${short}--${entry.name}" flag: ${error.message}`);
+      throw new FlagError(`invalid argument ${quoted(input)} for "${short}--${entry.name}" flag: ${error.message}`);
     }
     entry.isChanged = true;
   }
 }
 
-function isTruth(entry: Entry | undefined): boolean {
+function isBoolFlag(entry: Entry | undefined): boolean {
   return typeof entry?.flag.default === "boolean";
 }
 
 /** The lines of a help, one a flag. */
 export function flagUsages(entries: readonly Entry[]): string {
-  const rows = entries.map(({ name, flag: { type, usage, short, shown } }) => {
+  const rows = entries.map(({ name, flag: { type, usage, short, defaultText } }) => {
     const head = `${short === "" ? "      " : `  -${short}, `}--${name}${type === "" ? "" : ` ${type}`}`;
-    return { head, usage: usage + (shown === "" ? "" : ` (default ${shown})`) };
+    return { head, usage: usage + (defaultText === "" ? "" : ` (default ${defaultText})`) };
   });
   const width = Math.max(...rows.map(({ head }) => head.length));
   return rows.map(({ head, usage }) => `${head.padEnd(width)}   ${usage}\n`).join("");

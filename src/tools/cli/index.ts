@@ -9,30 +9,30 @@
  *   throw new CommandError(ExitCode.BadArgs, "get needs a key");        // in run: "Error: …" and the code
  */
 export { painter, type Paint } from "./colour.js";
-export { Command, command, type Call } from "./command.js";
+export { Command, command, type Invocation } from "./command.js";
 export { execute, withHelp } from "./execute.js";
 export { candidates, complete, completionCommand } from "./completion.js";
 export { readEnvironment } from "./environment.js";
 export {
-  duration,
+  durationFlag,
   flagUsages,
   FlagError,
   FlagSet,
-  integer,
+  intFlag,
   parseInteger,
-  saturated,
-  size,
-  text,
-  texts,
-  truth,
-  unsigned,
+  clampToSafeInteger,
+  sizeFlag,
+  stringFlag,
+  stringListFlag,
+  boolFlag,
+  uintFlag,
   type Flags,
   type Values,
 } from "./flags.js";
-export { askPassword, readChunks, readInput, readLastLine, readLine } from "./input.js";
+export { promptPassword, readChunks, readInput, readLineOrRest, readLine } from "./input.js";
 export { log } from "./log.js";
 export { runTool } from "./main.js";
 export { CommandError, ExitCode, print, printError } from "./output.js";
-export { isTerminal, redirect, standard } from "./standard.js";
+export { isTerminal, redirect, standardFiles } from "./standard.js";
 export { columnsText, shortened, tableText } from "./table.js";
 export { bytesOf, exactArguments, printable, quoted, textOf } from "./text.js";

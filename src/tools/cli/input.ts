@@ -1,36 +1,36 @@
 /** What a command reads: its whole input, lines, and passwords that nobody sees. */
 import { readFileSync, readSync } from "node:fs";
 import { print } from "./output.js";
-import { standard } from "./standard.js";
+import { standardFiles } from "./standard.js";
 import { textOf } from "./text.js";
 
 export function readInput(): string {
-  return textOf(readFileSync(standard.input));
+  return textOf(readFileSync(standardFiles.input));
 }
 
-const pause = new Int32Array(new SharedArrayBuffer(4));
+const sleepCell = new Int32Array(new SharedArrayBuffer(4));
 
 /** The next line with its end; undefined when the input ends before one. */
 export function readLine(): string | undefined {
-  const piece = Buffer.alloc(1 << 16);
+  const chunk = Buffer.alloc(1 << 16);
   for (;;) {
-    const end = standard.unread.indexOf(10);
+    const end = standardFiles.unread.indexOf(10);
     if (end !== -1) {
-      const line = textOf(standard.unread.subarray(0, end + 1));
-      standard.unread = standard.unread.subarray(end + 1);
+      const line = textOf(standardFiles.unread.subarray(0, end + 1));
+      standardFiles.unread = standardFiles.unread.subarray(end + 1);
       return line;
     }
-    const length = readSome(standard.input, piece);
+    const length = readSome(standardFiles.input, chunk);
     if (length === 0) return undefined;
-    standard.unread = Buffer.concat([standard.unread, piece.subarray(0, length)]);
+    standardFiles.unread = Buffer.concat([standardFiles.unread, chunk.subarray(0, length)]);
   }
 }
 
 /** Yields the rest of a file's content. */
 export function* readChunks(file: number): Generator<Buffer, void, undefined> {
-  if (file === standard.input) {
-    yield standard.unread;
-    standard.unread = Buffer.alloc(0);
+  if (file === standardFiles.input) {
+    yield standardFiles.unread;
+    standardFiles.unread = Buffer.alloc(0);
   }
   for (;;) {
     const chunk = Buffer.allocUnsafe(1 << 16);
@@ -41,35 +41,35 @@ export function* readChunks(file: number): Generator<Buffer, void, undefined> {
 }
 
 /** The next line without its end; the last one may have none. */
-export function readLastLine(): string {
+export function readLineOrRest(): string {
   const line = readLine();
   if (line !== undefined) return line.replace(/\r?\n$/, "");
-  const rest = textOf(standard.unread);
-  standard.unread = Buffer.alloc(0);
+  const rest = textOf(standardFiles.unread);
+  standardFiles.unread = Buffer.alloc(0);
   return rest;
 }
 
-function readSome(file: number, piece: Buffer): number {
+function readSome(file: number, chunk: Buffer): number {
   for (;;) {
     try {
-      return readSync(file, piece);
+      return readSync(file, chunk);
     } catch (error) {
       const { code } = error as NodeJS.ErrnoException;
       if (code === "EOF") return 0;
       if (code !== "EAGAIN") throw error;
-      Atomics.wait(pause, 0, 0, 10);
+      Atomics.wait(sleepCell, 0, 0, 10);
     }
   }
 }
 
 /** Reads a password without echoing it. Like etcdctl, it prompts on standard output unless `write` says otherwise. */
-export function askPassword(prompt: string, write: (text: string) => void = print): string {
+export function promptPassword(prompt: string, write: (text: string) => void = print): string {
   write(prompt);
   // Loading it takes longer than most commands do.
   const { spawnSync } = process.getBuiltinModule("node:child_process");
   const echo = (mode: string): void => void spawnSync("stty", [mode], { stdio: ["inherit", "ignore", "ignore"] });
   echo("-echo");
-  const line = readLastLine();
+  const line = readLineOrRest();
   echo("echo");
   write("\n");
   return line;

@@ -4,7 +4,7 @@
  */
 import { writeSync } from "node:fs";
 import { systemErrorText } from "../../platform/base/index.js";
-import { standard } from "./standard.js";
+import { standardFiles } from "./standard.js";
 import { bytesOf } from "./text.js";
 
 /** etcd's codes, for both tools. */
@@ -29,7 +29,7 @@ export class CommandError extends Error {
   }
 }
 
-const full = new Int32Array(new SharedArrayBuffer(4));
+const sleepCell = new Int32Array(new SharedArrayBuffer(4));
 
 function write(descriptor: number, content: string | Uint8Array): void {
   const bytes = typeof content === "string" ? bytesOf(content) : content;
@@ -38,16 +38,16 @@ function write(descriptor: number, content: string | Uint8Array): void {
       at += writeSync(descriptor, bytes, at);
     } catch (error) {
       const { code } = error as NodeJS.ErrnoException;
-      if (code === "EPIPE") endByPipe();
+      if (code === "EPIPE") exitBySigpipe();
       if (code !== "EAGAIN") throw error;
       // Another process has made the pipe non-blocking, and its reader is slow.
-      Atomics.wait(full, 0, 0, 1);
+      Atomics.wait(sleepCell, 0, 0, 1);
     }
   }
 }
 
 /** As a C program ends whose reader has gone: Node ignores the signal until somebody has listened to it. */
-function endByPipe(): never {
+function exitBySigpipe(): never {
   const ignore = (): void => {};
   process.on("SIGPIPE", ignore).off("SIGPIPE", ignore);
   process.kill(process.pid, "SIGPIPE");
@@ -57,7 +57,7 @@ function endByPipe(): never {
 /** Throws CommandError if the output cannot be written, such as on a full disk. */
 export function print(content: string | Uint8Array): void {
   try {
-    write(standard.output, content);
+    write(standardFiles.output, content);
   } catch (error) {
     throw new CommandError(ExitCode.Io, systemErrorText(error, "/dev/stdout"));
   }
@@ -65,7 +65,7 @@ export function print(content: string | Uint8Array): void {
 
 export function printError(text: string): void {
   try {
-    write(standard.error, text);
+    write(standardFiles.error, text);
   } catch {
     // There is nowhere left to report this, and a lost log line must not fail the command.
   }

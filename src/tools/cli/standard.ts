@@ -6,7 +6,7 @@ interface StandardFiles {
 }
 
 /** Now in use, with what was read of the input and not yet taken. */
-export const standard = { input: 0, output: 1, error: 2, unread: Buffer.alloc(0) };
+export const standardFiles = { input: 0, output: 1, error: 2, unread: Buffer.alloc(0) };
 
 /** Node's module for terminals brings its streams, which most commands do without. */
 export function isTerminal(file: number): boolean {
@@ -14,5 +14,5 @@ export function isTerminal(file: number): boolean {
 }
 
 export function redirect(files: StandardFiles): void {
-  Object.assign(standard, files, { unread: Buffer.alloc(0) });
+  Object.assign(standardFiles, files, { unread: Buffer.alloc(0) });
 }

@@ -4,11 +4,11 @@ import { stripVTControlCharacters } from "node:util";
 /** How many columns of a terminal a text takes: East Asian characters two, marks and colours none. */
 function widthOf(text: string): number {
   let width = 0;
-  for (const one of stripVTControlCharacters(text)) {
-    if (/\p{M}/u.test(one)) continue;
+  for (const char of stripVTControlCharacters(text)) {
+    if (/\p{M}/u.test(char)) continue;
     width +=
       /[\u1100-\u115f\u2e80-\ua4cf\uac00-\ud7a3\uf900-\ufaff\ufe30-\ufe6f\uff00-\uff60\uffe0-\uffe6\u{20000}-\u{3fffd}\p{Emoji_Presentation}]/u.test(
-        one,
+        char,
       )
         ? 2
         : 1;
@@ -22,21 +22,21 @@ export function tableText(titles: readonly string[], rows: readonly (readonly st
   const rule = ([left, middle, right]: readonly [string, string, string]): string =>
     `${left}${widths.map((width) => "─".repeat(width + 2)).join(middle)}${right}\n`;
   const line = (cells: readonly string[]): string => `│${cells.map((cell) => ` ${cell} `).join("│")}│\n`;
-  const centred = head.map((title, i) => {
-    const room = widths[i]! - widthOf(title);
-    return " ".repeat(Math.floor(room / 2)) + title + " ".repeat(Math.ceil(room / 2));
+  const centered = head.map((title, i) => {
+    const spare = widths[i]! - widthOf(title);
+    return " ".repeat(Math.floor(spare / 2)) + title + " ".repeat(Math.ceil(spare / 2));
   });
   const body = rows.map((row) => line(row.map((cell, i) => " ".repeat(widths[i]! - widthOf(cell)) + cell)));
   const between = rows.length === 0 ? "" : rule(["├", "┼", "┤"]);
-  return rule(["┌", "┬", "┐"]) + line(centred) + between + body.join("") + rule(["└", "┴", "┘"]);
+  return rule(["┌", "┬", "┐"]) + line(centered) + between + body.join("") + rule(["└", "┴", "┘"]);
 }
 
 /** Shortens uncoloured text to `width` columns by replacing its middle, since hosts and keys differ at either end. */
 export function shortened(text: string, width: number): string {
   if (widthOf(text) <= width) return text;
-  const fitting = (chars: readonly string[], room: number): string[] => {
+  const fitting = (chars: readonly string[], widthMax: number): string[] => {
     let used = 0;
-    const end = chars.findIndex((char) => (used += widthOf(char)) > room);
+    const end = chars.findIndex((char) => (used += widthOf(char)) > widthMax);
     return chars.slice(0, end);
   };
   const chars = Array.from(text);
@@ -52,8 +52,8 @@ const firstColumnWidthMin = 8;
 export function columnsText(titles: readonly string[], rows: readonly (readonly string[])[], width: number): string {
   const all = [titles.map((title) => title.toUpperCase()), ...rows];
   const [first = 0, ...widths] = titles.map((_, i) => Math.max(...all.map((row) => widthOf(row[i]!))));
-  const room = widths.reduce((left, one) => left - one - columnGap.length, width);
-  const firstWidth = Math.min(first, Math.max(firstColumnWidthMin, room));
+  const available = widths.reduce((left, one) => left - one - columnGap.length, width);
+  const firstWidth = Math.min(first, Math.max(firstColumnWidthMin, available));
   const padding = (cell: string, to: number): string => " ".repeat(to - widthOf(cell));
   const line = ([name = "", ...cells]: readonly string[]): string => {
     const shown = shortened(name, firstWidth);

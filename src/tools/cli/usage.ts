@@ -6,8 +6,8 @@ const nameWidthMin = 11;
 
 export function helpText(command: Command): string {
   const { footer = "", isBrief = false } = command.style;
-  const about = isBrief ? "" : `${(command.spec.long ?? command.spec.short).trimEnd()}\n\n`;
-  return `${about}${usageText(command)}${footer}${extensionsText(command)}`;
+  const description = isBrief ? "" : `${(command.spec.long ?? command.spec.short).trimEnd()}\n\n`;
+  return `${description}${usageText(command)}${footer}${extensionsText(command)}`;
 }
 
 const byName = (a: Command, b: Command): number => (a.name < b.name ? -1 : 1);
@@ -45,7 +45,7 @@ function visible(set: FlagSet): string {
 
 function useLine({ spec, parent }: Command, hasFlags: boolean): string {
   const line = parent === undefined ? spec.use : `${parent.path} ${spec.use}`;
-  return spec.noFlagsInUse !== true && hasFlags && !line.includes("[flags]") ? `${line} [flags]` : line;
+  return spec.omitsFlagsInUseLine !== true && hasFlags && !line.includes("[flags]") ? `${line} [flags]` : line;
 }
 
 function commandLists(command: Command, subcommands: readonly Command[]): string {

@@ -2,28 +2,28 @@
 import { prefixEnd, quoteBytes, quoteText } from "../../platform/base/index.js";
 import type { EtcdClient } from "../../client/index.js";
 import {
-  askPassword,
+  promptPassword,
   bytesOf,
   command,
   CommandError,
   ExitCode,
   print,
-  readLastLine,
-  text,
+  readLineOrRest,
+  stringFlag,
   textOf,
-  truth,
+  boolFlag,
 } from "../cli/index.js";
-import type { Call, Command, Flags, Values } from "../cli/index.js";
+import type { Invocation, Command, Flags, Values } from "../cli/index.js";
 import { ErrRootRoleNotExist } from "../../proto/errors/index.js";
 import * as proto from "../../proto/index.js";
 import type { MessageDescriptor, Permission, ResponseHeader } from "../../proto/index.js";
-import { wholeMessage, type Display, type Shown } from "./display.js";
-import { failing, Session } from "./session.js";
+import { messageFormatters, type Display, type Formatters } from "./display.js";
+import { orFail, Session } from "./session.js";
 import { roleExtensionCommands } from "./tenants.js";
 
 const badArguments = (text: string): CommandError => new CommandError(ExitCode.BadArgs, text);
 
-function needs(args: readonly string[], count: number, text: string): void {
+function requireArgCount(args: readonly string[], count: number, text: string): void {
   if (args.length !== count) throw badArguments(text);
 }
 
@@ -33,34 +33,34 @@ interface Method<T> {
   readonly descriptor: MessageDescriptor;
 }
 
-type Headed = { readonly header: ResponseHeader | undefined };
+type WithHeader = { readonly header: ResponseHeader | undefined };
 
-async function ask<T extends Headed>(
+async function callAuth<T extends WithHeader>(
   client: EtcdClient,
   { name, decode }: Method<T>,
   request: Uint8Array,
-): Promise<{ response: T; answer: Uint8Array }> {
+): Promise<{ response: T; responseBytes: Uint8Array }> {
   const isRepeatable = /(Get|List)$/.test(name);
-  const answer = await failing(client.call(`/etcdserverpb.Auth/${name}`, request, { isRepeatable }));
-  return { response: decode(answer), answer };
+  const responseBytes = await orFail(client.call(`/etcdserverpb.Auth/${name}`, request, { isRepeatable }));
+  return { response: decode(responseBytes), responseBytes };
 }
 
 /** Calls, and prints what came; without `fields` there is only the header to print. */
-async function askAndShow<T extends Headed>(
-  call: Call<Flags>,
+async function callAndPrint<T extends WithHeader>(
+  invocation: Invocation<Flags>,
   method: Method<T>,
   request: Uint8Array,
   simple: (response: T, display: Display) => string,
   fields: (response: T) => string = () => "",
 ): Promise<void> {
-  const session = await Session.of(call);
+  const session = await Session.of(invocation);
   const client = await session.connect();
-  const { response, answer } = await ask(client, method, request);
+  const { response, responseBytes } = await callAuth(client, method, request);
   const { display } = session;
   display.show({
     simple: () => simple(response, display),
     fields: () => display.header(response.header) + fields(response),
-    ...wholeMessage(method.descriptor, response, answer),
+    ...messageFormatters(method.descriptor, response, responseBytes),
   });
 }
 
@@ -83,16 +83,16 @@ const userGrantRole = method(
 const statusCommand = command({
   use: "status",
   short: "Returns authentication status",
-  run: async (call) => {
-    needs(call.args, 0, "auth status command does not accept any arguments");
-    const session = await Session.of(call);
+  run: async (invocation) => {
+    requireArgCount(invocation.args, 0, "auth status command does not accept any arguments");
+    const session = await Session.of(invocation);
     const client = await session.connect();
-    const asked = client.call("/etcdserverpb.Auth/AuthStatus", new Uint8Array(), { deadline: session.deadline });
-    const answer = await failing(asked);
-    const response = proto.decodeAuthStatusResponse(answer);
+    const pending = client.call("/etcdserverpb.Auth/AuthStatus", new Uint8Array(), { deadline: session.deadline });
+    const responseBytes = await orFail(pending);
+    const response = proto.decodeAuthStatusResponse(responseBytes);
     session.display.show({
       simple: () => `Authentication Status: ${response.enabled}\nAuthRevision: ${response.authRevision}\n`,
-      ...wholeMessage(proto.AuthStatusResponseDescriptor, response, answer),
+      ...messageFormatters(proto.AuthStatusResponseDescriptor, response, responseBytes),
     });
   },
 });
@@ -100,9 +100,9 @@ const statusCommand = command({
 const enableCommand = command({
   use: "enable",
   short: "Enables authentication",
-  run: async (call) => {
-    needs(call.args, 0, "auth enable command does not accept any arguments");
-    const session = await Session.of(call);
+  run: async (invocation) => {
+    requireArgCount(invocation.args, 0, "auth enable command does not accept any arguments");
+    const session = await Session.of(invocation);
     const client = await session.connect();
     const { deadline } = session;
     const enable = (): Promise<Uint8Array> =>
@@ -110,10 +110,10 @@ const enableCommand = command({
     try {
       await enable();
     } catch (error) {
-      if (!(error instanceof ErrRootRoleNotExist)) await failing(Promise.reject(error));
-      await ask(client, roleAdd, proto.encodeAuthRoleAddRequest({ name: "root" }));
-      await ask(client, userGrantRole, proto.encodeAuthUserGrantRoleRequest({ user: "root", role: "root" }));
-      await failing(enable());
+      if (!(error instanceof ErrRootRoleNotExist)) await orFail(Promise.reject(error));
+      await callAuth(client, roleAdd, proto.encodeAuthRoleAddRequest({ name: "root" }));
+      await callAuth(client, userGrantRole, proto.encodeAuthUserGrantRoleRequest({ user: "root", role: "root" }));
+      await orFail(enable());
     }
     print("Authentication Enabled\n");
   },
@@ -122,11 +122,11 @@ const enableCommand = command({
 const disableCommand = command({
   use: "disable",
   short: "Disables authentication",
-  run: async (call) => {
-    needs(call.args, 0, "auth disable command does not accept any arguments");
-    const session = await Session.of(call);
+  run: async (invocation) => {
+    requireArgCount(invocation.args, 0, "auth disable command does not accept any arguments");
+    const session = await Session.of(invocation);
     const client = await session.connect();
-    await failing(client.call("/etcdserverpb.Auth/AuthDisable", new Uint8Array(), { deadline: session.deadline }));
+    await orFail(client.call("/etcdserverpb.Auth/AuthDisable", new Uint8Array(), { deadline: session.deadline }));
     print("Authentication Disabled\n");
   },
 });
@@ -142,26 +142,26 @@ export const authCommand = command({
 // user
 
 const userAddFlags = {
-  interactive: truth("Read password from stdin instead of interactive terminal", true),
-  "new-user-password": text("Supply password from the command line flag"),
-  "no-password": truth("Create a user without password (CN based auth only)"),
+  interactive: boolFlag("Read password from stdin instead of interactive terminal", true),
+  "new-user-password": stringFlag("Supply password from the command line flag"),
+  "no-password": boolFlag("Create a user without password (CN based auth only)"),
 };
 
 /** The new password, typed twice at a terminal, or the first word of the input. */
-function newPassword(name: string, isInteractive: boolean): string {
-  if (!isInteractive) return readLastLine().trim().split(/\s/)[0]!;
-  const password = askPassword(`Password of ${name}: `);
+function readNewPassword(name: string, isInteractive: boolean): string {
+  if (!isInteractive) return readLineOrRest().trim().split(/\s/)[0]!;
+  const password = promptPassword(`Password of ${name}: `);
   if (password === "") throw badArguments("empty password");
-  if (askPassword(`Type password of ${name} again for confirmation: `) !== password)
+  if (promptPassword(`Type password of ${name} again for confirmation: `) !== password)
     throw badArguments("given passwords are different");
   return password;
 }
 
-function newUser(given: string, flags: Values<typeof userAddFlags>): { name: string; password: string } {
+function parseNewUser(given: string, flags: Values<typeof userAddFlags>): { name: string; password: string } {
   if (flags["no-password"]) return { name: given, password: "" };
   if (flags["new-user-password"] !== "") return { name: given, password: flags["new-user-password"] };
   const colon = given.indexOf(":");
-  if (colon === -1) return { name: given, password: newPassword(given, flags.interactive) };
+  if (colon === -1) return { name: given, password: readNewPassword(given, flags.interactive) };
   if (colon === 0) throw badArguments("empty user name is not allowed");
   return { name: given.slice(0, colon), password: given.slice(colon + 1) };
 }
@@ -170,12 +170,12 @@ const userAddCommand = command({
   use: "add <user name or user:password> [options]",
   short: "Adds a new user",
   flags: userAddFlags,
-  run: async (call) => {
-    needs(call.args, 1, "user add command requires user name as its argument");
-    const { name, password } = newUser(call.args[0]!, call.flags);
-    const options = { noPassword: call.flags["no-password"] };
-    await askAndShow(
-      call,
+  run: async (invocation) => {
+    requireArgCount(invocation.args, 1, "user add command requires user name as its argument");
+    const { name, password } = parseNewUser(invocation.args[0]!, invocation.flags);
+    const options = { noPassword: invocation.flags["no-password"] };
+    await callAndPrint(
+      invocation,
       method("UserAdd", proto.decodeAuthUserAddResponse, proto.AuthUserAddResponseDescriptor),
       proto.encodeAuthUserAddRequest({ name, password, options }),
       () => `User ${name} created\n`,
@@ -186,11 +186,11 @@ const userAddCommand = command({
 const userDeleteCommand = command({
   use: "delete <user name>",
   short: "Deletes a user",
-  run: async (call) => {
-    needs(call.args, 1, "user delete command requires user name as its argument");
-    const name = call.args[0]!;
-    await askAndShow(
-      call,
+  run: async (invocation) => {
+    requireArgCount(invocation.args, 1, "user delete command requires user name as its argument");
+    const name = invocation.args[0]!;
+    await callAndPrint(
+      invocation,
       method("UserDelete", proto.decodeAuthUserDeleteResponse, proto.AuthUserDeleteResponseDescriptor),
       proto.encodeAuthUserDeleteRequest({ name }),
       () => `User ${name} deleted\n`,
@@ -201,27 +201,27 @@ const userDeleteCommand = command({
 const userGetCommand = command({
   use: "get <user name> [options]",
   short: "Gets detailed information of a user",
-  flags: { detail: truth("Show permissions of roles granted to the user") },
-  run: async (call) => {
-    needs(call.args, 1, "user get command requires user name as its argument");
-    const name = call.args[0]!;
-    const session = await Session.of(call);
+  flags: { detail: boolFlag("Show permissions of roles granted to the user") },
+  run: async (invocation) => {
+    requireArgCount(invocation.args, 1, "user get command requires user name as its argument");
+    const name = invocation.args[0]!;
+    const session = await Session.of(invocation);
     const client = await session.connect();
     const userGet = method("UserGet", proto.decodeAuthUserGetResponse, proto.AuthUserGetResponseDescriptor);
-    const { response, answer } = await ask(client, userGet, proto.encodeAuthUserGetRequest({ name }));
+    const { response, responseBytes } = await callAuth(client, userGet, proto.encodeAuthUserGetRequest({ name }));
     const { display } = session;
-    if (call.flags.detail) {
+    if (invocation.flags.detail) {
       print(`User: ${name}\n`);
       for (const role of response.roles) {
         print("\n");
-        const found = await ask(client, roleGet, proto.encodeAuthRoleGetRequest({ role }));
-        display.show(roleForms(display, role, found.response, found.answer));
+        const found = await callAuth(client, roleGet, proto.encodeAuthRoleGetRequest({ role }));
+        display.show(roleFormatters(display, role, found.response, found.responseBytes));
       }
       return;
     }
     display.show({
       simple: () => `User: ${name}\nRoles:${response.roles.map((role) => ` ${role}`).join("")}\n`,
-      ...wholeMessage(proto.AuthUserGetResponseDescriptor, response, answer),
+      ...messageFormatters(proto.AuthUserGetResponseDescriptor, response, responseBytes),
     });
   },
 });
@@ -229,15 +229,15 @@ const userGetCommand = command({
 const userListCommand = command({
   use: "list",
   short: "Lists all users",
-  run: async (call) => {
-    needs(call.args, 0, "user list command requires no arguments");
-    const session = await Session.of(call);
+  run: async (invocation) => {
+    requireArgCount(invocation.args, 0, "user list command requires no arguments");
+    const session = await Session.of(invocation);
     const client = await session.connect();
     const userList = method("UserList", proto.decodeAuthUserListResponse, proto.AuthUserListResponseDescriptor);
-    const { response, answer } = await ask(client, userList, new Uint8Array());
+    const { response, responseBytes } = await callAuth(client, userList, new Uint8Array());
     session.display.show({
       simple: () => response.users.map((user) => `${user}\n`).join(""),
-      ...wholeMessage(proto.AuthUserListResponseDescriptor, response, answer),
+      ...messageFormatters(proto.AuthUserListResponseDescriptor, response, responseBytes),
     });
   },
 });
@@ -245,13 +245,13 @@ const userListCommand = command({
 const userPasswordCommand = command({
   use: "passwd <user name> [options]",
   short: "Changes password of user",
-  flags: { interactive: truth("If true, read password from stdin instead of interactive terminal", true) },
-  run: async (call) => {
-    needs(call.args, 1, "user passwd command requires user name as its argument");
-    const name = call.args[0]!;
-    const password = newPassword(name, call.flags.interactive);
-    await askAndShow(
-      call,
+  flags: { interactive: boolFlag("If true, read password from stdin instead of interactive terminal", true) },
+  run: async (invocation) => {
+    requireArgCount(invocation.args, 1, "user passwd command requires user name as its argument");
+    const name = invocation.args[0]!;
+    const password = readNewPassword(name, invocation.flags.interactive);
+    await callAndPrint(
+      invocation,
       method(
         "UserChangePassword",
         proto.decodeAuthUserChangePasswordResponse,
@@ -266,22 +266,22 @@ const userPasswordCommand = command({
 const userGrantRoleCommand = command({
   use: "grant-role <user name> <role name>",
   short: "Grants a role to a user",
-  run: async (call) => {
-    needs(call.args, 2, "user grant command requires user name and role name as its argument");
-    const [user = "", role = ""] = call.args;
+  run: async (invocation) => {
+    requireArgCount(invocation.args, 2, "user grant command requires user name and role name as its argument");
+    const [user = "", role = ""] = invocation.args;
     const request = proto.encodeAuthUserGrantRoleRequest({ user, role });
-    await askAndShow(call, userGrantRole, request, () => `Role ${role} is granted to user ${user}\n`);
+    await callAndPrint(invocation, userGrantRole, request, () => `Role ${role} is granted to user ${user}\n`);
   },
 });
 
 const userRevokeRoleCommand = command({
   use: "revoke-role <user name> <role name>",
   short: "Revokes a role from a user",
-  run: async (call) => {
-    needs(call.args, 2, "user revoke-role requires user name and role name as its argument");
-    const [name = "", role = ""] = call.args;
-    await askAndShow(
-      call,
+  run: async (invocation) => {
+    requireArgCount(invocation.args, 2, "user revoke-role requires user name and role name as its argument");
+    const [name = "", role = ""] = invocation.args;
+    await callAndPrint(
+      invocation,
       method("UserRevokeRole", proto.decodeAuthUserRevokeRoleResponse, proto.AuthUserRevokeRoleResponseDescriptor),
       proto.encodeAuthUserRevokeRoleRequest({ name, role }),
       () => `Role ${role} is revoked from user ${name}\n`,
@@ -317,10 +317,10 @@ function permissionLine({ key, rangeEnd }: Permission): string {
 
 function roleLines(role: string, perm: readonly Permission[]): string {
   const all = "\t[, <open ended>\n";
-  const lines = (without: number): string => {
+  const lines = (excludedType: number): string => {
     if (role === "root" && perm.length === 0) return all;
     return perm
-      .filter(({ permType }) => permType !== without)
+      .filter(({ permType }) => permType !== excludedType)
       .map(permissionLine)
       .join("");
   };
@@ -328,7 +328,12 @@ function roleLines(role: string, perm: readonly Permission[]): string {
   return `Role ${role}\nKV Read:\n${lines(WRITE)}KV Write:\n${lines(READ)}`;
 }
 
-function roleForms(display: Display, role: string, response: proto.AuthRoleGetResponse, answer: Uint8Array): Shown {
+function roleFormatters(
+  display: Display,
+  role: string,
+  response: proto.AuthRoleGetResponse,
+  responseBytes: Uint8Array,
+): Formatters {
   const typeName = (type: number): string => proto.PermissionTypeDescriptor.byNumber.get(type) ?? String(type);
   const fields = response.perm.map(
     ({ permType, key, rangeEnd }) =>
@@ -337,28 +342,28 @@ function roleForms(display: Display, role: string, response: proto.AuthRoleGetRe
   return {
     simple: () => roleLines(role, response.perm),
     fields: () => display.header(response.header) + fields.join(""),
-    ...wholeMessage(proto.AuthRoleGetResponseDescriptor, response, answer),
+    ...messageFormatters(proto.AuthRoleGetResponseDescriptor, response, responseBytes),
   };
 }
 
 const roleAddCommand = command({
   use: "add <role name>",
   short: "Adds a new role",
-  run: async (call) => {
-    needs(call.args, 1, "role add command requires role name as its argument");
-    const name = call.args[0]!;
-    await askAndShow(call, roleAdd, proto.encodeAuthRoleAddRequest({ name }), () => `Role ${name} created\n`);
+  run: async (invocation) => {
+    requireArgCount(invocation.args, 1, "role add command requires role name as its argument");
+    const name = invocation.args[0]!;
+    await callAndPrint(invocation, roleAdd, proto.encodeAuthRoleAddRequest({ name }), () => `Role ${name} created\n`);
   },
 });
 
 const roleDeleteCommand = command({
   use: "delete <role name>",
   short: "Deletes a role",
-  run: async (call) => {
-    needs(call.args, 1, "role delete command requires role name as its argument");
-    const role = call.args[0]!;
-    await askAndShow(
-      call,
+  run: async (invocation) => {
+    requireArgCount(invocation.args, 1, "role delete command requires role name as its argument");
+    const role = invocation.args[0]!;
+    await callAndPrint(
+      invocation,
       method("RoleDelete", proto.decodeAuthRoleDeleteResponse, proto.AuthRoleDeleteResponseDescriptor),
       proto.encodeAuthRoleDeleteRequest({ role }),
       () => `Role ${role} deleted\n`,
@@ -369,23 +374,23 @@ const roleDeleteCommand = command({
 const roleGetCommand = command({
   use: "get <role name>",
   short: "Gets detailed information of a role",
-  run: async (call) => {
-    needs(call.args, 1, "role get command requires role name as its argument");
-    const role = call.args[0]!;
-    const session = await Session.of(call);
+  run: async (invocation) => {
+    requireArgCount(invocation.args, 1, "role get command requires role name as its argument");
+    const role = invocation.args[0]!;
+    const session = await Session.of(invocation);
     const client = await session.connect();
-    const { response, answer } = await ask(client, roleGet, proto.encodeAuthRoleGetRequest({ role }));
-    session.display.show(roleForms(session.display, role, response, answer));
+    const { response, responseBytes } = await callAuth(client, roleGet, proto.encodeAuthRoleGetRequest({ role }));
+    session.display.show(roleFormatters(session.display, role, response, responseBytes));
   },
 });
 
 const roleListCommand = command({
   use: "list",
   short: "Lists all roles",
-  run: async (call) => {
-    needs(call.args, 0, "role list command requires no arguments");
-    await askAndShow(
-      call,
+  run: async (invocation) => {
+    requireArgCount(invocation.args, 0, "role list command requires no arguments");
+    await callAndPrint(
+      invocation,
       method("RoleList", proto.decodeAuthRoleListResponse, proto.AuthRoleListResponseDescriptor),
       new Uint8Array(),
       ({ roles }) => roles.map((role) => `${role}\n`).join(""),
@@ -394,9 +399,13 @@ const roleListCommand = command({
   },
 });
 
-const rangeFlags = (done: string): { prefix: ReturnType<typeof truth>; "from-key": ReturnType<typeof truth> } => ({
-  prefix: truth(`${done} a prefix permission`),
-  "from-key": truth(`${done} a permission of keys that are greater than or equal to the given key using byte compare`),
+const rangeFlags = (
+  verb: string,
+): { prefix: ReturnType<typeof boolFlag>; "from-key": ReturnType<typeof boolFlag> } => ({
+  prefix: boolFlag(`${verb} a prefix permission`),
+  "from-key": boolFlag(
+    `${verb} a permission of keys that are greater than or equal to the given key using byte compare`,
+  ),
 });
 
 /** The keys of a permission. Zero as its end stands for the end of all keys. */
@@ -422,15 +431,15 @@ const roleGrantCommand = command({
   use: "grant-permission [options] <role name> <permission type> <key> [endkey]",
   short: "Grants a key to a role",
   flags: rangeFlags("grant"),
-  run: async (call) => {
-    const [name = "", type = "", ...range] = call.args;
+  run: async (invocation) => {
+    const [name = "", type = "", ...range] = invocation.args;
     if (range.length === 0)
       throw badArguments("role grant command requires role name, permission type, and key [endkey] as its argument");
     const permType = permissionTypes[type.toUpperCase()];
     if (permType === undefined) throw badArguments(`invalid permission type: ${type}`);
-    const perm = { permType, ...permissionRange(range, call.flags) };
-    await askAndShow(
-      call,
+    const perm = { permType, ...permissionRange(range, invocation.flags) };
+    await callAndPrint(
+      invocation,
       method(
         "RoleGrantPermission",
         proto.decodeAuthRoleGrantPermissionResponse,
@@ -446,16 +455,16 @@ const roleRevokeCommand = command({
   use: "revoke-permission <role name> <key> [endkey]",
   short: "Revokes a key from a role",
   flags: rangeFlags("revoke"),
-  run: async (call) => {
-    const [role = "", ...range] = call.args;
+  run: async (invocation) => {
+    const [role = "", ...range] = invocation.args;
     if (range.length === 0)
       throw badArguments("role revoke-permission command requires role name and key [endkey] as its argument");
-    const { key, rangeEnd } = permissionRange(range, call.flags);
+    const { key, rangeEnd } = permissionRange(range, invocation.flags);
     const end = textOf(rangeEnd);
     const closed = end === "\0" ? `${range[0]!}, <open ended>` : `${range[0]!}, ${end})`;
     const what = end === "" ? `key ${range[0]!}` : `range [${closed}`;
-    await askAndShow(
-      call,
+    await callAndPrint(
+      invocation,
       method(
         "RoleRevokePermission",
         proto.decodeAuthRoleRevokePermissionResponse,

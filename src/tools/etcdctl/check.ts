@@ -1,14 +1,14 @@
 /** check perf and check datascale: whether a cluster bears a load. They write to it. */
 import { quoteText } from "../../platform/base/index.js";
 import { clientText, type EtcdClient } from "../../client/index.js";
-import { command, CommandError, ExitCode, print, printError, text, truth } from "../cli/index.js";
-import type { Call, Flags } from "../cli/index.js";
+import { command, CommandError, ExitCode, print, printError, stringFlag, boolFlag } from "../cli/index.js";
+import type { Invocation, Flags } from "../cli/index.js";
 import { decodeDeleteRangeResponse, decodeRangeResponse, encodeCompactionRequest } from "../../proto/index.js";
 import { encodeDefragmentRequest, encodeDeleteRangeRequest, encodeRangeRequest } from "../../proto/index.js";
 import { ProgressBar, runLoad, type LoadResult } from "./load.js";
 import { keyRange } from "./range.js";
 import { readMetrics, type Metrics } from "./server-metrics.js";
-import { failing, Session } from "./session.js";
+import { orFail, Session } from "./session.js";
 
 const loadNames: Readonly<Record<string, "s" | "m" | "l" | "xl">> = {
   s: "s",
@@ -36,66 +36,71 @@ const scaleLoads = {
   xl: { puts: 3_000_000, clients: 1000 },
 };
 
-const upkeepMs = 30_000;
+const maintenanceTimeoutMs = 30_000;
 
 const commonFlags = {
-  "auto-compact": truth("Compact storage with last revision after test is finished."),
-  "auto-defrag": truth("Defragment storage after test is finished."),
+  "auto-compact": boolFlag("Compact storage with last revision after test is finished."),
+  "auto-defrag": boolFlag("Defragment storage after test is finished."),
 };
 
-function loadNamed(name: string): "s" | "m" | "l" | "xl" {
+function parseLoadName(name: string): "s" | "m" | "l" | "xl" {
   const load = loadNames[name];
   if (load === undefined) throw new CommandError(ExitCode.BadFeature, `unknown load option ${name}`);
   return load;
 }
 
-const allOf = (prefix: string): ReturnType<typeof keyRange> =>
+const prefixRange = (prefix: string): ReturnType<typeof keyRange> =>
   keyRange(prefix, undefined, { prefix: true, "from-key": false });
 
-async function refuseUsedPrefix(client: EtcdClient, prefix: string, quote: string): Promise<void> {
-  const request = encodeRangeRequest({ ...allOf(prefix), limit: 1 });
-  const answer = await failing(client.call("/etcdserverpb.KV/Range", request, { isRepeatable: true }));
-  if (decodeRangeResponse(answer).kvs.length === 0) return;
+async function requireEmptyPrefix(client: EtcdClient, prefix: string, quote: string): Promise<void> {
+  const request = encodeRangeRequest({ ...prefixRange(prefix), limit: 1 });
+  const responseBytes = await orFail(client.call("/etcdserverpb.KV/Range", request, { isRepeatable: true }));
+  if (decodeRangeResponse(responseBytes).kvs.length === 0) return;
   const advice = `Delete with ${quote}etcdctl del --prefix ${prefix}${quote} first`;
   throw new CommandError(ExitCode.InvalidInput, `prefix ${quoteText(prefix)} has keys. ${advice}`);
 }
 
 async function deleteAll(client: EtcdClient, prefix: string): Promise<number> {
-  const request = encodeDeleteRangeRequest(allOf(prefix));
-  const answer = await client.call("/etcdserverpb.KV/DeleteRange", request);
-  return decodeDeleteRangeResponse(answer).header?.revision ?? 0;
+  const request = encodeDeleteRangeRequest(prefixRange(prefix));
+  const responseBytes = await client.call("/etcdserverpb.KV/DeleteRange", request);
+  return decodeDeleteRangeResponse(responseBytes).header?.revision ?? 0;
 }
 
-async function tidyUp(session: Session, client: EtcdClient, revision: number, flags: Tidying): Promise<void> {
-  const deadline = (): { deadline: number } => ({ deadline: performance.now() + upkeepMs });
+async function compactAndDefrag(
+  session: Session,
+  client: EtcdClient,
+  revision: number,
+  flags: CleanupFlags,
+): Promise<void> {
+  const deadline = (): { deadline: number } => ({ deadline: performance.now() + maintenanceTimeoutMs });
   if (flags["auto-compact"]) {
     print(`Compacting with revision ${revision}\n`);
     const request = encodeCompactionRequest({ revision, physical: true });
-    await failing(client.call("/etcdserverpb.KV/Compact", request, deadline()));
+    await orFail(client.call("/etcdserverpb.KV/Compact", request, deadline()));
     print(`Compacted with revision ${revision}\n`);
   }
   if (!flags["auto-defrag"]) return;
   for (const endpoint of session.endpoints) {
     print(`Defragmenting ${quoteText(endpoint)}\n`);
     const member = await session.connect([endpoint]);
-    await failing(member.call("/etcdserverpb.Maintenance/Defragment", encodeDefragmentRequest({}), deadline()));
+    await orFail(member.call("/etcdserverpb.Maintenance/Defragment", encodeDefragmentRequest({}), deadline()));
     print(`Defragmented ${quoteText(endpoint)}\n`);
   }
 }
 
-interface Tidying {
+interface CleanupFlags {
   readonly "auto-compact": boolean;
   readonly "auto-defrag": boolean;
 }
 
 /** Many connections, as many clients would have; the first Ctrl-C ends the load and cleans up, the second all. */
-async function prepare(call: Call<Flags>, count: number): Promise<[Session, EtcdClient[], AbortSignal]> {
-  const session = await Session.of(call);
+async function prepare(invocation: Invocation<Flags>, count: number): Promise<[Session, EtcdClient[], AbortSignal]> {
+  const session = await Session.of(invocation);
   const clients = await Promise.all(Array.from({ length: count }, () => session.connect()));
   const stop = new AbortController();
   const abort = (): void => stop.abort();
   process.once("SIGINT", abort);
-  call.cleanups.push(() => void process.off("SIGINT", abort));
+  invocation.cleanups.push(() => void process.off("SIGINT", abort));
   return [session, clients, stop.signal];
 }
 
@@ -106,40 +111,40 @@ function printErrors({ errors }: LoadResult): void {
 }
 
 /** Metrics help to say why; a member that has none is checked all the same. */
-async function metricsOf(session: Session): Promise<Metrics | undefined> {
+async function tryReadMetrics(session: Session): Promise<Metrics | undefined> {
   try {
-    return await readMetrics(session.endpoints[0]!, session.target.tls);
+    return await readMetrics(session.endpoints[0]!, session.security.tls);
   } catch {
     return undefined;
   }
 }
 
 /** Which part took most of the time, as far as the member tells. */
-export function limitText(
+export function bottleneckText(
   result: LoadResult,
   before: Metrics | undefined,
   after: Metrics | undefined,
-  tripS: number,
+  roundTripS: number,
 ): string {
-  const { meanS, ownCpu } = result;
+  const { meanS, clientCpu } = result;
   const ms = (seconds: number): string => `${(seconds * 1000).toFixed(1)}ms`;
-  if (ownCpu > 0.9) return "etcdctl itself: it ran out of CPU, so the cluster may sustain more";
-  if (tripS > meanS / 2) return `the network: ${ms(tripS)} of ${ms(meanS)} per write is round-trip time`;
-  const grown = (name: string): number => (after?.get(name) ?? 0) - (before?.get(name) ?? 0);
-  const flushes = grown("etcd_disk_wal_fsync_duration_seconds_count");
-  const flushS = flushes > 0 ? grown("etcd_disk_wal_fsync_duration_seconds_sum") / flushes : 0;
+  if (clientCpu > 0.9) return "etcdctl itself: it ran out of CPU, so the cluster may sustain more";
+  if (roundTripS > meanS / 2) return `the network: ${ms(roundTripS)} of ${ms(meanS)} per write is round-trip time`;
+  const increase = (name: string): number => (after?.get(name) ?? 0) - (before?.get(name) ?? 0);
+  const flushes = increase("etcd_disk_wal_fsync_duration_seconds_count");
+  const flushS = flushes > 0 ? increase("etcd_disk_wal_fsync_duration_seconds_sum") / flushes : 0;
   if (flushS > meanS / 3) return `the disk: a WAL fsync takes ${ms(flushS)} of ${ms(meanS)} per write`;
   if (after === undefined) return "unknown: the member's metrics could not be read";
-  return `the CPU: neither the disk (${ms(flushS)} per fsync) nor the network (${ms(tripS)}) accounts for most of ${ms(meanS)} per write`;
+  return `the CPU: neither the disk (${ms(flushS)} per fsync) nor the network (${ms(roundTripS)}) accounts for most of ${ms(meanS)} per write`;
 }
 
 /** The time to a member and back, without a disk or a quorum in it. */
-async function tripSeconds(client: EtcdClient): Promise<number> {
+async function measureRoundTripSeconds(client: EtcdClient): Promise<number> {
   let best = Infinity;
   for (let i = 0; i < 5; i++) {
     const startMs = performance.now();
     const request = encodeRangeRequest({ key: Buffer.from("health"), serializable: true });
-    await failing(client.call("/etcdserverpb.KV/Range", request, { isRepeatable: true }));
+    await orFail(client.call("/etcdserverpb.KV/Range", request, { isRepeatable: true }));
     best = Math.min(best, (performance.now() - startMs) / 1000);
   }
   return best;
@@ -149,41 +154,41 @@ const perfCommand = command({
   use: "perf [options]",
   short: "Check the performance of the etcd cluster",
   flags: {
-    load: text(
+    load: stringFlag(
       "The performance check's workload model. Accepted workloads: s(small), m(medium), l(large), xl(xLarge). Different workload models use different configurations in terms of number of clients and expected throughput.",
       "s",
       { choices: ["small", "medium", "large", "xLarge"] },
     ),
-    prefix: text("The prefix for writing the performance check's keys.", "/etcdctl-check-perf/"),
+    prefix: stringFlag("The prefix for writing the performance check's keys.", "/etcdctl-check-perf/"),
     ...commonFlags,
   },
-  run: async (call) => {
-    const { rate, clients: count } = perfLoads[loadNamed(call.flags.load)];
-    const { prefix } = call.flags;
-    const [session, clients, signal] = await prepare(call, count);
+  run: async (invocation) => {
+    const { rate, clients: count } = perfLoads[parseLoadName(invocation.flags.load)];
+    const { prefix } = invocation.flags;
+    const [session, clients, signal] = await prepare(invocation, count);
     const client = clients[0]!;
-    await refuseUsedPrefix(client, prefix, "'");
-    const tripS = await tripSeconds(client);
-    const before = await metricsOf(session);
+    await requireEmptyPrefix(client, prefix, "'");
+    const roundTripS = await measureRoundTripSeconds(client);
+    const before = await tryReadMetrics(session);
     const bar = new ProgressBar(perfSeconds);
     const timer = setInterval(() => bar.add(), 1000);
-    call.cleanups.push(() => clearInterval(timer));
+    invocation.cleanups.push(() => clearInterval(timer));
     const sizes = { keyBytes: 256, valueBytes: 1024 };
     const result = await runLoad({ clients, prefix, rate, seconds: perfSeconds, signal, ...sizes });
     clearInterval(timer);
     if (!signal.aborted) bar.add(perfSeconds);
     bar.finish();
-    const after = await metricsOf(session);
+    const after = await tryReadMetrics(session);
     try {
-      await tidyUp(session, client, await deleteAll(client, prefix), call.flags);
+      await compactAndDefrag(session, client, await deleteAll(client, prefix), invocation.flags);
     } catch (error) {
       if (error instanceof CommandError) throw error;
       print(`FAIL: Cleanup failed during key deletion: ERROR(${clientText(error)})\n`);
     }
-    const isGood = showVerdict(result, rate);
-    printError(`The write bottleneck is ${limitText(result, before, after, tripS)}.\n`);
-    print(isGood ? "PASS\n" : "FAIL\n");
-    if (!isGood) throw new CommandError(ExitCode.Error);
+    const isPassed = showVerdict(result, rate);
+    printError(`The write bottleneck is ${bottleneckText(result, before, after, roundTripS)}.\n`);
+    print(isPassed ? "PASS\n" : "FAIL\n");
+    if (!isPassed) throw new CommandError(ExitCode.Error);
   },
 });
 
@@ -201,8 +206,8 @@ function showVerdict(result: LoadResult, rate: number): boolean {
 }
 
 /** What the member tells, which must have the memory that it takes. */
-async function measured(session: Session, when: string): Promise<Metrics> {
-  const metrics = await metricsOf(session);
+async function requireMemoryMetrics(session: Session, when: string): Promise<Metrics> {
+  const metrics = await tryReadMetrics(session);
   if (metrics !== undefined && memoryOf(metrics) > 0) return metrics;
   print(`FAIL: Could not read process_resident_memory_bytes ${when} the put operations.\n`);
   throw new CommandError(ExitCode.Error);
@@ -215,36 +220,36 @@ const datascaleCommand = command({
   short: "Check the memory usage of holding data for different workloads on a given server endpoint.",
   long: "If no endpoint is provided, localhost will be used. If multiple endpoints are provided, first endpoint will be used.",
   flags: {
-    load: text(
+    load: stringFlag(
       "The datascale check's workload model. Accepted workloads: s(small), m(medium), l(large), xl(xLarge)",
       "s",
       { choices: ["small", "medium", "large", "xLarge"] },
     ),
-    prefix: text("The prefix for writing the datascale check's keys.", "/etcdctl-check-datascale/"),
+    prefix: stringFlag("The prefix for writing the datascale check's keys.", "/etcdctl-check-datascale/"),
     ...commonFlags,
   },
-  run: async (call) => {
-    const { puts, clients: count } = scaleLoads[loadNamed(call.flags.load)];
-    const { prefix } = call.flags;
-    const [session, clients, signal] = await prepare(call, count);
+  run: async (invocation) => {
+    const { puts, clients: count } = scaleLoads[parseLoadName(invocation.flags.load)];
+    const { prefix } = invocation.flags;
+    const [session, clients, signal] = await prepare(invocation, count);
     const client = clients[0]!;
-    await refuseUsedPrefix(client, prefix, "");
-    const tripS = await tripSeconds(client);
-    const before = await measured(session, "before");
-    const about = `${puts} key-value pairs, 1024 bytes per key-value, ${count} concurrent clients`;
-    print(`Start data scale check for work load [${about}].\n`);
+    await requireEmptyPrefix(client, prefix, "");
+    const roundTripS = await measureRoundTripSeconds(client);
+    const before = await requireMemoryMetrics(session, "before");
+    const description = `${puts} key-value pairs, 1024 bytes per key-value, ${count} concurrent clients`;
+    print(`Start data scale check for work load [${description}].\n`);
     const bar = new ProgressBar(puts);
     const sizes = { keyBytes: 512, valueBytes: 512 };
     const result = await runLoad({ clients, prefix, puts, signal, onPut: () => bar.add(), ...sizes });
     bar.finish();
-    const after = await measured(session, "after");
-    await tidyUp(session, client, await failing(deleteAll(client, prefix)), call.flags);
+    const after = await requireMemoryMetrics(session, "after");
+    await compactAndDefrag(session, client, await orFail(deleteAll(client, prefix)), invocation.flags);
     if (signal.aborted) throw new CommandError(ExitCode.Interrupted, "interrupted");
     printErrors(result);
     if (result.errors.size > 0) throw new CommandError(ExitCode.Error);
-    printError(`The write bottleneck is ${limitText(result, before, after, tripS)}.\n`);
-    const grown = (memoryOf(after) - memoryOf(before)) / (1 << 20);
-    print(`PASS: Approximate system memory used : ${grown.toFixed(2)} MB.\n`);
+    printError(`The write bottleneck is ${bottleneckText(result, before, after, roundTripS)}.\n`);
+    const increaseMb = (memoryOf(after) - memoryOf(before)) / (1 << 20);
+    print(`PASS: Approximate system memory used : ${increaseMb.toFixed(2)} MB.\n`);
   },
 });
 

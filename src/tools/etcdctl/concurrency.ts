@@ -1,7 +1,7 @@
 /** lock and elect: the first key of a prefix has it, each key lives as long as its owner's lease. */
 import { prefixEnd, type Environment } from "../../platform/base/index.js";
 import { clientText, LeaseSession, type EtcdClient } from "../../client/index.js";
-import { bytesOf, command, CommandError, ExitCode, integer, textOf, truth } from "../cli/index.js";
+import { bytesOf, command, CommandError, ExitCode, intFlag, textOf, boolFlag } from "../cli/index.js";
 import { EtcdError } from "../../proto/errors/index.js";
 import { CompareResult, CompareTarget, decodeRangeResponse, decodeTxnResponse } from "../../proto/index.js";
 import { encodeRangeRequest, encodeRangeResponse, encodeTxnRequest, EventType } from "../../proto/index.js";
@@ -15,21 +15,23 @@ import { keyWatch } from "./watch.js";
 const electionTtl = 60;
 
 async function range(client: EtcdClient, request: RangeRequestInit): Promise<RangeResponse> {
-  const answer = await client.call("/etcdserverpb.KV/Range", encodeRangeRequest(request), { isRepeatable: true });
-  return decodeRangeResponse(answer);
+  const responseBytes = await client.call("/etcdserverpb.KV/Range", encodeRangeRequest(request), {
+    isRepeatable: true,
+  });
+  return decodeRangeResponse(responseBytes);
 }
 
 /** The keys of a prefix, the first or the last created alone. */
-function created(prefix: string, sortOrder: number, maxCreateRevision = 0): RangeRequestInit {
+function firstByCreateRevision(prefix: string, sortOrder: number, maxCreateRevision = 0): RangeRequestInit {
   const key = bytesOf(prefix);
   return { key, rangeEnd: prefixEnd(key), sortOrder, sortTarget: SortTarget.CREATE, limit: 1, maxCreateRevision };
 }
 
 /** A place in the line for a prefix, held by a lease that is kept alive. */
-class Place {
+class Contender {
   readonly key: string;
   /** Settles when the lease has ended, whatever we did. */
-  readonly lost: Promise<void>;
+  readonly leaseEnded: Promise<void>;
   readonly #client: EtcdClient;
   readonly #prefix: string;
   readonly #lease: bigint;
@@ -40,32 +42,32 @@ class Place {
     this.#prefix = prefix;
     this.#lease = id;
     this.key = `${prefix}${id.toString(16)}`;
-    this.lost = ended;
+    this.leaseEnded = ended;
   }
 
-  static async open(client: EtcdClient, name: string, ttl: number): Promise<Place> {
-    return new Place(client, `${name}/`, await LeaseSession.open(client, ttl));
+  static async open(client: EtcdClient, name: string, ttl: number): Promise<Contender> {
+    return new Contender(client, `${name}/`, await LeaseSession.open(client, ttl));
   }
 
   /** Stands in line, with `value`, until all before it have gone. The header is that of the moment it had its turn. */
-  async take(value: string): Promise<ResponseHeader | undefined> {
+  async acquire(value: string): Promise<ResponseHeader | undefined> {
     const key = bytesOf(this.key);
     const put = { key, value: bytesOf(value), lease: this.#lease };
     const { header } = await this.#txn(0, [{ request: { case: "requestPut", value: put } }]);
     this.#revision = header?.revision ?? 0;
     for (;;) {
-      const before = created(this.#prefix, SortOrder.DESCEND, this.#revision - 1);
+      const before = firstByCreateRevision(this.#prefix, SortOrder.DESCEND, this.#revision - 1);
       const { kvs, header: now } = await range(this.#client, before);
       const last = kvs[0];
       if (last === undefined) break;
-      await deletion(this.#client, textOf(last.key), now?.revision ?? 0);
+      await waitForDeletion(this.#client, textOf(last.key), now?.revision ?? 0);
     }
     const own = await range(this.#client, { key });
     if (own.kvs.length === 0) throw new CommandError(ExitCode.Error, "mutex: session is expired");
     return own.header;
   }
 
-  async leave(): Promise<void> {
+  async release(): Promise<void> {
     await this.#txn(this.#revision, [{ request: { case: "requestDeleteRange", value: { key: bytesOf(this.key) } } }]);
   }
 
@@ -79,7 +81,7 @@ class Place {
 }
 
 /** Waits until a key is deleted, from `revision` on. */
-async function deletion(client: EtcdClient, key: string, revision: number): Promise<void> {
+async function waitForDeletion(client: EtcdClient, key: string, revision: number): Promise<void> {
   for await (const { events, canceled, cancelReason } of keyWatch(client, key, revision).responses()) {
     if (events.some(({ type }) => type === EventType.DELETE)) return;
     if (canceled) throw new CommandError(ExitCode.Error, cancelReason);
@@ -87,14 +89,14 @@ async function deletion(client: EtcdClient, key: string, revision: number): Prom
 }
 
 /** Settles at the first SIGINT or SIGTERM; a command that holds something gives it back then. */
-function interrupted(): Promise<"interrupted"> {
+function waitForInterrupt(): Promise<"interrupted"> {
   return new Promise((resolve) => {
     for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => resolve("interrupted"));
   });
 }
 
 /** An error of the server ends the command with its text. */
-async function ending<T>(body: () => Promise<T>): Promise<T> {
+async function withCommandErrors<T>(body: () => Promise<T>): Promise<T> {
   try {
     return await body();
   } catch (error) {
@@ -104,15 +106,20 @@ async function ending<T>(body: () => Promise<T>): Promise<T> {
 }
 
 /** Runs a program while the lock is held; the command ends as it did. */
-async function runLocked(program: readonly string[], place: Place, environment: Environment): Promise<void> {
+async function runLocked(program: readonly string[], contender: Contender, environment: Environment): Promise<void> {
   const failure = await runProgram(program, environment);
-  await place.leave();
+  await contender.release();
   if (failure !== null) throw new CommandError(failure.code, failure.text);
 }
 
 /** Prints the place's key, and holds it until a signal comes. */
-async function hold(session: Session, client: EtcdClient, place: Place, lostText: string): Promise<void> {
-  const response = await range(client, { key: bytesOf(place.key) });
+async function printHeldKey(
+  session: Session,
+  client: EtcdClient,
+  contender: Contender,
+  lostText: string,
+): Promise<void> {
+  const response = await range(client, { key: bytesOf(contender.key) });
   if (response.kvs.length === 0) throw new CommandError(ExitCode.Error, lostText);
   showKeys(session.display, response, encodeRangeResponse(response));
 }
@@ -121,27 +128,31 @@ export const lockCommand = command({
   use: "lock <lockname> [exec-command arg1 arg2 ...]",
   short: "Acquires a named lock",
   group: "concurrency",
-  flags: { ttl: integer("timeout for session", 10) },
-  run: async (call) => {
-    const [name, ...program] = call.args;
+  flags: { ttl: intFlag("timeout for session", 10) },
+  run: async (invocation) => {
+    const [name, ...program] = invocation.args;
     if (name === undefined)
       throw new CommandError(ExitCode.BadArgs, "lock takes a lock name argument and an optional command to execute");
-    const session = await Session.of(call);
+    const session = await Session.of(invocation);
     const client = await session.connect();
-    const stop = interrupted();
-    await ending(async () => {
-      const place = await Place.open(client, name, call.flags.ttl > 0 ? call.flags.ttl : electionTtl);
-      const got = await Promise.race([place.take(""), stop]);
-      if (got === "interrupted") {
-        await place.leave();
+    const stop = waitForInterrupt();
+    await withCommandErrors(async () => {
+      const contender = await Contender.open(
+        client,
+        name,
+        invocation.flags.ttl > 0 ? invocation.flags.ttl : electionTtl,
+      );
+      const acquired = await Promise.race([contender.acquire(""), stop]);
+      if (acquired === "interrupted") {
+        await contender.release();
         throw new CommandError(ExitCode.Error, "context canceled");
       }
-      const about = { ETCD_LOCK_KEY: place.key, ETCD_LOCK_REV: String(got?.revision ?? 0) };
-      if (program.length > 0) return runLocked(program, place, { ...about, ...call.environment });
-      await hold(session, client, place, "lock lost on init");
-      if ((await Promise.race([stop, place.lost])) !== "interrupted")
+      const lockVariables = { ETCD_LOCK_KEY: contender.key, ETCD_LOCK_REV: String(acquired?.revision ?? 0) };
+      if (program.length > 0) return runLocked(program, contender, { ...lockVariables, ...invocation.environment });
+      await printHeldKey(session, client, contender, "lock lost on init");
+      if ((await Promise.race([stop, contender.leaseEnded])) !== "interrupted")
         throw new CommandError(ExitCode.Error, "session expired");
-      await place.leave();
+      await contender.release();
     });
   },
 });
@@ -149,14 +160,14 @@ export const lockCommand = command({
 /** Each new leader of an election, and each value that it proclaims. */
 async function* leaders(client: EtcdClient, name: string): AsyncGenerator<RangeResponse, void, undefined> {
   const prefix = `${name}/`;
-  const answer = (header: ResponseHeader | undefined, kv: KeyValue): RangeResponse => ({
+  const toRangeResponse = (header: ResponseHeader | undefined, kv: KeyValue): RangeResponse => ({
     header,
     kvs: [kv],
     more: false,
     count: 0,
   });
   for (;;) {
-    let { header, kvs } = await range(client, created(prefix, SortOrder.ASCEND));
+    let { header, kvs } = await range(client, firstByCreateRevision(prefix, SortOrder.ASCEND));
     if (kvs.length === 0) {
       for await (const response of keyWatch(client, prefix, header?.revision ?? 0, true).responses()) {
         const first = response.events.find(({ type }) => type === EventType.PUT)?.kv;
@@ -168,12 +179,12 @@ async function* leaders(client: EtcdClient, name: string): AsyncGenerator<RangeR
     }
     const leader = kvs[0];
     if (leader === undefined) return;
-    yield answer(header, leader);
+    yield toRangeResponse(header, leader);
     let isGone = false;
     for await (const response of keyWatch(client, textOf(leader.key), (header?.revision ?? 0) + 1).responses()) {
       for (const { type, kv } of response.events) {
         isGone ||= type === EventType.DELETE;
-        if (!isGone && kv !== undefined) yield answer(response.header, kv);
+        if (!isGone && kv !== undefined) yield toRangeResponse(response.header, kv);
       }
       if (isGone) break;
     }
@@ -186,40 +197,40 @@ async function observe(session: Session, client: EtcdClient, name: string): Prom
     for await (const response of leaders(client, name))
       showKeys(session.display, response, encodeRangeResponse(response));
   };
-  if ((await Promise.race([interrupted(), show()])) !== "interrupted")
+  if ((await Promise.race([waitForInterrupt(), show()])) !== "interrupted")
     throw new CommandError(ExitCode.Error, "elect: observer lost");
 }
 
 async function campaign(session: Session, client: EtcdClient, name: string, proposal: string): Promise<void> {
-  const stop = interrupted();
-  const place = await Place.open(client, name, electionTtl);
-  if ((await Promise.race([place.take(proposal), stop])) === "interrupted") {
-    await place.leave();
+  const stop = waitForInterrupt();
+  const contender = await Contender.open(client, name, electionTtl);
+  if ((await Promise.race([contender.acquire(proposal), stop])) === "interrupted") {
+    await contender.release();
     throw new CommandError(ExitCode.Error, "context canceled");
   }
-  await hold(session, client, place, "elect: session expired");
-  if ((await Promise.race([stop, place.lost])) !== "interrupted")
+  await printHeldKey(session, client, contender, "elect: session expired");
+  if ((await Promise.race([stop, contender.leaseEnded])) !== "interrupted")
     throw new CommandError(ExitCode.Error, "elect: session expired");
-  await place.leave();
+  await contender.release();
 }
 
 export const electCommand = command({
   use: "elect <election-name> [proposal]",
   short: "Observes and participates in leader election",
   group: "concurrency",
-  flags: { listen: truth("observation mode", false, { short: "l" }) },
-  run: async (call) => {
-    const [name, proposal] = call.args;
-    const refuse = (text: string): never => {
+  flags: { listen: boolFlag("observation mode", false, { short: "l" }) },
+  run: async (invocation) => {
+    const [name, proposal] = invocation.args;
+    const fail = (text: string): never => {
       throw new CommandError(ExitCode.BadArgs, text);
     };
-    if (name === undefined || call.args.length > 2)
-      return refuse("elect takes one election name argument and an optional proposal argument");
-    const session = await Session.of(call);
+    if (name === undefined || invocation.args.length > 2)
+      return fail("elect takes one election name argument and an optional proposal argument");
+    const session = await Session.of(invocation);
     const client = await session.connect();
-    if (proposal === undefined && !call.flags.listen) return refuse("no proposal argument but -l not set");
-    if (proposal !== undefined && call.flags.listen) return refuse("proposal given but -l is set");
-    await ending(() =>
+    if (proposal === undefined && !invocation.flags.listen) return fail("no proposal argument but -l not set");
+    if (proposal !== undefined && invocation.flags.listen) return fail("proposal given but -l is set");
+    await withCommandErrors(() =>
       proposal === undefined ? observe(session, client, name) : campaign(session, client, name, proposal),
     );
   },

@@ -1,5 +1,5 @@
 /** etcdctl del, and its line in a transaction. */
-import { command, CommandError, ExitCode, printError, quoted, truth } from "../cli/index.js";
+import { command, CommandError, ExitCode, printError, quoted, boolFlag } from "../cli/index.js";
 import type { Values } from "../cli/index.js";
 import {
   decodeDeleteRangeResponse,
@@ -7,39 +7,38 @@ import {
   encodeDeleteRangeRequest,
 } from "../../proto/index.js";
 import type { DeleteRangeRequestInit, DeleteRangeResponse } from "../../proto/index.js";
-import { wholeMessage, type Display } from "./display.js";
+import { messageFormatters, type Display } from "./display.js";
 import { keyRange } from "./range.js";
-import { failing, Session } from "./session.js";
+import { orFail, Session } from "./session.js";
 
 export const delFlags = {
-  prefix: truth("delete keys with matching prefix"),
-  "prev-kv": truth("return deleted key-value pairs"),
-  "from-key": truth("delete keys that are greater than or equal to the given key using byte compare"),
-  range: truth("delete range of keys"),
+  prefix: boolFlag("delete keys with matching prefix"),
+  "prev-kv": boolFlag("return deleted key-value pairs"),
+  "from-key": boolFlag("delete keys that are greater than or equal to the given key using byte compare"),
+  range: boolFlag("delete range of keys"),
 };
 
-const warnedMs = 2000;
+const warningDelayMs = 2000;
 
 export async function delRequest(
   args: readonly string[],
   flags: Values<typeof delFlags>,
 ): Promise<DeleteRangeRequestInit> {
   const [key, rangeEnd] = args;
-  const refuse = (text: string): never => {
+  const fail = (text: string): never => {
     throw new CommandError(ExitCode.BadArgs, text);
   };
   if (key === undefined || args.length > 2)
-    return refuse("del command needs one argument as key and an optional argument as range_end");
-  if (flags.prefix && flags["from-key"])
-    refuse("`--prefix` and `--from-key` cannot be set at the same time, choose one");
+    return fail("del command needs one argument as key and an optional argument as range_end");
+  if (flags.prefix && flags["from-key"]) fail("`--prefix` and `--from-key` cannot be set at the same time, choose one");
   if (rangeEnd !== undefined && (flags.prefix || flags["from-key"]))
-    refuse("too many arguments, only accept one argument when `--prefix` or `--from-key` is set");
+    fail("too many arguments, only accept one argument when `--prefix` or `--from-key` is set");
   if (rangeEnd !== undefined && !flags.range) {
     printError(
       `Warning: Keys between ${quoted(key)} and ${quoted(rangeEnd)} will be deleted. Please interrupt the command within next 2 seconds to cancel. ` +
         "You can provide `--range` flag to avoid the delay.\n",
     );
-    await new Promise((resolve) => setTimeout(resolve, warnedMs));
+    await new Promise((resolve) => setTimeout(resolve, warningDelayMs));
   }
   return { ...keyRange(key, rangeEnd, flags), prevKv: flags["prev-kv"] };
 }
@@ -57,16 +56,16 @@ export const delCommand = command({
   short: "Removes the specified key or range of keys [key, range_end)",
   group: "kv",
   flags: delFlags,
-  run: async (call) => {
-    const request = encodeDeleteRangeRequest(await delRequest(call.args, call.flags));
-    const session = await Session.of(call);
+  run: async (invocation) => {
+    const request = encodeDeleteRangeRequest(await delRequest(invocation.args, invocation.flags));
+    const session = await Session.of(invocation);
     const { display } = session;
-    const answer = await failing(session.ask("/etcdserverpb.KV/DeleteRange", request));
-    const response = decodeDeleteRangeResponse(answer);
+    const responseBytes = await orFail(session.callOnce("/etcdserverpb.KV/DeleteRange", request));
+    const response = decodeDeleteRangeResponse(responseBytes);
     display.show({
       simple: () => delLines(display, response),
       fields: () => delFieldLines(display, response),
-      ...wholeMessage(DeleteRangeResponseDescriptor, response, answer),
+      ...messageFormatters(DeleteRangeResponseDescriptor, response, responseBytes),
     });
   },
 });

@@ -7,8 +7,8 @@ import {
   painter,
   parseInteger,
   printable,
-  saturated,
-  text,
+  clampToSafeInteger,
+  stringFlag,
   textOf,
 } from "../cli/index.js";
 import type { Paint } from "../cli/index.js";
@@ -21,7 +21,7 @@ import { Session } from "./session.js";
 
 function revisionOf(given: string): number {
   try {
-    const revision = saturated(parseInteger(given, 10));
+    const revision = clampToSafeInteger(parseInteger(given, 10));
     if (revision < 1) throw new FlagError("revisions start at 1");
     return revision;
   } catch (error) {
@@ -78,17 +78,17 @@ export const diffCommand = command({
   use: "diff <revision> [revision]",
   short: "Shows the changes since a revision, or between two revisions",
   isExtension: true,
-  flags: { prefix: text("Compare only keys with this prefix") },
-  run: async (call) => {
-    const [from, to] = call.args.map(revisionOf);
-    if (from === undefined || call.args.length > 2)
+  flags: { prefix: stringFlag("Compare only keys with this prefix") },
+  run: async (invocation) => {
+    const [from, to] = invocation.args.map(revisionOf);
+    if (from === undefined || invocation.args.length > 2)
       throw new CommandError(ExitCode.BadArgs, "diff requires one or two revisions");
-    const session = await Session.of(call);
+    const session = await Session.of(invocation);
     const reader = await RangeReader.open(session);
-    const range = keyRange(call.flags.prefix, undefined, { prefix: true, "from-key": false });
+    const range = keyRange(invocation.flags.prefix, undefined, { prefix: true, "from-key": false });
     const revision = to ?? (await reader.get({ ...range, limit: 1, keysOnly: true })).header!.revision;
     const keys = (at: number): Keys => reader.keys({ ...range, revision: at, keysOnly: true });
-    const paint = painter(call.environment);
+    const paint = painter(invocation.environment);
     for await (const found of changesOf(keys(from), keys(revision))) {
       const [before, after] = [
         await withValue(reader, found.before, from),
@@ -98,7 +98,7 @@ export const diffCommand = command({
       if (before !== undefined && after !== undefined && Buffer.compare(before.value, after.value) === 0) continue;
       const json = (kv: KeyValue | undefined): string =>
         kv === undefined ? "null" : messageJson(KeyValueDescriptor, kv);
-      const patch = session.display.form === "json" ? "" : await patchOf({ before, after }, paint);
+      const patch = session.display.format === "json" ? "" : await patchOf({ before, after }, paint);
       session.display.show({
         simple: () => patch,
         json: () => `{"before":${json(before)},"after":${json(after)}}\n`,

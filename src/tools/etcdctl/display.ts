@@ -3,11 +3,11 @@ import { goJsonString, quoteBytes } from "../../platform/base/index.js";
 import { CommandError, ExitCode, print, tableText, textOf } from "../cli/index.js";
 import type { FieldDescriptor, KeyValue, MessageDescriptor, ResponseHeader } from "../../proto/index.js";
 
-const forms = ["fields", "json", "protobuf", "simple", "table"] as const;
-type Form = (typeof forms)[number];
+const outputFormats = ["fields", "json", "protobuf", "simple", "table"] as const;
+type OutputFormat = (typeof outputFormats)[number];
 
 /** One answer; a form without an entry is refused. */
-export interface Shown {
+export interface Formatters {
   readonly simple?: (() => string) | undefined;
   readonly fields?: (() => string) | undefined;
   readonly json?: (() => string) | undefined;
@@ -21,32 +21,33 @@ export interface Table {
 }
 
 export class Display {
-  readonly form: Form;
+  readonly format: OutputFormat;
   readonly isHex: boolean;
 
-  constructor(form: string, isHex: boolean) {
-    const known = forms.find((one) => one === form);
+  constructor(format: string, isHex: boolean) {
+    const known = outputFormats.find((one) => one === format);
     if (known === undefined) throw new CommandError(ExitCode.BadFeature, "unsupported output format");
-    this.form = known;
+    this.format = known;
     this.isHex = isHex;
   }
 
-  show(shown: Shown): void {
-    if (this.form === "table" && shown.table !== undefined) {
-      const { titles, rows } = shown.table();
+  show(formatters: Formatters): void {
+    if (this.format === "table" && formatters.table !== undefined) {
+      const { titles, rows } = formatters.table();
       return print(tableText(titles, rows));
     }
-    const make = this.form === "table" ? undefined : shown[this.form];
-    if (make === undefined) throw new CommandError(ExitCode.BadFeature, `${this.form} not supported as output format`);
-    print(make());
+    const formatter = this.format === "table" ? undefined : formatters[this.format];
+    if (formatter === undefined)
+      throw new CommandError(ExitCode.BadFeature, `${this.format} not supported as output format`);
+    print(formatter());
   }
 
   /** Lines that begin the `fields` of an answer. */
   header(header: ResponseHeader | undefined): string {
     const id = (value: bigint): string => (this.isHex ? value.toString(16) : String(value));
     const { clusterId = 0n, memberId = 0n, revision = 0, raftTerm = 0 } = header ?? {};
-    const ofKeys = revision > 0 ? `"Revision" : ${revision}\n` : "";
-    return `"ClusterID" : ${id(clusterId)}\n"MemberID" : ${id(memberId)}\n${ofKeys}"RaftTerm" : ${raftTerm}\n`;
+    const revisionLine = revision > 0 ? `"Revision" : ${revision}\n` : "";
+    return `"ClusterID" : ${id(clusterId)}\n"MemberID" : ${id(memberId)}\n${revisionLine}"RaftTerm" : ${raftTerm}\n`;
   }
 
   /** A member's ID in `fields`. */
@@ -69,8 +70,8 @@ export class Display {
 
   /** A key and its value, a line each. */
   keyLines(kv: KeyValue, isValueOnly = false): string {
-    const shown = (bytes: Uint8Array): string => (this.isHex ? hexText(bytes) : textOf(bytes));
-    return `${isValueOnly ? "" : `${shown(kv.key)}\n`}${shown(kv.value)}\n`;
+    const render = (bytes: Uint8Array): string => (this.isHex ? hexText(bytes) : textOf(bytes));
+    return `${isValueOnly ? "" : `${render(kv.key)}\n`}${render(kv.value)}\n`;
   }
 }
 
@@ -121,10 +122,10 @@ export function base64(bytes: Uint8Array): string {
 }
 
 /** `json` and `protobuf` of an answer that is one message of the protocol. */
-export function wholeMessage(
+export function messageFormatters(
   descriptor: MessageDescriptor,
   message: object,
   bytes: Uint8Array,
-): Pick<Shown, "json" | "protobuf"> {
+): Pick<Formatters, "json" | "protobuf"> {
   return { json: () => `${messageJson(descriptor, message)}\n`, protobuf: () => bytes };
 }

@@ -3,7 +3,7 @@ import type { Environment } from "../../platform/base/index.js";
 import { mkdtempSync, readFileSync, rmSync, statSync, utimesSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { bytesOf, command, CommandError, ExitCode, print, standard } from "../cli/index.js";
+import { bytesOf, command, CommandError, ExitCode, print, standardFiles } from "../cli/index.js";
 import {
   CompareResult,
   CompareTarget,
@@ -12,8 +12,8 @@ import {
   encodeRangeRequest,
   encodeTxnRequest,
 } from "../../proto/index.js";
-import { asCalled } from "./program.js";
-import { failing, Session } from "./session.js";
+import { callerEnvironment } from "./program.js";
+import { orFail, Session } from "./session.js";
 
 const newline = 10;
 const backdateMs = 10_000;
@@ -23,8 +23,8 @@ function runEditor(file: string, environment: Environment): string | null {
   const { spawnSync } = process.getBuiltinModule("node:child_process");
   const { VISUAL = "", EDITOR = "" } = environment;
   const editor = VISUAL || EDITOR || "vi";
-  const env = asCalled(environment);
-  const stdio = [standard.input, standard.output, standard.error];
+  const env = callerEnvironment(environment);
+  const stdio = [standardFiles.input, standardFiles.output, standardFiles.error];
   const { status, error } = spawnSync("sh", ["-c", `${editor} "$1"`, "sh", file], { env, stdio });
   return status === 0 ? null : `the editor failed: ${error?.message ?? editor}`;
 }
@@ -55,11 +55,11 @@ export const editCommand = command({
   use: "edit <key>",
   short: "Opens a key's value in an editor, and puts it if it was changed",
   isExtension: true,
-  run: async (call) => {
-    const [name] = call.args;
-    if (name === undefined || call.args.length !== 1)
+  run: async (invocation) => {
+    const [name] = invocation.args;
+    if (name === undefined || invocation.args.length !== 1)
       throw new CommandError(ExitCode.BadArgs, "edit requires exactly one key");
-    const session = await Session.of(call);
+    const session = await Session.of(invocation);
     const client = await session.connect();
     const key = bytesOf(name);
     const deadline = (): number => performance.now() + session.flags["command-timeout"];
@@ -67,13 +67,13 @@ export const editCommand = command({
       isRepeatable: true,
       deadline: deadline(),
     });
-    const [kv] = decodeRangeResponse(await failing(range)).kvs;
+    const [kv] = decodeRangeResponse(await orFail(range)).kvs;
     const before = kv?.value ?? new Uint8Array();
     const directory = mkdtempSync(join(tmpdir(), "etcdctl-edit-"));
     const file = join(directory, "value");
     let hasUnstoredEdit = false;
-    call.cleanups.push(() => hasUnstoredEdit || rmSync(directory, { recursive: true, force: true }));
-    const { value, failure } = editInFile(file, before, call.environment);
+    invocation.cleanups.push(() => hasUnstoredEdit || rmSync(directory, { recursive: true, force: true }));
+    const { value, failure } = editInFile(file, before, invocation.environment);
     hasUnstoredEdit = value !== null && !(kv !== undefined && value.equals(before));
     if (failure !== null)
       throw new CommandError(ExitCode.Error, hasUnstoredEdit ? `${failure}; your value is in ${file}` : failure);
@@ -84,7 +84,7 @@ export const editCommand = command({
       success: [{ request: { case: "requestPut", value: { key, value, ignoreLease: kv !== undefined } } }],
     });
     const what = `could not put the value, which is in ${file}`;
-    const put = await failing(
+    const put = await orFail(
       client.call("/etcdserverpb.KV/Txn", request, { deadline: deadline() }),
       ExitCode.Error,
       what,

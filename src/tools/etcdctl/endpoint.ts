@@ -1,8 +1,8 @@
 /** etcdctl endpoint: each endpoint is asked by itself. */
 import { bytesText, durationText, goJsonString, quoteText } from "../../platform/base/index.js";
 import { clientText } from "../../client/index.js";
-import { command, CommandError, ExitCode, integer, print, printError } from "../cli/index.js";
-import type { Call, Flags } from "../cli/index.js";
+import { command, CommandError, ExitCode, intFlag, print, printError } from "../cli/index.js";
+import type { Invocation, Flags } from "../cli/index.js";
 import { ErrPermissionDenied, EtcdError } from "../../proto/errors/index.js";
 import { AlarmType, decodeAlarmResponse, decodeHashKVResponse, decodeStatusResponse } from "../../proto/index.js";
 import { encodeAlarmRequest, encodeHashKVRequest, encodeRangeRequest, encodeStatusRequest } from "../../proto/index.js";
@@ -10,7 +10,7 @@ import { HashKVResponseDescriptor, StatusResponseDescriptor } from "../../proto/
 import type { HashKVResponse, StatusResponse } from "../../proto/index.js";
 import { messageJson, type Display, type Table } from "./display.js";
 import { clusterFlag } from "./global-flags.js";
-import { eachEndpoint, Session } from "./session.js";
+import { targetEndpoints, Session } from "./session.js";
 
 interface Health {
   readonly endpoint: string;
@@ -36,7 +36,7 @@ async function healthOf(session: Session, endpoint: string): Promise<Health> {
       took = durationText(performance.now() - startMs);
     }
     const error = await client.call("/etcdserverpb.Maintenance/Alarm", encodeAlarmRequest({}), options).then(
-      (answer) => alarmText(decodeAlarmResponse(answer).alarms.map(({ alarm }) => alarm)),
+      (responseBytes) => alarmText(decodeAlarmResponse(responseBytes).alarms.map(({ alarm }) => alarm)),
       () => "Unable to fetch the alarm list",
     );
     client.close();
@@ -63,7 +63,7 @@ function showHealth(display: Display, list: readonly Health[]): void {
     ({ endpoint, took, error }) =>
       `"Endpoint" : ${quoteText(endpoint)}\n"Health" : ${error === ""}\n"Took" : ${took}\n"Error" : ${error}\n\n`,
   );
-  if (display.form === "simple") {
+  if (display.format === "simple") {
     for (const { endpoint, took, error } of list) {
       if (error === "") print(`${endpoint} is healthy: successfully committed proposal: took = ${took}\n`);
       else printError(`${endpoint} is unhealthy: failed to commit proposal: ${error}\n`);
@@ -83,9 +83,9 @@ function showHealth(display: Display, list: readonly Health[]): void {
 const healthCommand = command({
   use: "health",
   short: "Checks the healthiness of endpoints specified in `--endpoints` flag",
-  run: async (call) => {
-    const session = await Session.of(call);
-    const endpoints = await eachEndpoint(session, call);
+  run: async (invocation) => {
+    const session = await Session.of(invocation);
+    const endpoints = await targetEndpoints(session, invocation);
     const list: Health[] = [];
     await Promise.all(endpoints.map(async (endpoint) => void list.push(await healthOf(session, endpoint))));
     showHealth(session.display, list);
@@ -93,29 +93,29 @@ const healthCommand = command({
   },
 });
 
-interface Asked<T> {
+interface EndpointResponse<T> {
   readonly endpoint: string;
   readonly response: T;
 }
 
 /** Asks each endpoint by itself; those that fail are told of on stderr. */
-async function askEach<T>(
+async function queryEachEndpoint<T>(
   session: Session,
-  call: Call<Flags>,
+  invocation: Invocation<Flags>,
   { method, request, what }: { method: string; request: Uint8Array; what: string },
-  decode: (answer: Uint8Array) => T,
-): Promise<{ answers: Asked<T>[]; lastError: string }> {
-  const answers: Asked<T>[] = [];
+  decode: (responseBytes: Uint8Array) => T,
+): Promise<{ responses: EndpointResponse<T>[]; lastError: string }> {
+  const responses: EndpointResponse<T>[] = [];
   let lastError = "";
-  for (const endpoint of await eachEndpoint(session, call)) {
+  for (const endpoint of await targetEndpoints(session, invocation)) {
     const client = await session.connect([endpoint]);
     const deadline = performance.now() + session.flags["command-timeout"];
     try {
-      const answer = await client.call(`/etcdserverpb.Maintenance/${method}`, request, {
+      const responseBytes = await client.call(`/etcdserverpb.Maintenance/${method}`, request, {
         deadline,
         isRepeatable: true,
       });
-      answers.push({ endpoint, response: decode(answer) });
+      responses.push({ endpoint, response: decode(responseBytes) });
     } catch (error) {
       if (!(error instanceof EtcdError)) throw error;
       lastError = clientText(error);
@@ -123,7 +123,7 @@ async function askEach<T>(
     }
     client.close();
   }
-  return { answers, lastError };
+  return { responses, lastError };
 }
 
 const statusTitles = [
@@ -145,8 +145,8 @@ const statusTitles = [
   "downgrade enabled",
 ];
 
-function statusTable(answers: readonly Asked<StatusResponse>[]): Table {
-  const rows = answers.map(({ endpoint, response: status }) => [
+function statusTable(responses: readonly EndpointResponse<StatusResponse>[]): Table {
+  const rows = responses.map(({ endpoint, response: status }) => [
     endpoint,
     (status.header?.memberId ?? 0n).toString(16),
     status.version,
@@ -167,7 +167,7 @@ function statusTable(answers: readonly Asked<StatusResponse>[]): Table {
   return { titles: statusTitles, rows };
 }
 
-function statusFieldLines(display: Display, { endpoint, response: status }: Asked<StatusResponse>): string {
+function statusFieldLines(display: Display, { endpoint, response: status }: EndpointResponse<StatusResponse>): string {
   const lines = [
     `"Version" : ${quoteText(status.version)}`,
     `"StorageVersion" : ${quoteText(status.storageVersion)}`,
@@ -188,10 +188,14 @@ function statusFieldLines(display: Display, { endpoint, response: status }: Aske
 
 const rowsText = ({ rows }: Table): string => rows.map((row) => `${row.join(", ")}\n`).join("");
 
-function listJson<T extends object>(answers: readonly Asked<T>[], name: string, one: (response: T) => string): string {
-  if (answers.length === 0) return "null\n";
-  const items = answers.map(
-    ({ endpoint, response }) => `{"Endpoint":${goJsonString(endpoint)},"${name}":${one(response)}}`,
+function listJson<T extends object>(
+  responses: readonly EndpointResponse<T>[],
+  name: string,
+  toJson: (response: T) => string,
+): string {
+  if (responses.length === 0) return "null\n";
+  const items = responses.map(
+    ({ endpoint, response }) => `{"Endpoint":${goJsonString(endpoint)},"${name}":${toJson(response)}}`,
   );
   return `[${items.join(",")}]\n`;
 }
@@ -202,22 +206,22 @@ const statusCommand = command({
   long: `When --write-out is set to simple, this command prints out comma-separated status lists for each endpoint.
 The items in the lists are endpoint, ID, version, db size, is leader, is learner, raft term, raft index, raft applied index, errors.
 `,
-  run: async (call) => {
-    const session = await Session.of(call);
-    const question = { method: "Status", request: encodeStatusRequest({}), what: "status" };
-    const { answers, lastError } = await askEach(session, call, question, decodeStatusResponse);
+  run: async (invocation) => {
+    const session = await Session.of(invocation);
+    const query = { method: "Status", request: encodeStatusRequest({}), what: "status" };
+    const { responses, lastError } = await queryEachEndpoint(session, invocation, query, decodeStatusResponse);
     session.display.show({
-      simple: () => rowsText(statusTable(answers)),
-      fields: () => answers.map((answer) => statusFieldLines(session.display, answer)).join(""),
-      json: () => listJson(answers, "Status", (response) => messageJson(StatusResponseDescriptor, response)),
-      table: () => statusTable(answers),
+      simple: () => rowsText(statusTable(responses)),
+      fields: () => responses.map((response) => statusFieldLines(session.display, response)).join(""),
+      json: () => listJson(responses, "Status", (response) => messageJson(StatusResponseDescriptor, response)),
+      table: () => statusTable(responses),
     });
     if (lastError !== "") throw new CommandError(ExitCode.Error);
   },
 });
 
-function hashTable(answers: readonly Asked<HashKVResponse>[]): Table {
-  const rows = answers.map(({ endpoint, response }) => [
+function hashTable(responses: readonly EndpointResponse<HashKVResponse>[]): Table {
+  const rows = responses.map(({ endpoint, response }) => [
     endpoint,
     String(response.hash),
     String(response.hashRevision),
@@ -228,19 +232,19 @@ function hashTable(answers: readonly Asked<HashKVResponse>[]): Table {
 const hashKvCommand = command({
   use: "hashkv",
   short: "Prints the KV history hash for each endpoint in --endpoints",
-  persistentFlags: { rev: integer("maximum revision to hash (default: latest revision)") },
-  run: async (call) => {
-    const session = await Session.of(call);
+  persistentFlags: { rev: intFlag("maximum revision to hash (default: latest revision)") },
+  run: async (invocation) => {
+    const session = await Session.of(invocation);
     const { display } = session;
-    const question = { method: "HashKV", request: encodeHashKVRequest({ revision: call.flags.rev }), what: "hash" };
-    const { answers, lastError } = await askEach(session, call, question, decodeHashKVResponse);
-    const fields = ({ endpoint, response: { header, hash, hashRevision } }: Asked<HashKVResponse>): string =>
+    const query = { method: "HashKV", request: encodeHashKVRequest({ revision: invocation.flags.rev }), what: "hash" };
+    const { responses, lastError } = await queryEachEndpoint(session, invocation, query, decodeHashKVResponse);
+    const fields = ({ endpoint, response: { header, hash, hashRevision } }: EndpointResponse<HashKVResponse>): string =>
       `${display.header(header)}"Endpoint" : ${quoteText(endpoint)}\n"Hash" : ${hash}\n"HashRevision" : ${hashRevision}\n\n`;
     display.show({
-      simple: () => rowsText(hashTable(answers)),
-      fields: () => answers.map(fields).join(""),
-      json: () => listJson(answers, "HashKV", (response) => messageJson(HashKVResponseDescriptor, response)),
-      table: () => hashTable(answers),
+      simple: () => rowsText(hashTable(responses)),
+      fields: () => responses.map(fields).join(""),
+      json: () => listJson(responses, "HashKV", (response) => messageJson(HashKVResponseDescriptor, response)),
+      table: () => hashTable(responses),
     });
     if (lastError !== "") throw new CommandError(ExitCode.Error, lastError);
   },

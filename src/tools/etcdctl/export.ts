@@ -14,11 +14,11 @@ export const exportCommand = command({
   use: "export [prefix]",
   short: "Prints all keys, or those with a prefix, as JSON lines",
   isExtension: true,
-  run: async (call) => {
-    if (call.args.length > 1) throw new CommandError(ExitCode.BadArgs, "export accepts at most one prefix");
-    const [prefix = ""] = call.args;
+  run: async (invocation) => {
+    if (invocation.args.length > 1) throw new CommandError(ExitCode.BadArgs, "export accepts at most one prefix");
+    const [prefix = ""] = invocation.args;
     try {
-      const count = await printKeys(await Session.of(call), prefix);
+      const count = await printKeys(await Session.of(invocation), prefix);
       if (count === 0) printError(`Warning: no keys begin with ${printable(JSON.stringify(prefix))}\n`);
     } catch (error) {
       // A pipeline hides the exit code, so the output itself must show that it is incomplete.

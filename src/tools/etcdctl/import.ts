@@ -3,7 +3,7 @@ import { closeSync, openSync } from "node:fs";
 import { quoteBytes, systemErrorText } from "../../platform/base/index.js";
 import { clientText } from "../../client/index.js";
 import { bytesOf, command, CommandError, ExitCode, printable, printError, readChunks } from "../cli/index.js";
-import { standard, text, unsigned } from "../cli/index.js";
+import { standardFiles, stringFlag, uintFlag } from "../cli/index.js";
 import { BatchWriter } from "./batch-writer.js";
 import { encodings, RecordReader } from "./import-records.js";
 import { InputError, jsonValues } from "./json-values.js";
@@ -17,7 +17,7 @@ function* chunksOf(path: string): Generator<Buffer, void, undefined> {
   let file: number | undefined;
   try {
     if (path !== "-") file = openSync(bytesOf(path), "r");
-    yield* readChunks(file ?? standard.input);
+    yield* readChunks(file ?? standardFiles.input);
   } catch (error) {
     throw new CommandError(ExitCode.Io, systemErrorText(error, path === "-" ? "/dev/stdin" : path));
   } finally {
@@ -55,7 +55,7 @@ function resumeText({ writtenCount, uncertainCount, rejectedPair }: BatchWriter,
 async function write(session: Session, spool: PairSpool, skip: number, total: number): Promise<void> {
   // The server decides how large a value may be. Rejections that the writer recovers from are not logged.
   const requestBytesMax = session.flags["max-request-bytes"] || Infinity;
-  const client = await session.connect(session.endpoints, session.target, { requestBytesMax, onFailure: undefined });
+  const client = await session.connect(session.endpoints, session.security, { requestBytesMax, onFailure: undefined });
   const stop = new AbortController();
   const interrupt = (): void => stop.abort(new Error("interrupted"));
   const writer = new BatchWriter(client, session.flags["command-timeout"], stop.signal);
@@ -79,17 +79,17 @@ The input is the output of "etcdctl export", "etcdctl get -w json" or "consul kv
 with "key" and "value". It may be gzipped. All of it is validated before the first key is written.`,
   isExtension: true,
   flags: {
-    encoding: text("Encoding of keys and values: auto, base64 or text", "auto", { choices: encodings }),
-    skip: unsigned("Number of keys to skip at the start of the input, to resume a failed import"),
+    encoding: stringFlag("Encoding of keys and values: auto, base64 or text", "auto", { choices: encodings }),
+    skip: uintFlag("Number of keys to skip at the start of the input, to resume a failed import"),
   },
-  run: async (call) => {
-    const { args, flags } = call;
+  run: async (invocation) => {
+    const { args, flags } = invocation;
     if (args.length > 1) throw new CommandError(ExitCode.BadArgs, "import accepts at most one file");
     const encoding = encodings.find((one) => one === flags.encoding);
     if (encoding === undefined) throw new CommandError(ExitCode.BadArgs, "--encoding must be auto, base64 or text");
-    const session = await Session.of(call);
+    const session = await Session.of(invocation);
     const spool = new PairSpool();
-    call.cleanups.push(() => spool.close());
+    invocation.cleanups.push(() => spool.close());
     const reader = new RecordReader(encoding);
     const total = await validate(args[0] ?? "-", reader, flags.skip, spool);
     for (const warning of reader.warnings) printError(`Warning: ${warning}\n`);

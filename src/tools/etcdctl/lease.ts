@@ -1,5 +1,14 @@
 /** etcdctl lease. */
-import { command, CommandError, ExitCode, FlagError, parseInteger, saturated, textOf, truth } from "../cli/index.js";
+import {
+  command,
+  CommandError,
+  ExitCode,
+  FlagError,
+  parseInteger,
+  clampToSafeInteger,
+  textOf,
+  boolFlag,
+} from "../cli/index.js";
 import { clientText, renewals } from "../../client/index.js";
 import { decodeLeaseGrantResponse, decodeLeaseLeasesResponse } from "../../proto/index.js";
 import {
@@ -16,14 +25,14 @@ import {
 import { ResponseHeaderDescriptor } from "../../proto/index.js";
 import type { LeaseKeepAliveResponse, ResponseHeader } from "../../proto/index.js";
 import { quoteBytes } from "../../platform/base/index.js";
-import { base64, fieldsJson, leaseText, wholeMessage, type Display, type Shown } from "./display.js";
+import { base64, fieldsJson, leaseText, messageFormatters, type Display, type Formatters } from "./display.js";
 import { leaseArgument } from "./put.js";
-import { failing, Session } from "./session.js";
+import { orFail, Session } from "./session.js";
 
 const badId = "bad lease ID arg";
 
 /** The client's own structs have the header's fields among theirs; as protobuf they are their header. */
-function withHeader(header: ResponseHeader | undefined, rest: string): Pick<Shown, "json" | "protobuf"> {
+function withHeader(header: ResponseHeader | undefined, rest: string): Pick<Formatters, "json" | "protobuf"> {
   const fields = header === undefined ? "" : fieldsJson(ResponseHeaderDescriptor, header);
   return {
     json: () => `{${fields}${fields === "" || rest === "" ? "" : ","}${rest}}\n`,
@@ -38,13 +47,14 @@ function idAndTtl(display: Display, header: ResponseHeader | undefined, id: bigi
 const grantCommand = command({
   use: "grant <ttl>",
   short: "Creates leases",
-  run: async (call) => {
-    if (call.args.length !== 1) throw new CommandError(ExitCode.BadArgs, "lease grant command needs TTL argument");
-    const TTL = ttlArgument(call.args[0]!);
-    const session = await Session.of(call);
+  run: async (invocation) => {
+    if (invocation.args.length !== 1)
+      throw new CommandError(ExitCode.BadArgs, "lease grant command needs TTL argument");
+    const TTL = ttlArgument(invocation.args[0]!);
+    const session = await Session.of(invocation);
     const { display } = session;
-    const asked = session.ask("/etcdserverpb.Lease/LeaseGrant", encodeLeaseGrantRequest({ TTL }), true);
-    const response = decodeLeaseGrantResponse(await failing(asked, ExitCode.Error, "failed to grant lease"));
+    const pending = session.callOnce("/etcdserverpb.Lease/LeaseGrant", encodeLeaseGrantRequest({ TTL }), true);
+    const response = decodeLeaseGrantResponse(await orFail(pending, ExitCode.Error, "failed to grant lease"));
     const { header, ID } = response;
     display.show({
       simple: () => `lease ${leaseText(ID)} granted with TTL(${response.TTL}s)\n`,
@@ -56,7 +66,7 @@ const grantCommand = command({
 
 function ttlArgument(given: string): number {
   try {
-    return saturated(parseInteger(given, 10));
+    return clampToSafeInteger(parseInteger(given, 10));
   } catch (error) {
     if (!(error instanceof FlagError)) throw error;
     throw new CommandError(ExitCode.BadArgs, `bad TTL (${error.message})`);
@@ -66,18 +76,18 @@ function ttlArgument(given: string): number {
 const revokeCommand = command({
   use: "revoke <leaseID>",
   short: "Revokes leases",
-  run: async (call) => {
-    if (call.args.length !== 1) throw new CommandError(ExitCode.BadArgs, "lease revoke command needs 1 argument");
-    const ID = leaseArgument(call.args[0]!, badId);
-    const session = await Session.of(call);
+  run: async (invocation) => {
+    if (invocation.args.length !== 1) throw new CommandError(ExitCode.BadArgs, "lease revoke command needs 1 argument");
+    const ID = leaseArgument(invocation.args[0]!, badId);
+    const session = await Session.of(invocation);
     const { display } = session;
-    const asked = session.ask("/etcdserverpb.Lease/LeaseRevoke", encodeLeaseRevokeRequest({ ID }), true);
-    const answer = await failing(asked, ExitCode.Error, "failed to revoke lease");
-    const response = decodeLeaseRevokeResponse(answer);
+    const pending = session.callOnce("/etcdserverpb.Lease/LeaseRevoke", encodeLeaseRevokeRequest({ ID }), true);
+    const responseBytes = await orFail(pending, ExitCode.Error, "failed to revoke lease");
+    const response = decodeLeaseRevokeResponse(responseBytes);
     display.show({
       simple: () => `lease ${leaseText(ID)} revoked\n`,
       fields: () => display.header(response.header),
-      ...wholeMessage(LeaseRevokeResponseDescriptor, response, answer),
+      ...messageFormatters(LeaseRevokeResponseDescriptor, response, responseBytes),
     });
   },
 });
@@ -85,22 +95,25 @@ const revokeCommand = command({
 const timeToLiveCommand = command({
   use: "timetolive <leaseID> [options]",
   short: "Get lease information",
-  flags: { keys: truth("Get keys attached to this lease") },
-  run: async (call) => {
-    if (call.args.length !== 1)
+  flags: { keys: boolFlag("Get keys attached to this lease") },
+  run: async (invocation) => {
+    if (invocation.args.length !== 1)
       throw new CommandError(ExitCode.BadArgs, "lease timetolive command needs lease ID as argument");
-    const session = await Session.of(call);
+    const session = await Session.of(invocation);
     const client = await session.connect();
     const { display } = session;
-    const request = encodeLeaseTimeToLiveRequest({ ID: leaseArgument(call.args[0]!, badId), keys: call.flags.keys });
-    const asked = client.call("/etcdserverpb.Lease/LeaseTimeToLive", request, { isRepeatable: true });
-    const response = decodeLeaseTimeToLiveResponse(await failing(asked, ExitCode.BadConnection));
+    const request = encodeLeaseTimeToLiveRequest({
+      ID: leaseArgument(invocation.args[0]!, badId),
+      keys: invocation.flags.keys,
+    });
+    const pending = client.call("/etcdserverpb.Lease/LeaseTimeToLive", request, { isRepeatable: true });
+    const response = decodeLeaseTimeToLiveResponse(await orFail(pending, ExitCode.BadConnection));
     const { header, ID, TTL, grantedTTL, keys } = response;
-    const attached = call.flags.keys ? `, attached keys([${keys.map(textOf).join(" ")}])` : "";
-    const isGone = Number(grantedTTL) === 0 && Number(TTL) === -1;
+    const attached = invocation.flags.keys ? `, attached keys([${keys.map(textOf).join(" ")}])` : "";
+    const isExpired = Number(grantedTTL) === 0 && Number(TTL) === -1;
     display.show({
       simple: () =>
-        isGone
+        isExpired
           ? `lease ${leaseText(ID)} already expired\n`
           : `lease ${leaseText(ID)} granted with TTL(${grantedTTL}s), remaining(${TTL}s)${attached}\n`,
       fields: () =>
@@ -118,12 +131,14 @@ const timeToLiveCommand = command({
 const listCommand = command({
   use: "list",
   short: "List all active leases",
-  run: async (call) => {
-    const session = await Session.of(call);
+  run: async (invocation) => {
+    const session = await Session.of(invocation);
     const client = await session.connect();
     const { display } = session;
-    const asked = client.call("/etcdserverpb.Lease/LeaseLeases", encodeLeaseLeasesRequest({}), { isRepeatable: true });
-    const { header, leases } = decodeLeaseLeasesResponse(await failing(asked, ExitCode.BadConnection));
+    const pending = client.call("/etcdserverpb.Lease/LeaseLeases", encodeLeaseLeasesRequest({}), {
+      isRepeatable: true,
+    });
+    const { header, leases } = decodeLeaseLeasesResponse(await orFail(pending, ExitCode.BadConnection));
     display.show({
       simple: () => `found ${leases.length} leases\n${leases.map(({ ID }) => `${leaseText(ID)}\n`).join("")}`,
       fields: () => display.header(header) + leases.map(({ ID }) => `"ID" : ${display.leaseId(ID)}\n`).join(""),
@@ -143,25 +158,25 @@ function showKeepAlive(display: Display, { header, ID, TTL }: LeaseKeepAliveResp
 const keepAliveCommand = command({
   use: "keep-alive [options] <leaseID>",
   short: "Keeps leases alive (renew)",
-  flags: { once: truth("Resets the keep-alive time to its original value and cobrautl.Exits immediately") },
-  run: async (call) => {
-    if (call.args.length !== 1)
+  flags: { once: boolFlag("Resets the keep-alive time to its original value and cobrautl.Exits immediately") },
+  run: async (invocation) => {
+    if (invocation.args.length !== 1)
       throw new CommandError(ExitCode.BadArgs, "lease keep-alive command needs lease ID as argument");
-    const ID = leaseArgument(call.args[0]!, badId);
-    const session = await Session.of(call);
+    const ID = leaseArgument(invocation.args[0]!, badId);
+    const session = await Session.of(invocation);
     const client = await session.connect();
     const { display } = session;
     try {
-      for await (const response of renewals(client, ID, { isOnce: call.flags.once })) {
+      for await (const response of renewals(client, ID, { isOnce: invocation.flags.once })) {
         showKeepAlive(display, response);
-        if (call.flags.once) return;
+        if (invocation.flags.once) return;
       }
     } catch (error) {
       if (error instanceof CommandError) throw error;
       throw new CommandError(ExitCode.BadConnection, clientText(error));
     }
-    if (call.flags.once) throw new CommandError(ExitCode.BadConnection, "etcdserver: requested lease not found");
-    if (display.form === "simple") display.show({ simple: () => `lease ${leaseText(ID)} expired or revoked.\n` });
+    if (invocation.flags.once) throw new CommandError(ExitCode.BadConnection, "etcdserver: requested lease not found");
+    if (display.format === "simple") display.show({ simple: () => `lease ${leaseText(ID)} expired or revoked.\n` });
   },
 });
 

@@ -1,6 +1,6 @@
 /** Puts from many clients at once, and how long they took: for `check`. */
 import { clientText, type EtcdClient } from "../../client/index.js";
-import { isTerminal, printError, standard } from "../cli/index.js";
+import { isTerminal, printError, standardFiles } from "../cli/index.js";
 import { encodePutRequest } from "../../proto/index.js";
 
 export interface LoadResult {
@@ -11,7 +11,7 @@ export interface LoadResult {
   /** How often each error came. */
   readonly errors: ReadonlyMap<string, number>;
   /** How much of one processor this process took. */
-  readonly ownCpu: number;
+  readonly clientCpu: number;
 }
 
 interface LoadPlan {
@@ -46,13 +46,13 @@ export async function runLoad(plan: LoadPlan): Promise<LoadResult> {
   const startMs = performance.now();
   const endMs = startMs + (plan.seconds ?? Infinity) * 1000;
   const cpu = process.cpuUsage();
-  let begun = 0;
+  let startedCount = 0;
   const intervalMs = plan.rate === undefined ? 0 : 1000 / plan.rate;
   let nextMs = startMs;
   /** Whether another put may begin; with a rate, when its time has come. */
-  const mayBegin = async (): Promise<boolean> => {
-    if (plan.signal.aborted || begun >= (plan.puts ?? Infinity)) return false;
-    begun++;
+  const waitForNextPut = async (): Promise<boolean> => {
+    if (plan.signal.aborted || startedCount >= (plan.puts ?? Infinity)) return false;
+    startedCount++;
     const atMs = nextMs;
     // What was missed is not made up for: the rate is a limit.
     nextMs = Math.max(nextMs + intervalMs, performance.now() - intervalMs * plan.clients.length);
@@ -61,7 +61,7 @@ export async function runLoad(plan: LoadPlan): Promise<LoadResult> {
     return performance.now() < endMs;
   };
   const work = async (client: EtcdClient): Promise<void> => {
-    while (await mayBegin()) {
+    while (await waitForNextPut()) {
       const request = encodePutRequest({ key: keyOf(prefix, plan.keyBytes), value });
       const atMs = performance.now();
       try {
@@ -77,10 +77,10 @@ export async function runLoad(plan: LoadPlan): Promise<LoadResult> {
   await Promise.all(plan.clients.map(work));
   const tookS = (performance.now() - startMs) / 1000;
   const { user, system } = process.cpuUsage(cpu);
-  return { ...statistics(latencies, tookS), errors, ownCpu: (user + system) / 1e6 / tookS };
+  return { ...statistics(latencies, tookS), errors, clientCpu: (user + system) / 1e6 / tookS };
 }
 
-function statistics(latencies: readonly number[], tookS: number): Omit<LoadResult, "errors" | "ownCpu"> {
+function statistics(latencies: readonly number[], tookS: number): Omit<LoadResult, "errors" | "clientCpu"> {
   const count = Math.max(1, latencies.length);
   let sum = 0;
   let slowestS = 0;
@@ -98,7 +98,7 @@ const barWidth = 40;
 /** A bar on stderr: it moves at a terminal, and is drawn once elsewhere. */
 export class ProgressBar {
   readonly #total: number;
-  readonly #isLive = isTerminal(standard.error);
+  readonly #isLive = isTerminal(standardFiles.error);
   #done = 0;
   #drawnMs = 0;
 

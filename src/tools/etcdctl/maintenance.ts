@@ -15,14 +15,14 @@ import {
 import { encodeDefragmentRequest, encodeDowngradeRequest, encodeMoveLeaderRequest } from "../../proto/index.js";
 import { encodeStatusRequest, MoveLeaderResponseDescriptor } from "../../proto/index.js";
 import type { AlarmMember, AlarmRequestInit, AlarmResponse } from "../../proto/index.js";
-import { wholeMessage, type Display } from "./display.js";
+import { messageFormatters, type Display } from "./display.js";
 import { clusterFlag } from "./global-flags.js";
-import { eachEndpoint, failing, Session } from "./session.js";
+import { targetEndpoints, orFail, Session } from "./session.js";
 
-async function askAlarm(client: EtcdClient, deadline: number, request: AlarmRequestInit): Promise<AlarmResponse> {
+async function callAlarm(client: EtcdClient, deadline: number, request: AlarmRequestInit): Promise<AlarmResponse> {
   const options = { deadline, isRepeatable: true };
   return decodeAlarmResponse(
-    await failing(client.call("/etcdserverpb.Maintenance/Alarm", encodeAlarmRequest(request), options)),
+    await orFail(client.call("/etcdserverpb.Maintenance/Alarm", encodeAlarmRequest(request), options)),
   );
 }
 
@@ -37,35 +37,35 @@ function showAlarms(display: Display, response: AlarmResponse): void {
   display.show({
     simple: () => response.alarms.map(line).join(""),
     fields: () => display.header(response.header) + response.alarms.map(fields).join(""),
-    ...wholeMessage(AlarmResponseDescriptor, response, encodeAlarmResponse(response)),
+    ...messageFormatters(AlarmResponseDescriptor, response, encodeAlarmResponse(response)),
   });
 }
 
 function alarmSubcommand(
   name: string,
   short: string,
-  ask: (client: EtcdClient, deadline: number) => Promise<AlarmResponse>,
+  action: (client: EtcdClient, deadline: number) => Promise<AlarmResponse>,
 ): Command {
   return command({
     use: name,
     short,
-    run: async (call) => {
-      if (call.args.length !== 0)
+    run: async (invocation) => {
+      if (invocation.args.length !== 0)
         throw new CommandError(ExitCode.BadArgs, `alarm ${name} command accepts no arguments`);
-      const session = await Session.of(call);
+      const session = await Session.of(invocation);
       const client = await session.connect();
-      showAlarms(session.display, await ask(client, session.deadline));
+      showAlarms(session.display, await action(client, session.deadline));
     },
   });
 }
 
 const listAlarms = (client: EtcdClient, deadline: number): Promise<AlarmResponse> =>
-  askAlarm(client, deadline, { action: AlarmAction.GET });
+  callAlarm(client, deadline, { action: AlarmAction.GET });
 
 async function disarmAll(client: EtcdClient, deadline: number): Promise<AlarmResponse> {
   const disarmed: AlarmMember[] = [];
   for (const alarm of (await listAlarms(client, deadline)).alarms) {
-    const { alarms } = await askAlarm(client, deadline, { action: AlarmAction.DEACTIVATE, ...alarm });
+    const { alarms } = await callAlarm(client, deadline, { action: AlarmAction.DEACTIVATE, ...alarm });
     disarmed.push(...alarms);
   }
   return { header: undefined, alarms: disarmed };
@@ -87,10 +87,10 @@ export const defragCommand = command({
   short: "Defragments the storage of the etcd members with given endpoints",
   group: "cluster",
   persistentFlags: clusterFlag,
-  run: async (call) => {
-    const session = await Session.of(call);
+  run: async (invocation) => {
+    const session = await Session.of(invocation);
     let failures = 0;
-    for (const endpoint of await eachEndpoint(session, call)) {
+    for (const endpoint of await targetEndpoints(session, invocation)) {
       const client = await session.connect([endpoint]);
       const startMs = performance.now();
       const deadline = startMs + session.flags["command-timeout"];
@@ -123,22 +123,26 @@ export const moveLeaderCommand = command({
   use: "move-leader <transferee-member-id>",
   short: "Transfers leadership to another etcd cluster member.",
   group: "cluster",
-  run: async (call) => {
-    const targetID = transfereeArgument(call.args);
-    const session = await Session.of(call);
+  run: async (invocation) => {
+    const targetID = transfereeArgument(invocation.args);
+    const session = await Session.of(invocation);
     const { deadline, display } = session;
     for (const endpoint of session.endpoints) {
       const client = await session.connect([endpoint]);
       const options = { deadline, isRepeatable: true };
-      const asked = client.call("/etcdserverpb.Maintenance/Status", encodeStatusRequest({}), options);
-      const { header, leader } = decodeStatusResponse(await failing(asked));
+      const pending = client.call("/etcdserverpb.Maintenance/Status", encodeStatusRequest({}), options);
+      const { header, leader } = decodeStatusResponse(await orFail(pending));
       if (header?.memberId !== leader) {
         client.close();
         continue;
       }
       const request = encodeMoveLeaderRequest({ targetID });
-      const answer = await failing(client.call("/etcdserverpb.Maintenance/MoveLeader", request, options));
-      const { json, protobuf } = wholeMessage(MoveLeaderResponseDescriptor, decodeMoveLeaderResponse(answer), answer);
+      const responseBytes = await orFail(client.call("/etcdserverpb.Maintenance/MoveLeader", request, options));
+      const { json, protobuf } = messageFormatters(
+        MoveLeaderResponseDescriptor,
+        decodeMoveLeaderResponse(responseBytes),
+        responseBytes,
+      );
       const simple = (): string => `Leadership transferred from ${leader.toString(16)} to ${targetID.toString(16)}\n`;
       return display.show({ simple, json, protobuf });
     }
@@ -147,7 +151,7 @@ export const moveLeaderCommand = command({
 });
 
 function versionArgument(args: readonly string[]): string {
-  const refusal =
+  const problem =
     args.length < 1
       ? "TARGET_VERSION not provided"
       : args.length > 1
@@ -155,7 +159,7 @@ function versionArgument(args: readonly string[]): string {
         : args[0] === ""
           ? "target version not provided"
           : "";
-  if (refusal !== "") throw new CommandError(ExitCode.BadArgs, refusal);
+  if (problem !== "") throw new CommandError(ExitCode.BadArgs, problem);
   return args[0]!;
 }
 
@@ -163,17 +167,17 @@ function downgradeSubcommand(name: string, use: string, short: string, action: n
   return command({
     use,
     short,
-    run: async (call) => {
-      const version = action === DowngradeAction.CANCEL ? "" : versionArgument(call.args);
-      const session = await Session.of(call);
+    run: async (invocation) => {
+      const version = action === DowngradeAction.CANCEL ? "" : versionArgument(invocation.args);
+      const session = await Session.of(invocation);
       const client = await session.connect();
       const { deadline, display } = session;
       const request = encodeDowngradeRequest({ action, version });
-      const answer = await failing(client.call("/etcdserverpb.Maintenance/Downgrade", request, { deadline }));
-      const response = decodeDowngradeResponse(answer);
+      const responseBytes = await orFail(client.call("/etcdserverpb.Maintenance/Downgrade", request, { deadline }));
+      const response = decodeDowngradeResponse(responseBytes);
       display.show({
         simple: () => `Downgrade ${name} success, cluster version ${response.version}\n`,
-        ...wholeMessage(DowngradeResponseDescriptor, response, answer),
+        ...messageFormatters(DowngradeResponseDescriptor, response, responseBytes),
       });
     },
   });

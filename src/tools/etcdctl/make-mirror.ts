@@ -1,7 +1,7 @@
 /** etcdctl make-mirror. */
 import { clientText, type EtcdClient } from "../../client/index.js";
-import { bytesOf, command, CommandError, ExitCode, integer, isTerminal, print, standard } from "../cli/index.js";
-import { text, textOf, truth, unsigned } from "../cli/index.js";
+import { bytesOf, command, CommandError, ExitCode, intFlag, isTerminal, print, standardFiles } from "../cli/index.js";
+import { stringFlag, textOf, boolFlag, uintFlag } from "../cli/index.js";
 import { ErrCompacted } from "../../proto/errors/index.js";
 import { encodeTxnRequest, EventType } from "../../proto/index.js";
 import type { Event, RequestOpInit } from "../../proto/index.js";
@@ -16,17 +16,17 @@ const reportMs = 30_000;
 const copyBytesMax = 1 << 18;
 
 const mirrorFlags = {
-  prefix: text("Key-value prefix to mirror"),
-  rev: integer("Specify the kv revision to start to mirror"),
-  "max-txn-ops": unsigned("Maximum number of operations permitted in a transaction during syncing updates.", 128),
-  "dest-prefix": text("destination prefix to mirror a prefix to a different prefix in the destination cluster"),
-  "no-dest-prefix": truth("mirror key-values to the root of the destination cluster"),
-  "dest-cert": text("Identify secure client using this TLS certificate file for the destination cluster"),
-  "dest-key": text("Identify secure client using this TLS key file"),
-  "dest-cacert": text("Verify certificates of TLS enabled secure servers using this CA bundle"),
-  "dest-insecure-transport": truth("Disable transport security for client connections", true),
-  "dest-user": text("Destination username[:password] for authentication (prompt if password is not supplied)"),
-  "dest-password": text(
+  prefix: stringFlag("Key-value prefix to mirror"),
+  rev: intFlag("Specify the kv revision to start to mirror"),
+  "max-txn-ops": uintFlag("Maximum number of operations permitted in a transaction during syncing updates.", 128),
+  "dest-prefix": stringFlag("destination prefix to mirror a prefix to a different prefix in the destination cluster"),
+  "no-dest-prefix": boolFlag("mirror key-values to the root of the destination cluster"),
+  "dest-cert": stringFlag("Identify secure client using this TLS certificate file for the destination cluster"),
+  "dest-key": stringFlag("Identify secure client using this TLS key file"),
+  "dest-cacert": stringFlag("Verify certificates of TLS enabled secure servers using this CA bundle"),
+  "dest-insecure-transport": boolFlag("Disable transport security for client connections", true),
+  "dest-user": stringFlag("Destination username[:password] for authentication (prompt if password is not supplied)"),
+  "dest-password": stringFlag(
     "Destination password for authentication (if this option is used, --user option shouldn't include password)",
   ),
 };
@@ -55,7 +55,7 @@ class Mirror {
     let revision = 0;
     for await (const { header, kvs, count } of new RangeReader(this.#from, Infinity).pages(all)) {
       revision ||= header?.revision ?? 0;
-      if (count > 0 && isTerminal(standard.error)) bar ??= new ProgressBar(count);
+      if (count > 0 && isTerminal(standardFiles.error)) bar ??= new ProgressBar(count);
       let ops: RequestOpInit[] = [];
       let bytes = 0;
       for (const { key, value } of kvs) {
@@ -65,7 +65,7 @@ class Mirror {
           bar?.add(ops.length);
           [ops, bytes] = [[], 0];
         }
-        ops.push({ request: { case: "requestPut", value: { key: this.#renamed(key), value } } });
+        ops.push({ request: { case: "requestPut", value: { key: this.#destinationKey(key), value } } });
         bytes += size;
       }
       if (ops.length > 0) await this.#commit(ops);
@@ -95,7 +95,7 @@ class Mirror {
   }
 
   #copyOf({ type, kv }: Event): RequestOpInit {
-    const key = this.#renamed(kv?.key ?? new Uint8Array());
+    const key = this.#destinationKey(kv?.key ?? new Uint8Array());
     if (type === EventType.DELETE) return { request: { case: "requestDeleteRange", value: { key } } };
     return { request: { case: "requestPut", value: { key, value: kv?.value } } };
   }
@@ -105,7 +105,7 @@ class Mirror {
     this.total += success.length;
   }
 
-  #renamed(key: Uint8Array): Buffer {
+  #destinationKey(key: Uint8Array): Buffer {
     return Buffer.concat([this.#newPrefix, key.subarray(this.#prefix.length)]);
   }
 }
@@ -115,10 +115,10 @@ export const makeMirrorCommand = command({
   short: "Makes a mirror at the destination etcd cluster",
   group: "utility",
   flags: mirrorFlags,
-  run: async (call) => {
-    const { args, flags } = call;
+  run: async (invocation) => {
+    const { args, flags } = invocation;
     if (args.length !== 1) throw new CommandError(ExitCode.BadArgs, "make-mirror takes one destination argument");
-    const session = await Session.of(call);
+    const session = await Session.of(invocation);
     const tls = tlsFrom({
       cert: flags["dest-cert"],
       key: flags["dest-key"],
@@ -139,7 +139,7 @@ export const makeMirrorCommand = command({
     const prefixes = { old: bytesOf(flags.prefix), new: bytesOf(newPrefix) };
     const mirror = new Mirror(from, to, prefixes, flags["max-txn-ops"]);
     const timer = setInterval(() => print(`${mirror.total}\n`), reportMs);
-    call.cleanups.push(() => clearInterval(timer));
+    invocation.cleanups.push(() => clearInterval(timer));
     try {
       await mirror.follow(flags.rev > 1 ? flags.rev - 1 : await mirror.copyAll());
     } catch (error) {

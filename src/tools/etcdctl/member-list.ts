@@ -2,7 +2,7 @@
 import type { EtcdClient } from "../../client/index.js";
 import { decodeMemberListResponse, encodeMemberListRequest, type MemberListResponse } from "../../proto/index.js";
 
-export interface Answer<T> {
+export interface DecodedResponse<T> {
   readonly message: T;
   readonly bytes: Uint8Array;
 }
@@ -11,7 +11,7 @@ export async function memberList(
   client: EtcdClient,
   deadline: number,
   linearizable: boolean,
-): Promise<Answer<MemberListResponse>> {
+): Promise<DecodedResponse<MemberListResponse>> {
   const request = encodeMemberListRequest({ linearizable });
   const bytes = await client.call("/etcdserverpb.Cluster/MemberList", request, { deadline, isRepeatable: true });
   return { message: decodeMemberListResponse(bytes), bytes };

@@ -1,6 +1,6 @@
 /** etcdctl member. */
 import { goJsonString, quoteText } from "../../platform/base/index.js";
-import { command, CommandError, ExitCode, FlagError, parseInteger, print, text, truth } from "../cli/index.js";
+import { command, CommandError, ExitCode, FlagError, parseInteger, print, stringFlag, boolFlag } from "../cli/index.js";
 import { parseUrls } from "../../platform/config/index.js";
 import type { MemberAddResponse, MessageDescriptor } from "../../proto/index.js";
 import { decodeMemberAddResponse, decodeMemberPromoteResponse } from "../../proto/index.js";
@@ -13,13 +13,13 @@ import {
 } from "../../proto/index.js";
 import { MemberPromoteResponseDescriptor, MemberRemoveResponseDescriptor } from "../../proto/index.js";
 import { MemberUpdateResponseDescriptor, type Member, type ResponseHeader } from "../../proto/index.js";
-import { wholeMessage, type Display, type Shown, type Table } from "./display.js";
+import { messageFormatters, type Display, type Formatters, type Table } from "./display.js";
 import { consistencyFlag, isSerializable } from "./get.js";
-import { memberList, type Answer } from "./member-list.js";
-import { failing, Session } from "./session.js";
+import { memberList, type DecodedResponse } from "./member-list.js";
+import { orFail, Session } from "./session.js";
 
-const peerUrlsFlag = (whose: string): ReturnType<typeof text> =>
-  text(`comma separated peer URLs for the ${whose} member.`);
+const peerUrlsFlag = (adjective: string): ReturnType<typeof stringFlag> =>
+  stringFlag(`comma separated peer URLs for the ${adjective} member.`);
 
 /** The URLs of --peer-urls as they were typed; like etcd's client, it asks nobody about wrong ones. */
 function peerUrlsOf(given: string): string[] {
@@ -32,23 +32,23 @@ function peerUrlsOf(given: string): string[] {
   return given.split(",");
 }
 
-interface AboutMembers {
+interface MembershipResponse {
   readonly header: ResponseHeader | undefined;
   readonly members: readonly Member[];
   readonly member?: Member | undefined;
 }
 
 /** With --hex the IDs in JSON are texts, and what is empty is there. */
-function memberForms(
+function memberFormatters(
   display: Display,
   descriptor: MessageDescriptor,
-  { message, bytes }: Answer<AboutMembers>,
-): Pick<Shown, "json" | "protobuf"> {
-  const usual = wholeMessage(descriptor, message, bytes);
+  { message, bytes }: DecodedResponse<MembershipResponse>,
+): Pick<Formatters, "json" | "protobuf"> {
+  const usual = messageFormatters(descriptor, message, bytes);
   return display.isHex ? { ...usual, json: () => hexJson(message) } : usual;
 }
 
-function hexJson({ header, member, members }: AboutMembers): string {
+function hexJson({ header, member, members }: MembershipResponse): string {
   const { clusterId = 0n, memberId = 0n, revision = 0, raftTerm = 0 } = header ?? {};
   const numbers =
     (revision === 0 ? "" : `,"revision":${revision}`) + (raftTerm === 0 ? "" : `,"raft_term":${raftTerm}`);
@@ -75,28 +75,28 @@ const padded = (id: bigint): string => id.toString(16).padStart(16);
 const memberAddCommand = command({
   use: "add <memberName> [options]",
   short: "Adds a member into the cluster",
-  flags: { "peer-urls": peerUrlsFlag("new"), learner: truth("indicates if the new member is raft learner") },
-  run: async (call) => {
-    const [name] = call.args;
+  flags: { "peer-urls": peerUrlsFlag("new"), learner: boolFlag("indicates if the new member is raft learner") },
+  run: async (invocation) => {
+    const [name] = invocation.args;
     if (name === undefined) throw new CommandError(ExitCode.BadArgs, "member name not provided");
-    if (call.args.length > 1) {
-      const meant = call.args.filter((arg) => arg.toLowerCase().startsWith("http"));
+    if (invocation.args.length > 1) {
+      const meant = invocation.args.filter((arg) => arg.toLowerCase().startsWith("http"));
       const hint = meant.map((url) => `, did you mean --peer-urls=${url}`).join("");
       throw new CommandError(ExitCode.BadArgs, `too many arguments${hint}`);
     }
-    const peerURLs = peerUrlsOf(call.flags["peer-urls"]);
-    const session = await Session.of(call);
+    const peerURLs = peerUrlsOf(invocation.flags["peer-urls"]);
+    const session = await Session.of(invocation);
     const { display } = session;
-    const request = encodeMemberAddRequest({ peerURLs, isLearner: call.flags.learner });
-    const bytes = await failing(session.ask("/etcdserverpb.Cluster/MemberAdd", request));
+    const request = encodeMemberAddRequest({ peerURLs, isLearner: invocation.flags.learner });
+    const bytes = await orFail(session.callOnce("/etcdserverpb.Cluster/MemberAdd", request));
     const message = decodeMemberAddResponse(bytes);
     const { header, member } = message;
     const role = member?.isLearner === true ? " as learner " : " ";
     display.show({
       simple: () => `Member ${padded(member?.ID ?? 0n)} added${role}to cluster ${padded(header?.clusterId ?? 0n)}\n`,
-      ...memberForms(display, MemberAddResponseDescriptor, { message, bytes }),
+      ...memberFormatters(display, MemberAddResponseDescriptor, { message, bytes }),
     });
-    if (display.form === "simple") print(newMemberSettings(message, name, call.flags["peer-urls"]));
+    if (display.format === "simple") print(newMemberSettings(message, name, invocation.flags["peer-urls"]));
   },
 });
 
@@ -121,40 +121,40 @@ function memberIdArgument(args: readonly string[]): bigint {
   }
 }
 
-interface Change {
+interface MemberChange {
   readonly method: string;
   readonly request: Uint8Array;
-  readonly decode: (bytes: Uint8Array) => AboutMembers;
+  readonly decode: (bytes: Uint8Array) => MembershipResponse;
   readonly descriptor: MessageDescriptor;
   /** What has become of the member. */
-  readonly done: string;
+  readonly outcome: string;
 }
 
-async function change(
+async function changeMember(
   session: Session,
   id: bigint,
-  { method, request, decode, descriptor, done }: Change,
+  { method, request, decode, descriptor, outcome }: MemberChange,
 ): Promise<void> {
   const { display } = session;
-  const bytes = await failing(session.ask(`/etcdserverpb.Cluster/${method}`, request));
+  const bytes = await orFail(session.callOnce(`/etcdserverpb.Cluster/${method}`, request));
   const message = decode(bytes);
   display.show({
-    simple: () => `Member ${padded(id)} ${done} cluster ${padded(message.header?.clusterId ?? 0n)}\n`,
-    ...memberForms(display, descriptor, { message, bytes }),
+    simple: () => `Member ${padded(id)} ${outcome} cluster ${padded(message.header?.clusterId ?? 0n)}\n`,
+    ...memberFormatters(display, descriptor, { message, bytes }),
   });
 }
 
 const memberRemoveCommand = command({
   use: "remove <memberID>",
   short: "Removes a member from the cluster",
-  run: async (call) => {
-    const ID = memberIdArgument(call.args);
-    await change(await Session.of(call), ID, {
+  run: async (invocation) => {
+    const ID = memberIdArgument(invocation.args);
+    await changeMember(await Session.of(invocation), ID, {
       method: "MemberRemove",
       request: encodeMemberRemoveRequest({ ID }),
       decode: decodeMemberRemoveResponse,
       descriptor: MemberRemoveResponseDescriptor,
-      done: "removed from",
+      outcome: "removed from",
     });
   },
 });
@@ -163,15 +163,15 @@ const memberUpdateCommand = command({
   use: "update <memberID> [options]",
   short: "Updates a member in the cluster",
   flags: { "peer-urls": peerUrlsFlag("updated") },
-  run: async (call) => {
-    const ID = memberIdArgument(call.args);
-    const peerURLs = peerUrlsOf(call.flags["peer-urls"]);
-    await change(await Session.of(call), ID, {
+  run: async (invocation) => {
+    const ID = memberIdArgument(invocation.args);
+    const peerURLs = peerUrlsOf(invocation.flags["peer-urls"]);
+    await changeMember(await Session.of(invocation), ID, {
       method: "MemberUpdate",
       request: encodeMemberUpdateRequest({ ID, peerURLs }),
       decode: decodeMemberUpdateResponse,
       descriptor: MemberUpdateResponseDescriptor,
-      done: "updated in",
+      outcome: "updated in",
     });
   },
 });
@@ -180,14 +180,14 @@ const memberPromoteCommand = command({
   use: "promote <memberID>",
   short: "Promotes a non-voting member in the cluster",
   long: "Promotes a non-voting learner member to a voting one in the cluster.\n",
-  run: async (call) => {
-    const ID = memberIdArgument(call.args);
-    await change(await Session.of(call), ID, {
+  run: async (invocation) => {
+    const ID = memberIdArgument(invocation.args);
+    await changeMember(await Session.of(invocation), ID, {
       method: "MemberPromote",
       request: encodeMemberPromoteRequest({ ID }),
       decode: decodeMemberPromoteResponse,
       descriptor: MemberPromoteResponseDescriptor,
-      done: "promoted in",
+      outcome: "promoted in",
     });
   },
 });
@@ -206,7 +206,7 @@ function memberTable(members: readonly Member[]): Table {
   };
 }
 
-function memberFieldLines(display: Display, { header, members }: AboutMembers): string {
+function memberFieldLines(display: Display, { header, members }: MembershipResponse): string {
   const blocks = members.map(({ ID, name, peerURLs, clientURLs, isLearner }) => {
     const urls = [
       ...peerURLs.map((url) => `"PeerURL" : ${quoteText(url)}\n`),
@@ -224,18 +224,18 @@ const memberListCommand = command({
 The items in the lists are ID, Status, Name, Peer Addrs, Client Addrs, Is Learner.
 `,
   flags: { consistency: consistencyFlag },
-  run: async (call) => {
-    const linearizable = !isSerializable(call.flags.consistency);
-    const session = await Session.of(call);
+  run: async (invocation) => {
+    const linearizable = !isSerializable(invocation.flags.consistency);
+    const session = await Session.of(invocation);
     const client = await session.connect();
     const { deadline, display } = session;
-    const answer = await failing(memberList(client, deadline, linearizable));
-    const table = memberTable(answer.message.members);
+    const response = await orFail(memberList(client, deadline, linearizable));
+    const table = memberTable(response.message.members);
     display.show({
       simple: () => table.rows.map((row) => `${row.join(", ")}\n`).join(""),
-      fields: () => memberFieldLines(display, answer.message),
+      fields: () => memberFieldLines(display, response.message),
       table: () => table,
-      ...memberForms(display, MemberListResponseDescriptor, answer),
+      ...memberFormatters(display, MemberListResponseDescriptor, response),
     });
   },
 });

@@ -1,6 +1,6 @@
 /** Programs that watch and lock run. What they print goes where the command's own output goes. */
 import { systemReason, type Environment } from "../../platform/base/index.js";
-import { standard } from "../cli/index.js";
+import { standardFiles } from "../cli/index.js";
 
 /** Why a program did not end well, in the words of Go's os/exec. */
 interface ProgramFailure {
@@ -10,7 +10,7 @@ interface ProgramFailure {
 }
 
 /** As Go names the signals of Linux. */
-const signalWords: Readonly<Partial<Record<NodeJS.Signals, string>>> = {
+const signalDescriptions: Readonly<Partial<Record<NodeJS.Signals, string>>> = {
   SIGABRT: "aborted",
   SIGALRM: "alarm clock",
   SIGBUS: "bus error",
@@ -27,13 +27,13 @@ const signalWords: Readonly<Partial<Record<NodeJS.Signals, string>>> = {
   SIGUSR2: "user defined signal 2",
 };
 
-function startText(program: string, { code = "", message }: NodeJS.ErrnoException): string {
+function spawnErrorText(program: string, { code = "", message }: NodeJS.ErrnoException): string {
   if (code === "ENOENT" && !program.includes("/")) return `exec: "${program}": executable file not found in $PATH`;
   return `fork/exec ${program}: ${systemReason(code, message)}`;
 }
 
 /** With the variables that our own Node was not to see (scripts/setup.mjs). */
-export function asCalled(env: Environment): Environment {
+export function callerEnvironment(env: Environment): Environment {
   return Object.fromEntries(Object.entries(env).map(([name, value]) => [name.replace(/^CALLERS_/, ""), value]));
 }
 
@@ -42,10 +42,13 @@ export async function runProgram(program: readonly string[], env: Environment): 
   const { spawn } = await import("node:child_process");
   const [name = "", ...args] = program;
   return new Promise((resolve) => {
-    const child = spawn(name, args, { env: asCalled(env), stdio: ["ignore", standard.output, standard.error] });
-    child.once("error", (error) => resolve({ text: startText(name, error), code: 1 }));
+    const child = spawn(name, args, {
+      env: callerEnvironment(env),
+      stdio: ["ignore", standardFiles.output, standardFiles.error],
+    });
+    child.once("error", (error) => resolve({ text: spawnErrorText(name, error), code: 1 }));
     child.once("close", (code, signal) => {
-      if (signal !== null) resolve({ text: `signal: ${signalWords[signal] ?? signal}`, code: 255 });
+      if (signal !== null) resolve({ text: `signal: ${signalDescriptions[signal] ?? signal}`, code: 255 });
       else resolve(code === 0 ? null : { text: `exit status ${code}`, code: code! });
     });
   });

@@ -7,32 +7,32 @@ import {
   FlagError,
   parseInteger,
   readInput,
-  text,
-  truth,
+  stringFlag,
+  boolFlag,
 } from "../cli/index.js";
 import type { Values } from "../cli/index.js";
 import { decodePutResponse, encodePutRequest, PutResponseDescriptor } from "../../proto/index.js";
 import type { PutRequestInit, PutResponse } from "../../proto/index.js";
-import { wholeMessage, type Display } from "./display.js";
-import { failing, Session } from "./session.js";
+import { messageFormatters, type Display } from "./display.js";
+import { orFail, Session } from "./session.js";
 
 export const putFlags = {
-  lease: text("lease ID (in hexadecimal) to attach to the key", "0"),
-  "prev-kv": truth("return the previous key-value pair before modification"),
-  "ignore-value": truth("updates the key using its current value"),
-  "ignore-lease": truth("updates the key using its current lease"),
+  lease: stringFlag("lease ID (in hexadecimal) to attach to the key", "0"),
+  "prev-kv": boolFlag("return the previous key-value pair before modification"),
+  "ignore-value": boolFlag("updates the key using its current value"),
+  "ignore-lease": boolFlag("updates the key using its current lease"),
 };
 
-const needs = "put command needs 1 argument and input from stdin or 2 arguments";
+const argumentsMessage = "put command needs 1 argument and input from stdin or 2 arguments";
 
 export function putRequest(args: readonly string[], flags: Values<typeof putFlags>): PutRequestInit {
   const [key, given] = args;
-  if (key === undefined) throw new CommandError(ExitCode.BadArgs, needs);
+  if (key === undefined) throw new CommandError(ExitCode.BadArgs, argumentsMessage);
   const ignoreValue = flags["ignore-value"];
   if (ignoreValue && given !== undefined)
     throw new CommandError(ExitCode.BadArgs, "put command needs only 1 argument when 'ignore-value' is set");
   const value = ignoreValue ? "" : (given ?? readInput());
-  if (!ignoreValue && given === undefined && value === "") throw new CommandError(ExitCode.BadArgs, needs);
+  if (!ignoreValue && given === undefined && value === "") throw new CommandError(ExitCode.BadArgs, argumentsMessage);
   return {
     key: bytesOf(key),
     value: bytesOf(value),
@@ -85,16 +85,16 @@ will store the content of the file to <key>.
 `,
   group: "kv",
   flags: putFlags,
-  run: async (call) => {
-    const request = encodePutRequest(putRequest(call.args, call.flags));
-    const session = await Session.of(call);
+  run: async (invocation) => {
+    const request = encodePutRequest(putRequest(invocation.args, invocation.flags));
+    const session = await Session.of(invocation);
     const { display } = session;
-    const answer = await failing(session.ask("/etcdserverpb.KV/Put", request));
-    const response = decodePutResponse(answer);
+    const responseBytes = await orFail(session.callOnce("/etcdserverpb.KV/Put", request));
+    const response = decodePutResponse(responseBytes);
     display.show({
       simple: () => putLines(display, response),
       fields: () => putFieldLines(display, response),
-      ...wholeMessage(PutResponseDescriptor, response, answer),
+      ...messageFormatters(PutResponseDescriptor, response, responseBytes),
     });
   },
 });

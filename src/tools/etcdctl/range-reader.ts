@@ -2,7 +2,7 @@
 import type { EtcdClient } from "../../client/index.js";
 import { decodeRangeResponse, encodeRangeRequest } from "../../proto/index.js";
 import type { KeyValue, RangeRequestInit, RangeResponse } from "../../proto/index.js";
-import { failing, type Session } from "./session.js";
+import { orFail, type Session } from "./session.js";
 
 const firstPageKeys = 16;
 const pageKeysMax = 1000;
@@ -28,7 +28,7 @@ export class RangeReader {
   /** Throws CommandError. */
   async get(request: RangeRequestInit): Promise<RangeResponse> {
     const options = { isRepeatable: true, deadline: performance.now() + this.#timeoutMs };
-    const response = await failing(this.#client.call("/etcdserverpb.KV/Range", encodeRangeRequest(request), options));
+    const response = await orFail(this.#client.call("/etcdserverpb.KV/Range", encodeRangeRequest(request), options));
     this.#timeoutMs = Math.max(this.#timeoutMs, laterTimeoutMsMin);
     return decodeRangeResponse(response);
   }

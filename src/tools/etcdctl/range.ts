@@ -12,12 +12,12 @@ interface KeyRange {
 export function keyRange(
   key: string,
   rangeEnd: string | undefined,
-  how: { prefix: boolean; "from-key": boolean },
+  flags: { prefix: boolean; "from-key": boolean },
 ): KeyRange {
   const first = bytesOf(key);
-  if (how.prefix || how["from-key"]) {
+  if (flags.prefix || flags["from-key"]) {
     if (first.length === 0) return { key: zero, rangeEnd: zero };
-    return { key: first, rangeEnd: how.prefix ? prefixEnd(first) : zero };
+    return { key: first, rangeEnd: flags.prefix ? prefixEnd(first) : zero };
   }
   return { key: first, rangeEnd: bytesOf(rangeEnd ?? "") };
 }

@@ -61,7 +61,7 @@ export function etcdctl(): Command {
     style: {
       groups,
       footer: 'Use "etcdctl options" for a list of global command-line options (applies to all commands).\n',
-      hidesFlags: true,
+      hidesGlobalFlags: true,
     },
     commands: [
       getCommand,

@@ -7,11 +7,11 @@ import {
   rpcText,
   type EtcdClientOptions,
   type Failure,
-  tlsOptionsFault,
+  tlsOptionsError,
   type TlsOptions,
 } from "../../client/index.js";
-import { askPassword, CommandError, ExitCode, log, printError, readEnvironment } from "../cli/index.js";
-import type { Call, Flags, Values } from "../cli/index.js";
+import { promptPassword, CommandError, ExitCode, log, printError, readEnvironment } from "../cli/index.js";
+import type { Invocation, Flags, Values } from "../cli/index.js";
 import { EtcdError } from "../../proto/errors/index.js";
 import { Display } from "./display.js";
 import { clusterFlag, globalFlags } from "./global-flags.js";
@@ -20,7 +20,7 @@ import { memberList } from "./member-list.js";
 const watchVariables = ["ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END"];
 
 /** Where to connect to, and as whom. */
-interface Target {
+interface ConnectionSecurity {
   readonly tls: TlsOptions | undefined;
   readonly user: EtcdClientOptions["user"];
   readonly token: string | undefined;
@@ -30,7 +30,7 @@ export class Session {
   readonly flags: Values<typeof globalFlags>;
   readonly display: Display;
   readonly endpoints: readonly string[];
-  readonly target: Target;
+  readonly security: ConnectionSecurity;
   /** --command-timeout was given: also commands that may take long end then. */
   readonly isTimeoutGiven: boolean;
   readonly #startMs = performance.now();
@@ -38,31 +38,32 @@ export class Session {
 
   private constructor(
     flags: Values<typeof globalFlags>,
-    { endpoints, target, isTimeoutGiven }: Pick<Session, "endpoints" | "target" | "isTimeoutGiven">,
+    { endpoints, security, isTimeoutGiven }: Pick<Session, "endpoints" | "security" | "isTimeoutGiven">,
     cleanups: (() => void)[],
   ) {
     this.#cleanups = cleanups;
     this.flags = flags;
     this.isTimeoutGiven = isTimeoutGiven;
     this.endpoints = endpoints;
-    this.target = target;
+    this.security = security;
     this.display = new Display(flags["write-out"], flags.hex);
   }
 
   /** Reads variables and checks what the flags say. */
-  static async of({ set, command, environment, cleanups }: Call<Flags>): Promise<Session> {
+  static async of({ flagSet, command, environment, cleanups }: Invocation<Flags>): Promise<Session> {
     const inherited = command.inheritedFlags().entries();
     const names = inherited.map(({ name }) => name);
     const known = command.name === "watch" ? watchVariables : [];
-    readEnvironment(set, environment, { names, prefix: "ETCDCTL", known });
-    const flags = set.values(globalFlags);
-    if (flags.debug) for (const { name } of inherited) printError(`${variableLine(name, set.values(globalFlags))}\n`);
+    readEnvironment(flagSet, environment, { names, prefix: "ETCDCTL", known });
+    const flags = flagSet.values(globalFlags);
+    if (flags.debug)
+      for (const { name } of inherited) printError(`${variableLine(name, flagSet.values(globalFlags))}\n`);
     const endpoints = await endpointsOf(flags);
-    const tls = tlsOf(flags, (name) => set.isChanged(name));
-    const isTimeoutGiven = set.isChanged("command-timeout");
+    const tls = tlsOf(flags, (name) => flagSet.isChanged(name));
+    const isTimeoutGiven = flagSet.isChanged("command-timeout");
     return new Session(
       flags,
-      { endpoints, target: { tls, ...whoOf(flags, command.isExtension) }, isTimeoutGiven },
+      { endpoints, security: { tls, ...credentialsOf(flags, command.isExtension) }, isTimeoutGiven },
       cleanups,
     );
   }
@@ -73,27 +74,27 @@ export class Session {
   }
 
   /** Makes the call of a command that makes no other. Throws EtcdError. */
-  async ask(method: string, request: Uint8Array, isRepeatable = false): Promise<Uint8Array> {
+  async callOnce(method: string, request: Uint8Array, isRepeatable = false): Promise<Uint8Array> {
     const client = await this.connect();
-    return client.call(method, request, { deadline: this.deadline, isRepeatable, isAlone: true });
+    return client.call(method, request, { deadline: this.deadline, isRepeatable, mayBlock: true });
   }
 
   /** A client of these endpoints, with the user's token. */
   async connect(
     endpoints = this.endpoints,
-    target: Target = this.target,
+    security: ConnectionSecurity = this.security,
     overrides: Partial<EtcdClientOptions> = {},
   ): Promise<EtcdClient> {
     if (endpoints.length === 0) throw new CommandError(ExitCode.BadConnection, "etcdclient: no available endpoints");
-    const fault = await tlsOptionsFault(target.tls);
-    if (fault !== undefined) throw new CommandError(ExitCode.BadArgs, fault);
+    const problem = await tlsOptionsError(security.tls);
+    if (problem !== undefined) throw new CommandError(ExitCode.BadArgs, problem);
     const { flags } = this;
     const client = new EtcdClient({
       endpoints,
-      ...target,
+      ...security,
       keepAlive: { everyMs: flags["keepalive-time"], timeoutMs: flags["keepalive-timeout"] },
       requestBytesMax: flags["max-request-bytes"] || undefined,
-      answerBytesMax: flags["max-recv-bytes"] || undefined,
+      responseBytesMax: flags["max-recv-bytes"] || undefined,
       onFailure: logFailure,
       ...overrides,
     });
@@ -167,7 +168,10 @@ function readPem(path: string): Buffer | undefined {
 }
 
 /** Extension commands prompt on standard error, because their output is meant to be redirected. */
-function whoOf(flags: Values<typeof globalFlags>, isExtension: boolean): Pick<Target, "user" | "token"> {
+function credentialsOf(
+  flags: Values<typeof globalFlags>,
+  isExtension: boolean,
+): Pick<ConnectionSecurity, "user" | "token"> {
   if (flags["auth-jwt-token"] !== "") return { user: undefined, token: flags["auth-jwt-token"] };
   return {
     user: userOf(flags.user, flags.password, "Password: ", isExtension ? printError : undefined),
@@ -185,12 +189,12 @@ export function userOf(
   if (user === "") return undefined;
   if (password !== "") return { name: user, password };
   const colon = user.indexOf(":");
-  if (colon === -1) return { name: user, password: askPassword(prompt, write) };
+  if (colon === -1) return { name: user, password: promptPassword(prompt, write) };
   return { name: user.slice(0, colon), password: user.slice(colon + 1) };
 }
 
 /** Runs `body`; an error of the server or of the connection ends the command with `code`, behind `what`. */
-export async function failing<T>(body: Promise<T>, code: number = ExitCode.Error, what = ""): Promise<T> {
+export async function orFail<T>(body: Promise<T>, code: number = ExitCode.Error, what = ""): Promise<T> {
   try {
     return await body;
   } catch (error) {
@@ -201,8 +205,8 @@ export async function failing<T>(body: Promise<T>, code: number = ExitCode.Error
 }
 
 /** The endpoints that a command is about, one after the other: those given, or with --cluster those of all members. */
-export async function eachEndpoint(session: Session, call: Call<Flags>): Promise<readonly string[]> {
-  if (!call.set.values(clusterFlag).cluster) return session.flags.endpoints;
+export async function targetEndpoints(session: Session, invocation: Invocation<Flags>): Promise<readonly string[]> {
+  if (!invocation.flagSet.values(clusterFlag).cluster) return session.flags.endpoints;
   const client = await session.connect();
   try {
     const { members } = (await memberList(client, session.deadline, true)).message;

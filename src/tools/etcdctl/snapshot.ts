@@ -3,7 +3,7 @@ import { closeSync, fsyncSync, openSync, renameSync, rmSync, writeSync } from "n
 import { join } from "node:path";
 import { bytesText, durationText, openErrorText, packageRoot } from "../../platform/base/index.js";
 import { clientText, type EtcdClient } from "../../client/index.js";
-import { bytesOf, command, CommandError, ExitCode, log, print, printError, standard } from "../cli/index.js";
+import { bytesOf, command, CommandError, ExitCode, log, print, printError, standardFiles } from "../cli/index.js";
 import type { Command, FlagSet } from "../cli/index.js";
 import { EtcdError } from "../../proto/errors/index.js";
 import { decodeSnapshotResponse } from "../../proto/index.js";
@@ -30,14 +30,14 @@ const example = `  # Save snapshot to a given file
 
 const digestBytes = 32;
 
-interface Saved {
+interface SavedSnapshot {
   readonly bytes: number;
   /** The version of the storage; servers before 3.6 do not tell it. */
   readonly version: string;
 }
 
 /** Writes what the member sends to an open file, and checks the digest that ends it. */
-async function receive(client: EtcdClient, file: number, deadline: number): Promise<Saved> {
+async function receive(client: EtcdClient, file: number, deadline: number): Promise<SavedSnapshot> {
   const stream = await client.open("/etcdserverpb.Maintenance/Snapshot", { deadline });
   stream.send(new Uint8Array());
   stream.end();
@@ -48,11 +48,11 @@ async function receive(client: EtcdClient, file: number, deadline: number): Prom
   let bytes = 0;
   let version = "";
   for await (const message of stream.messages()) {
-    const piece = decodeSnapshotResponse(message);
-    version ||= piece.version;
-    bytes += piece.blob.length;
-    for (let at = 0; at < piece.blob.length;) at += writeSync(file, piece.blob, at);
-    last = Buffer.concat([last, piece.blob]);
+    const chunk = decodeSnapshotResponse(message);
+    version ||= chunk.version;
+    bytes += chunk.blob.length;
+    for (let at = 0; at < chunk.blob.length;) at += writeSync(file, chunk.blob, at);
+    last = Buffer.concat([last, chunk.blob]);
     const known = last.subarray(0, Math.max(0, last.length - digestBytes));
     hash.update(known);
     last = Buffer.from(last.subarray(known.length));
@@ -64,7 +64,7 @@ async function receive(client: EtcdClient, file: number, deadline: number): Prom
 }
 
 /** Under another name until it is whole and flushed: no half of a backup is ever taken for one. */
-async function save(session: Session, path: string): Promise<Saved> {
+async function save(session: Session, path: string): Promise<SavedSnapshot> {
   const { endpoints } = session;
   if (endpoints.length !== 1)
     throw new Error(`snapshot must be requested to one selected node, not multiple [${endpoints.join(" ")}]`);
@@ -102,11 +102,11 @@ const saveCommand = command({
   use: "save <filename>",
   short: "Stores an etcd node backend snapshot to a given file",
   example,
-  run: async (call) => {
-    const [path] = call.args;
-    if (path === undefined || call.args.length !== 1)
+  run: async (invocation) => {
+    const [path] = invocation.args;
+    if (path === undefined || invocation.args.length !== 1)
       throw new CommandError(ExitCode.BadArgs, "snapshot save expects one argument <filename>");
-    const session = await Session.of(call);
+    const session = await Session.of(invocation);
     try {
       const { version } = await save(session, path);
       print(`Snapshot saved at ${path}\n${version === "" ? "" : `Server version ${version}\n`}`);
@@ -125,24 +125,24 @@ function withoutClientFlags(args: readonly string[], set: FlagSet): string[] {
     const arg = args[at]!;
     const name = /^--([^=]+)/.exec(arg)?.[1] ?? "";
     if (name === "write-out" || !Object.hasOwn(globalFlags, name)) kept.push(arg);
-    else if (set.takesNext(arg)) at++;
+    else if (set.consumesNextArg(arg)) at++;
   }
   return kept;
 }
 
 /** What etcdutl does today and etcdctl did before: older guides and scripts call it here. */
-const passedOn = (name: string): Command =>
+const forwardToEtcdutl = (name: string): Command =>
   command({
     use: name,
     short: "",
     isHidden: true,
-    passesFlagsOn: true,
-    run: ({ args, set, environment }) => {
+    skipsFlagParsing: true,
+    run: ({ args, flagSet, environment }) => {
       printError(`Deprecated: Use \`etcdutl snapshot ${name}\` instead.\n`);
       const { spawnSync } = process.getBuiltinModule("node:child_process");
       const program = join(packageRoot(), "dist", "bin", "etcdutl");
-      const stdio = [standard.input, standard.output, standard.error];
-      const { status, error } = spawnSync(program, ["snapshot", name, ...withoutClientFlags(args, set)], {
+      const stdio = [standardFiles.input, standardFiles.output, standardFiles.error];
+      const { status, error } = spawnSync(program, ["snapshot", name, ...withoutClientFlags(args, flagSet)], {
         env: environment,
         stdio,
       });
@@ -155,5 +155,5 @@ export const snapshotCommand = command({
   short: "Manages etcd node snapshots",
   example,
   group: "cluster",
-  commands: [saveCommand, passedOn("status"), passedOn("restore")],
+  commands: [saveCommand, forwardToEtcdutl("status"), forwardToEtcdutl("restore")],
 });

@@ -11,12 +11,12 @@ import {
   print,
   printable,
   printError,
-  size,
+  sizeFlag,
   textOf,
-  truth,
-  unsigned,
+  boolFlag,
+  uintFlag,
 } from "../cli/index.js";
-import type { Call, Command, Flags } from "../cli/index.js";
+import type { Invocation, Command, Flags } from "../cli/index.js";
 import {
   decodeTenantListResponse,
   encodeTenantChangeRequest,
@@ -24,38 +24,43 @@ import {
   type TenantListResponse,
   type TenantSettingInit,
 } from "../../proto/index.js";
-import { wholeMessage } from "./display.js";
-import { failing, Session } from "./session.js";
+import { messageFormatters } from "./display.js";
+import { orFail, Session } from "./session.js";
 
 const changeMethod = "/tenantspb.Tenants/Change";
 const listMethod = "/tenantspb.Tenants/List";
 
-function needs(args: readonly string[], count: number, what: string): void {
+function requireArgCount(args: readonly string[], count: number, what: string): void {
   if (args.length !== count) throw new CommandError(ExitCode.BadArgs, `this command requires ${what}`);
 }
 
 /** Applies a change and prints `done`. */
-async function change(call: Call<Flags>, setting: TenantSettingInit, remove: boolean, done: string): Promise<void> {
-  const session = await Session.of(call);
-  await failing(session.ask(changeMethod, encodeTenantChangeRequest({ setting, remove })));
+async function change(
+  invocation: Invocation<Flags>,
+  setting: TenantSettingInit,
+  remove: boolean,
+  done: string,
+): Promise<void> {
+  const session = await Session.of(invocation);
+  await orFail(session.callOnce(changeMethod, encodeTenantChangeRequest({ setting, remove })));
   print(`${printable(done)}\n`);
 }
 
 /** Fetches all settings and shows the rows that `rowsOf` derives from them. */
 async function list(
-  call: Call<Flags>,
+  invocation: Invocation<Flags>,
   titles: readonly string[],
   rowsOf: (response: TenantListResponse) => readonly (readonly string[])[],
 ): Promise<void> {
-  needs(call.args, 0, "no arguments");
-  const session = await Session.of(call);
-  const answer = await failing(session.ask(listMethod, new Uint8Array(), true));
-  const response = decodeTenantListResponse(answer);
+  requireArgCount(invocation.args, 0, "no arguments");
+  const session = await Session.of(invocation);
+  const responseBytes = await orFail(session.callOnce(listMethod, new Uint8Array(), true));
+  const response = decodeTenantListResponse(responseBytes);
   const rows = rowsOf(response).map((row) => row.map((cell) => printable(cell)));
   session.display.show({
     simple: () => rows.map((row) => `${row.join(", ")}\n`).join(""),
     table: () => ({ titles, rows }),
-    ...wholeMessage(TenantListResponseDescriptor, response, answer),
+    ...messageFormatters(TenantListResponseDescriptor, response, responseBytes),
   });
 }
 
@@ -67,17 +72,19 @@ const quotaSetCommand = command({
   use: "set <prefix> [options]",
   short: "Sets the quota of a prefix, replacing both of its limits",
   flags: {
-    keys: unsigned("Maximum number of keys; 0 means unlimited"),
-    bytes: size("Maximum total size of keys and values, such as 5000, 50MB or 2GiB; 0 means unlimited"),
+    keys: uintFlag("Maximum number of keys; 0 means unlimited"),
+    bytes: sizeFlag("Maximum total size of keys and values, such as 5000, 50MB or 2GiB; 0 means unlimited"),
   },
-  run: async (call) => {
-    needs(call.args, 1, "a prefix");
-    const { flags } = call;
-    const prefix = bytesOf(call.args[0]!);
-    const session = await Session.of(call);
-    const { settings } = decodeTenantListResponse(await failing(session.ask(listMethod, new Uint8Array(), true)));
+  run: async (invocation) => {
+    requireArgCount(invocation.args, 1, "a prefix");
+    const { flags } = invocation;
+    const prefix = bytesOf(invocation.args[0]!);
+    const session = await Session.of(invocation);
+    const { settings } = decodeTenantListResponse(await orFail(session.callOnce(listMethod, new Uint8Array(), true)));
     const previous = settings.find(({ quota }) => quota !== undefined && prefix.equals(quota.prefix))?.quota;
-    await failing(session.ask(changeMethod, encodeTenantChangeRequest({ setting: { quota: { prefix, ...flags } } })));
+    await orFail(
+      session.callOnce(changeMethod, encodeTenantChangeRequest({ setting: { quota: { prefix, ...flags } } })),
+    );
     const limits = limitNames.map((name) => `${flags[name] || "unlimited"} ${name}`);
     print(`Quota of ${printable(textOf(prefix))} set: ${limits.join(", ")}\n`);
     if (prefix.length === 0)
@@ -95,25 +102,25 @@ const quotaSetCommand = command({
 const quotaDeleteCommand = command({
   use: "delete <prefix>",
   short: "Removes the quota of a prefix",
-  run: async (call) => {
-    needs(call.args, 1, "a prefix");
-    const prefix = bytesOf(call.args[0]!);
-    await change(call, { quota: { prefix } }, true, `Quota of ${textOf(prefix)} deleted`);
+  run: async (invocation) => {
+    requireArgCount(invocation.args, 1, "a prefix");
+    const prefix = bytesOf(invocation.args[0]!);
+    await change(invocation, { quota: { prefix } }, true, `Quota of ${textOf(prefix)} deleted`);
   },
 });
 
-const limited = (used: number, max: number): string => (max === 0 ? String(used) : `${used} of ${max}`);
+const usageText = (used: number, max: number): string => (max === 0 ? String(used) : `${used} of ${max}`);
 
 const quotaListCommand = command({
   use: "list",
   short: "Lists quotas and their current usage",
-  run: (call) =>
-    list(call, ["prefix", "keys", "bytes"], ({ settings, usage }) =>
+  run: (invocation) =>
+    list(invocation, ["prefix", "keys", "bytes"], ({ settings, usage }) =>
       settings
         .flatMap(({ quota }) => quota ?? [])
         .map(({ prefix, keys, bytes }, i) => {
           const used = usage[i]!;
-          return [quoteBytes(prefix), `${limited(used.keys, keys)} keys`, `${limited(used.bytes, bytes)} bytes`];
+          return [quoteBytes(prefix), `${usageText(used.keys, keys)} keys`, `${usageText(used.bytes, bytes)} bytes`];
         }),
     ),
 });
@@ -127,9 +134,9 @@ export const quotaCommand: Command = command({
 
 // rate
 
-const rateFlags = { "for-user": truth("Treat the name as a user instead of a key prefix") };
+const rateFlags = { "for-user": boolFlag("Treat the name as a user instead of a key prefix") };
 
-function rated(name: string, isUser: boolean): { user: string } | { prefix: Uint8Array } {
+function rateSubject(name: string, isUser: boolean): { user: string } | { prefix: Uint8Array } {
   return isUser ? { user: textOf(bytesOf(name)) } : { prefix: bytesOf(name) };
 }
 
@@ -137,16 +144,16 @@ const rateSetCommand = command({
   use: "set <prefix or user> <requests per second> [options]",
   short: "Sets the rate limit of a prefix or user, which applies per member",
   flags: rateFlags,
-  run: async (call) => {
-    needs(call.args, 2, "a prefix or user, and the number of requests per second");
-    const [name = "", perSecond = ""] = call.args;
+  run: async (invocation) => {
+    requireArgCount(invocation.args, 2, "a prefix or user, and the number of requests per second");
+    const [name = "", perSecond = ""] = invocation.args;
     if (!/^[1-9]\d{0,8}$/.test(perSecond))
       throw new CommandError(
         ExitCode.BadArgs,
         `invalid rate ${JSON.stringify(perSecond)}: expected a positive number of requests per second`,
       );
-    const rate = { ...rated(name, call.flags["for-user"]), perSecond: Number(perSecond) };
-    await change(call, { rate }, false, `Rate of ${name} set`);
+    const rate = { ...rateSubject(name, invocation.flags["for-user"]), perSecond: Number(perSecond) };
+    await change(invocation, { rate }, false, `Rate of ${name} set`);
   },
 });
 
@@ -154,23 +161,28 @@ const rateDeleteCommand = command({
   use: "delete <prefix or user> [options]",
   short: "Removes a rate limit",
   flags: rateFlags,
-  run: async (call) => {
-    needs(call.args, 1, "a prefix or user");
-    const name = call.args[0]!;
-    await change(call, { rate: rated(name, call.flags["for-user"]) }, true, `Rate of ${name} deleted`);
+  run: async (invocation) => {
+    requireArgCount(invocation.args, 1, "a prefix or user");
+    const name = invocation.args[0]!;
+    await change(
+      invocation,
+      { rate: rateSubject(name, invocation.flags["for-user"]) },
+      true,
+      `Rate of ${name} deleted`,
+    );
   },
 });
 
 const rateListCommand = command({
   use: "list",
   short: "Lists the rate limits that were set with this command",
-  run: (call) =>
-    list(call, ["type", "name", "rate"], ({ settings }) =>
+  run: (invocation) =>
+    list(invocation, ["type", "name", "rate"], ({ settings }) =>
       settings
         .flatMap(({ rate }) => rate ?? [])
         .map(({ user, prefix, perSecond }) => {
-          const [of, name] = user === "" ? ["prefix", quoteBytes(prefix)] : ["user", user];
-          return [of, name, `${perSecond} per second`];
+          const [type, name] = user === "" ? ["prefix", quoteBytes(prefix)] : ["user", user];
+          return [type, name, `${perSecond} per second`];
         }),
     ),
 });
@@ -189,11 +201,11 @@ function inclusionCommand(use: string, short: string, remove: boolean): Command 
     use: `${use} <role name> <included role name>`,
     short,
     isExtension: true,
-    run: async (call) => {
-      needs(call.args, 2, "two roles");
-      const [role = "", included = ""] = call.args;
+    run: async (invocation) => {
+      requireArgCount(invocation.args, 2, "two roles");
+      const [role = "", included = ""] = invocation.args;
       const done = `Role ${role} ${remove ? "no longer includes" : "includes"} role ${included}`;
-      await change(call, { inclusion: { role, included } }, remove, done);
+      await change(invocation, { inclusion: { role, included } }, remove, done);
     },
   });
 }
@@ -202,11 +214,11 @@ const anonymousCommand = command({
   use: "anonymous [role name]",
   short: "Grants a role to unauthenticated clients; without a name, revokes it",
   isExtension: true,
-  run: async (call) => {
-    if (call.args.length > 1) needs(call.args, 1, "at most one role");
-    const [role] = call.args;
+  run: async (invocation) => {
+    if (invocation.args.length > 1) requireArgCount(invocation.args, 1, "at most one role");
+    const [role] = invocation.args;
     const done = `Callers without credentials have ${role === undefined ? "no role" : `role ${role}`}`;
-    await change(call, { anonymous: { role: role ?? "" } }, role === undefined, done);
+    await change(invocation, { anonymous: { role: role ?? "" } }, role === undefined, done);
   },
 });
 
@@ -214,8 +226,8 @@ const inclusionsCommand = command({
   use: "inclusions",
   short: "Lists role inclusions and the role of unauthenticated clients",
   isExtension: true,
-  run: (call) =>
-    list(call, ["role", "included"], ({ settings }) => [
+  run: (invocation) =>
+    list(invocation, ["role", "included"], ({ settings }) => [
       ...settings.flatMap(({ inclusion }) => (inclusion === undefined ? [] : [[inclusion.role, inclusion.included]])),
       ...settings.flatMap(({ anonymous }) => (anonymous === undefined ? [] : [["(anonymous)", anonymous.role]])),
     ]),

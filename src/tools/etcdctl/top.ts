@@ -8,15 +8,15 @@ import {
   columnsText,
   command,
   CommandError,
-  duration,
+  durationFlag,
   ExitCode,
-  integer,
+  intFlag,
   isTerminal,
   painter,
   print,
   printable,
   shortened,
-  standard,
+  standardFiles,
   textOf,
 } from "../cli/index.js";
 import type { Paint } from "../cli/index.js";
@@ -25,7 +25,7 @@ import type { StatusResponse } from "../../proto/index.js";
 import { clusterFlag } from "./global-flags.js";
 import { keyRange } from "./range.js";
 import { readMetrics, type Metrics } from "./server-metrics.js";
-import { eachEndpoint, Session } from "./session.js";
+import { targetEndpoints, Session } from "./session.js";
 import { segmentsOf } from "./tree.js";
 
 const prefixesShown = 10;
@@ -76,7 +76,7 @@ class Member {
       const request = encodeRangeRequest({ key: Buffer.of(0), countOnly: true });
       await this.#client.call("/etcdserverpb.KV/Range", request, options);
       const readMs = performance.now() - readFromMs;
-      const metrics = await readMetrics(this.endpoint, this.#session.target.tls).catch(() => undefined);
+      const metrics = await readMetrics(this.endpoint, this.#session.security.tls).catch(() => undefined);
       this.#now = { atMs, status: decodeStatusResponse(status), metrics, readMs };
       this.error = "";
     } catch (error) {
@@ -208,26 +208,27 @@ export const topCommand = command({
   isExtension: true,
   flags: {
     ...clusterFlag,
-    interval: duration("Time between updates", 2000, "2s"),
-    count: integer("Number of updates (default: unlimited on a terminal, otherwise 1)"),
-    depth: integer("Number of slash-separated key segments that form a prefix", 2),
+    interval: durationFlag("Time between updates", 2000, "2s"),
+    count: intFlag("Number of updates (default: unlimited on a terminal, otherwise 1)"),
+    depth: intFlag("Number of slash-separated key segments that form a prefix", 2),
   },
-  run: async (call) => {
-    if (call.args.length > 0) throw new CommandError(ExitCode.BadArgs, "top takes no arguments");
-    const { interval, count, depth } = call.flags;
+  run: async (invocation) => {
+    if (invocation.args.length > 0) throw new CommandError(ExitCode.BadArgs, "top takes no arguments");
+    const { interval, count, depth } = invocation.flags;
     if (interval <= 0 || count < 0 || depth < 1)
       throw new CommandError(ExitCode.BadArgs, "--interval, --count and --depth must be positive");
-    const session = await Session.of(call);
-    const endpoints = await eachEndpoint(session, call);
+    const session = await Session.of(invocation);
+    const endpoints = await targetEndpoints(session, invocation);
     const members = await Promise.all(
       endpoints.map(
-        async (one) => new Member(one, session, await session.connect([one], session.target, { onFailure: undefined })),
+        async (one) =>
+          new Member(one, session, await session.connect([one], session.security, { onFailure: undefined })),
       ),
     );
     const prefixes = new Prefixes(depth);
     void prefixes.follow(await session.connect());
-    const isLive = isTerminal(standard.output);
-    const paint = painter(call.environment);
+    const isLive = isTerminal(standardFiles.output);
+    const paint = painter(invocation.environment);
     await Promise.all(members.map((member) => member.poll()));
     for (let polls = 0, lastMs = performance.now(); polls < (count || (isLive ? Infinity : 1)); polls++) {
       await new Promise((resolve) => setTimeout(resolve, interval));

@@ -1,12 +1,12 @@
 /** etcdctl get --tree (an etcd-ts extension): shows keys as a directory tree, splitting them after each slash. */
-import { CommandError, ExitCode, painter, print, printable, textOf, truth } from "../cli/index.js";
-import type { Call, Flags, Paint } from "../cli/index.js";
+import { CommandError, ExitCode, painter, print, printable, textOf, boolFlag } from "../cli/index.js";
+import type { Invocation, Flags, Paint } from "../cli/index.js";
 import { base64 } from "./display.js";
 import { RangeReader } from "./range-reader.js";
 import { keyRange } from "./range.js";
 import { Session } from "./session.js";
 
-export const treeFlag = { tree: truth("Show all keys, or those with a prefix, as a tree") };
+export const treeFlag = { tree: boolFlag("Show all keys, or those with a prefix, as a tree") };
 
 /** Output is collected up to this length, to save system calls. */
 const bufferLengthMax = 1 << 16;
@@ -74,14 +74,14 @@ export interface TreeOptions {
   readonly serializable: boolean;
 }
 
-export async function showTree(call: Call<Flags>, { limit, ...read }: TreeOptions): Promise<void> {
-  const [prefix = "", ...rest] = call.args;
+export async function showTree(invocation: Invocation<Flags>, { limit, ...read }: TreeOptions): Promise<void> {
+  const [prefix = "", ...rest] = invocation.args;
   if (rest.length > 0) throw new CommandError(ExitCode.BadArgs, "get --tree accepts at most one prefix");
-  const session = await Session.of(call);
-  const { form } = session.display;
+  const session = await Session.of(invocation);
+  const { format: form } = session.display;
   if (form !== "simple" && form !== "json")
     throw new CommandError(ExitCode.BadFeature, `${form} not supported as output format`);
-  const format = form === "json" ? new JsonFormat() : textFormat(painter(call.environment));
+  const format = form === "json" ? new JsonFormat() : textFormat(painter(invocation.environment));
   const reader = await RangeReader.open(session);
   const range = keyRange(prefix, undefined, { prefix: true, "from-key": false });
   let output = format.start;

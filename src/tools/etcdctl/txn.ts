@@ -8,9 +8,9 @@ import {
   parseInteger,
   print,
   readLine,
-  saturated,
+  clampToSafeInteger,
 } from "../cli/index.js";
-import { bytesOf, printError, quoted, truth, type Flags, type Values } from "../cli/index.js";
+import { bytesOf, printError, quoted, boolFlag, type Flags, type Values } from "../cli/index.js";
 import {
   CompareResult,
   CompareTarget,
@@ -24,7 +24,7 @@ import { delFieldLines, delFlags, delLines, delRequest } from "./del.js";
 import { messageJson, type Display } from "./display.js";
 import { getFieldLines, getFlags, getLines, getRequest } from "./get.js";
 import { putFieldLines, putFlags, putLines, putRequest } from "./put.js";
-import { failing, Session } from "./session.js";
+import { orFail, Session } from "./session.js";
 import { scanQuoted, splitWords } from "./words.js";
 
 const invalid = (text: string): CommandError => new CommandError(ExitCode.InvalidInput, text);
@@ -76,13 +76,16 @@ function operand(target: string, given: string, line: string): Pick<CompareInit,
   switch (target) {
     case "ver":
     case "version":
-      return { target: CompareTarget.VERSION, targetUnion: { case: "version", value: saturated(number(10)) } };
+      return { target: CompareTarget.VERSION, targetUnion: { case: "version", value: clampToSafeInteger(number(10)) } };
     case "c":
     case "create":
-      return { target: CompareTarget.CREATE, targetUnion: { case: "createRevision", value: saturated(number(10)) } };
+      return {
+        target: CompareTarget.CREATE,
+        targetUnion: { case: "createRevision", value: clampToSafeInteger(number(10)) },
+      };
     case "m":
     case "mod":
-      return { target: CompareTarget.MOD, targetUnion: { case: "modRevision", value: saturated(number(10)) } };
+      return { target: CompareTarget.MOD, targetUnion: { case: "modRevision", value: clampToSafeInteger(number(10)) } };
     case "val":
     case "value":
       return { target: CompareTarget.VALUE, targetUnion: { case: "value", value: bytesOf(given) } };
@@ -207,23 +210,23 @@ put key2 "some extra key"
 
 Refer to https://github.com/etcd-io/etcd/blob/main/etcdctl/README.md#txn-options.`,
   group: "kv",
-  flags: { interactive: truth("Input transaction in interactive mode", false, { short: "i" }) },
-  run: async (call) => {
-    if (call.args.length !== 0) throw new CommandError(ExitCode.BadArgs, "txn command does not accept argument");
-    const session = await Session.of(call);
+  flags: { interactive: boolFlag("Input transaction in interactive mode", false, { short: "i" }) },
+  run: async (invocation) => {
+    if (invocation.args.length !== 0) throw new CommandError(ExitCode.BadArgs, "txn command does not accept argument");
+    const session = await Session.of(invocation);
     const client = await session.connect();
-    const prompt = (text: string): string => (call.flags.interactive ? text : "");
+    const prompt = (text: string): string => (invocation.flags.interactive ? text : "");
     const compare = await readBlock(prompt("compares:"), parseCompare);
     const success = await readBlock(prompt("success requests (get, put, del):"), parseRequest);
     const failure = await readBlock(prompt("failure requests (get, put, del):"), parseRequest);
     const request = encodeTxnRequest({ compare, success, failure });
-    const answer = await failing(client.call("/etcdserverpb.KV/Txn", request, { isAlone: true }));
-    const response = decodeTxnResponse(answer);
+    const responseBytes = await orFail(client.call("/etcdserverpb.KV/Txn", request, { mayBlock: true }));
+    const response = decodeTxnResponse(responseBytes);
     session.display.show({
       simple: () => txnLines(session.display, response),
       fields: () => txnFieldLines(session.display, response),
       json: () => `${txnJson(response)}\n`,
-      protobuf: () => answer,
+      protobuf: () => responseBytes,
     });
   },
 });

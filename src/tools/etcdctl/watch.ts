@@ -8,11 +8,11 @@ import {
   ExitCode,
   FlagError,
   FlagSet,
-  integer,
+  intFlag,
   print,
   printError,
 } from "../cli/index.js";
-import { quoted, truth, type Call, type Values } from "../cli/index.js";
+import { quoted, boolFlag, type Invocation, type Values } from "../cli/index.js";
 import {
   ErrCompacted,
   ErrFutureRevision,
@@ -31,14 +31,14 @@ import { Session } from "./session.js";
 import { splitWords } from "./words.js";
 
 const watchFlags = {
-  interactive: truth("Interactive mode", false, { short: "i" }),
-  prefix: truth("Watch on a prefix if prefix is set"),
-  rev: integer("Revision to start watching"),
-  "prev-kv": truth("get the previous key-value pair before the event happens"),
-  "progress-notify": truth("get periodic watch progress notification from server"),
+  interactive: boolFlag("Interactive mode", false, { short: "i" }),
+  prefix: boolFlag("Watch on a prefix if prefix is set"),
+  rev: intFlag("Revision to start watching"),
+  "prev-kv": boolFlag("get the previous key-value pair before the event happens"),
+  "progress-notify": boolFlag("get periodic watch progress notification from server"),
 };
 
-interface Wanted {
+interface WatchSpec {
   readonly request: WatchCreateRequestInit;
   /** Run for each event; empty: nothing is. */
   readonly program: readonly string[];
@@ -54,12 +54,12 @@ class RangeFlagsError extends CommandError {
 const badArguments = (text: string): CommandError => new CommandError(ExitCode.BadArgs, text);
 
 /** `line` is what followed the word "watch"; the variables may have given the key already. */
-function wantedOf(
-  { line, args, environment }: Pick<Call, "line" | "args" | "environment">,
+function parseWatchSpec(
+  { rawArgs, args, environment }: Pick<Invocation, "rawArgs" | "args" | "environment">,
   flags: Values<typeof watchFlags>,
-): Wanted {
-  const separator = line.indexOf("--");
-  const program = separator === -1 ? [] : line.slice(separator + 1);
+): WatchSpec {
+  const separator = rawArgs.indexOf("--");
+  const program = separator === -1 ? [] : rawArgs.slice(separator + 1);
   if (separator !== -1 && program.length === 0)
     throw badArguments("bad number of arguments (found separator --, but no commands)");
   const typed = args.slice(0, args.length - program.length);
@@ -130,7 +130,7 @@ interface Program {
 }
 
 /** Runs the program for one event; one that fails ends the watch. */
-async function runFor({ type, kv }: Event, revision: number, { program, environment }: Program): Promise<void> {
+async function runForEvent({ type, kv }: Event, revision: number, { program, environment }: Program): Promise<void> {
   const env = {
     ...environment,
     ETCD_WATCH_REVISION: String(revision),
@@ -150,7 +150,7 @@ async function follow(display: Display, watch: Watch, forEach: Program): Promise
       if (response.created && !response.canceled) continue;
       show(display, response);
       if (forEach.program.length === 0) continue;
-      for (const event of response.events) await runFor(event, response.header?.revision ?? 0, forEach);
+      for (const event of response.events) await runForEvent(event, response.header?.revision ?? 0, forEach);
     }
   } catch (error) {
     if (!(error instanceof EtcdError)) throw error;
@@ -159,7 +159,7 @@ async function follow(display: Display, watch: Watch, forEach: Program): Promise
 }
 
 /** Watches that lines of input ask for. */
-class Prompt {
+class InteractiveWatches {
   readonly #session: Session;
   readonly #client: EtcdClient;
   readonly #environment: Environment;
@@ -173,7 +173,7 @@ class Prompt {
     this.#fail = fail;
   }
 
-  take(line: string): void {
+  handleLine(line: string): void {
     const [word, ...rest] = splitWords(line);
     if (word === "progress") for (const watch of this.#watches) watch.requestProgress();
     else if (word === undefined) printError(`Invalid command: ${line} (watch and progress supported)\n`);
@@ -199,22 +199,22 @@ class Prompt {
 /** Reads `watch …` and `progress` from lines until the input ends. */
 function interact(session: Session, client: EtcdClient, environment: Environment): Promise<never> {
   return new Promise((_, reject) => {
-    const prompt = new Prompt(session, client, environment, reject);
+    const watches = new InteractiveWatches(session, client, environment, reject);
     const read = async (): Promise<void> => {
       const { createInterface } = process.getBuiltinModule("node:readline");
-      for await (const line of createInterface({ input: process.stdin })) prompt.take(line);
+      for await (const line of createInterface({ input: process.stdin })) watches.handleLine(line);
       throw new CommandError(ExitCode.InvalidInput, "error reading watch request line: EOF");
     };
     read().catch(reject);
   });
 }
 
-function readWatchLine(line: readonly string[], environment: Environment): Wanted {
+function readWatchLine(rawArgs: readonly string[], environment: Environment): WatchSpec {
   const set = new FlagSet();
   set.add(watchFlags);
   try {
-    const args = set.parse(line);
-    return wantedOf({ line, args, environment }, set.values(watchFlags));
+    const args = set.parse(rawArgs);
+    return parseWatchSpec({ rawArgs, args, environment }, set.values(watchFlags));
   } catch (error) {
     if (error instanceof FlagError) throw badArguments(error.message);
     throw error;
@@ -226,18 +226,18 @@ export const watchCommand = command({
   short: "Watches events stream on keys or prefixes",
   group: "kv",
   flags: watchFlags,
-  run: async (call) => {
-    const { ETCDCTL_WATCH_KEY: key = "", ETCDCTL_WATCH_RANGE_END: end = "" } = call.environment;
+  run: async (invocation) => {
+    const { ETCDCTL_WATCH_KEY: key = "", ETCDCTL_WATCH_RANGE_END: end = "" } = invocation.environment;
     if (key === "" && end !== "")
       throw badArguments(`ETCDCTL_WATCH_KEY is empty but got ETCDCTL_WATCH_RANGE_END=${quoted(end)}`);
-    if (call.flags.interactive) {
-      const session = await Session.of(call);
-      return interact(session, await session.connect(), call.environment);
+    if (invocation.flags.interactive) {
+      const session = await Session.of(invocation);
+      return interact(session, await session.connect(), invocation.environment);
     }
-    const { request, program } = wantedOf(call, call.flags);
-    const session = await Session.of(call);
+    const { request, program } = parseWatchSpec(invocation, invocation.flags);
+    const session = await Session.of(invocation);
     const watch = new Watch(await session.connect(), request);
-    await follow(session.display, watch, { program, environment: call.environment });
+    await follow(session.display, watch, { program, environment: invocation.environment });
     throw new CommandError(ExitCode.Interrupted, "watch is canceled by the server");
   },
 });

@@ -14,7 +14,17 @@ export function splitWords(line: string): string[] {
   });
 }
 
-const shorts: Readonly<Record<string, number>> = { a: 7, b: 8, t: 9, n: 10, v: 11, f: 12, r: 13, "\\": 92, '"': 34 };
+const simpleEscapes: Readonly<Record<string, number>> = {
+  a: 7,
+  b: 8,
+  t: 9,
+  n: 10,
+  v: 11,
+  f: 12,
+  r: 13,
+  "\\": 92,
+  '"': 34,
+};
 const escape = /^\\(?:([abtnvfr\\"])|x([0-9a-fA-F]{2})|([0-7]{3})|u([0-9a-fA-F]{4})|U([0-9a-fA-F]{8}))/;
 
 /** Reads a Go string, "…" or `…`, after any spaces at `from`; undefined when there is none. */
@@ -39,7 +49,7 @@ export function scanQuoted(line: string, from: number): { text: string; end: num
     if (match === null) return undefined;
     const [whole, short, hex, octal, four, eight] = match;
     const rune = four ?? eight;
-    if (short !== undefined) bytes.push(shorts[short]!);
+    if (short !== undefined) bytes.push(simpleEscapes[short]!);
     else if (hex !== undefined) bytes.push(Number.parseInt(hex, 16));
     else if (octal !== undefined) bytes.push(Number.parseInt(octal, 8) & 0xff);
     else bytes.push(...Buffer.from(String.fromCodePoint(Math.min(0x10ffff, Number.parseInt(rune!, 16)))));

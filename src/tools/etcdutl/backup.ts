@@ -10,7 +10,7 @@ import {
   readHistories,
   renamedDirectoriesOf,
   restoreState,
-  seriesForm,
+  historyNamePattern,
   timeText,
   verifyHistory,
   type BackupStore,
@@ -19,18 +19,28 @@ import {
   type RestoreTarget,
 } from "../../backup/index.js";
 import { parseTime, TimeError } from "../../platform/base/index.js";
-import { command, CommandError, ExitCode, log, print, text, unsigned, type Call, type Flags } from "../cli/index.js";
+import {
+  command,
+  CommandError,
+  ExitCode,
+  log,
+  print,
+  stringFlag,
+  uintFlag,
+  type Invocation,
+  type Flags,
+} from "../cli/index.js";
 import { BackupStateBuilder } from "../../server/index.js";
 import { keyFlag, keysOf } from "./encryption.js";
-import { toldPlainly } from "./failure.js";
+import { withCommandErrors } from "./failure.js";
 import { Progress } from "./progress.js";
 import { globalFlags, show } from "./show.js";
 
-const historyFlag = { history: text("History to use if the backup location holds several; see snapshot list") };
+const historyFlag = { history: stringFlag("History to use if the backup location holds several; see snapshot list") };
 
 export const targetFlags = {
-  "to-revision": unsigned("Restore the state at this revision from a continuous backup"),
-  "to-time": text("Restore the state at this time from a continuous backup, such as 2026-12-20T08:17:35Z"),
+  "to-revision": uintFlag("Restore the state at this revision from a continuous backup"),
+  "to-time": stringFlag("Restore the state at this time from a continuous backup, such as 2026-12-20T08:17:35Z"),
   ...historyFlag,
 };
 
@@ -49,7 +59,7 @@ interface BackupTarget extends RestoreTarget {
 }
 
 /** Reads `targetFlags`. A flag that is given but empty is an error: a script's variable was probably unset. */
-export function targetOf(set: Call<Flags>["set"]): BackupTarget {
+export function targetOf(set: Invocation<Flags>["flagSet"]): BackupTarget {
   const { "to-revision": revision, "to-time": time, history } = set.values(targetFlags);
   const [hasRevision, hasTime] = [set.isChanged("to-revision"), set.isChanged("to-time")];
   if (hasRevision && hasTime)
@@ -78,12 +88,12 @@ interface Location {
   readonly histories: readonly History[];
 }
 
-async function openLocation(place: string, call: Call<Flags>): Promise<Location> {
-  const store = openBackupStore(place, { environment: call.environment, keys: await keysOf(call) });
-  if (!isBackup(place)) throw new BackupError(`no backup found at ${place}: no such directory`);
+async function openLocation(location: string, invocation: Invocation<Flags>): Promise<Location> {
+  const store = openBackupStore(location, { environment: invocation.environment, keys: await keysOf(invocation) });
+  if (!isBackup(location)) throw new BackupError(`no backup found at ${location}: no such directory`);
   const histories = await readHistories(store);
   const renamed = renamedDirectoriesOf(await store.list());
-  if (histories.length === 0) throw new BackupError(`no backup found at ${place}${hintFor(place, renamed)}`);
+  if (histories.length === 0) throw new BackupError(`no backup found at ${location}${hintFor(location, renamed)}`);
   if (renamed.length > 0) log("warn", `ignoring backup files: ${renamedText(renamed)}`, {});
   return { store, histories };
 }
@@ -93,8 +103,9 @@ const renamedText = (directories: readonly string[]): string =>
   "20261220T081735.123Z-5f0c9a71d2e4b83670a1c4de";
 
 /** Suggests why a location appears to be empty. */
-function hintFor(place: string, renamed: readonly string[]): string {
-  if (seriesForm.test(basename(place))) return `: it is one history of a backup; use its parent, ${dirname(place)}`;
+function hintFor(location: string, renamed: readonly string[]): string {
+  if (historyNamePattern.test(basename(location)))
+    return `: it is one history of a backup; use its parent, ${dirname(location)}`;
   if (renamed.length > 0) return `: ${renamedText(renamed)}`;
   return "; expected the location given to --backup-to, which has one subdirectory per history";
 }
@@ -112,12 +123,12 @@ export interface BuiltState extends Point {
 
 /** Rebuilds the target state in `directory`. Throws BackupError. */
 export async function buildState(
-  place: string,
-  call: Call<Flags>,
+  location: string,
+  invocation: Invocation<Flags>,
   target: BackupTarget,
   directory: string,
 ): Promise<BuiltState> {
-  const { store, histories } = await openLocation(place, call);
+  const { store, histories } = await openLocation(location, invocation);
   const history = chooseHistory(histories, target.history);
   log("info", "reading the backup", { history: history.id });
   if (history.head === null && !isHeadLost(history) && target.revision === undefined && target.timeMs === undefined)
@@ -137,14 +148,18 @@ export async function buildState(
   }
 }
 
-export function printRestored(call: Call<Flags>, { revision, timeMs, history }: BuiltState, keys: number): void {
+export function printRestored(
+  invocation: Invocation<Flags>,
+  { revision, timeMs, history }: BuiltState,
+  keys: number,
+): void {
   const time = timeText(timeMs);
-  const isJson = call.set.values(globalFlags)["write-out"] === "json";
+  const isJson = invocation.flagSet.values(globalFlags)["write-out"] === "json";
   const summary = `Restored revision ${revision}, time ${time}, ${keys} ${keys === 1 ? "key" : "keys"}`;
   print(`${isJson ? JSON.stringify({ revision, time, keys, history }) : summary}\n`);
 }
 
-function showRanges(call: Call<Flags>, histories: readonly History[]): void {
+function showRanges(invocation: Invocation<Flags>, histories: readonly History[]): void {
   const records = histories.flatMap((history) =>
     rangesOf(history).map(({ from, to, snapshots }) => ({
       fromRevision: from.revision,
@@ -158,10 +173,10 @@ function showRanges(call: Call<Flags>, histories: readonly History[]): void {
   const titles = ["from revision", "from time", "to revision", "to time", "snapshots", "history"];
   const rows = records.map((record) => Object.values(record).map(String));
   const fields = rows.map((row) => row.map((value, i) => `"${titles[i]}" : ${value}\n`).join("")).join("\n");
-  show(call, { titles, rows, fields, json: JSON.stringify(records) });
+  show(invocation, { titles, rows, fields, json: JSON.stringify(records) });
 }
 
-function placeOf({ args }: Call<Flags>, name: string): string {
+function locationArgument({ args }: Invocation<Flags>, name: string): string {
   if (args.length !== 1) throw new CommandError(ExitCode.BadArgs, `snapshot ${name} requires exactly one argument`);
   return args[0]!;
 }
@@ -171,7 +186,10 @@ export const listCommand = command({
   short: "Lists the revisions and times that a continuous backup can restore",
   isExtension: true,
   flags: keyFlag,
-  run: (call) => toldPlainly(async () => showRanges(call, (await openLocation(placeOf(call, "list"), call)).histories)),
+  run: (invocation) =>
+    withCommandErrors(async () =>
+      showRanges(invocation, (await openLocation(locationArgument(invocation, "list"), invocation)).histories),
+    ),
 });
 
 export const verifyCommand = command({
@@ -179,15 +197,17 @@ export const verifyCommand = command({
   short: "Reads every file of a continuous backup, and fails if any is corrupt or missing",
   isExtension: true,
   flags: { ...historyFlag, ...keyFlag },
-  run: (call) =>
-    toldPlainly(async () => {
-      const { store, histories } = await openLocation(placeOf(call, "verify"), call);
-      const chosen = call.set.isChanged("history") ? [chooseHistory(histories, call.flags.history)] : histories;
+  run: (invocation) =>
+    withCommandErrors(async () => {
+      const { store, histories } = await openLocation(locationArgument(invocation, "verify"), invocation);
+      const chosen = invocation.flagSet.isChanged("history")
+        ? [chooseHistory(histories, invocation.flags.history)]
+        : histories;
       const results = [];
       for (const history of chosen) results.push(await verifyHistory(store, history));
       for (const warning of results.flatMap(({ warnings }) => warnings)) log("warn", warning, {});
       showRanges(
-        call,
+        invocation,
         results.map(({ intact }) => intact),
       );
       const errors = results.flatMap((result) => result.errors);

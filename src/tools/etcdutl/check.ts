@@ -3,52 +3,52 @@
  * to do. It is no command of etcd's own.
  */
 import { checkBolt } from "../../storage/bolt/index.js";
-import { command, CommandError, ExitCode, print, text } from "../cli/index.js";
-import { environmentFault } from "../../platform/native/index.js";
+import { command, CommandError, ExitCode, print, stringFlag } from "../cli/index.js";
+import { findLmdbError } from "../../platform/native/index.js";
 import {
-  checkHalvesFit,
-  holdMember,
+  verifyWalMatchesBackend,
+  lockStoppedMember,
   readMemberLog,
-  refuseIncomplete,
-  type DataFolders,
+  checkDataDirComplete,
+  type DataDirs,
   type MemberPaths,
 } from "../../server/index.js";
 import { Bucket, decodeUint64, metaKey } from "../../storage/backend/index.js";
-import { entriesBehind, etcdSegments, readEtcdLog } from "../../storage/etcd-log/index.js";
-import { historyFaults } from "../../storage/mvcc/index.js";
-import { failureOf, toldPlainly } from "./failure.js";
+import { entriesAfter, etcdSegments, readEtcdLog } from "../../storage/etcd-log/index.js";
+import { findHistoryProblems } from "../../storage/mvcc/index.js";
+import { toCommandError, withCommandErrors } from "./failure.js";
 import { historyOptions, openHistory } from "./history.js";
-import { holdDatabase } from "./hold-database.js";
-import { openDatabase, refuseMissing } from "./database.js";
+import { lockDatabase } from "./hold-database.js";
+import { openDatabase, requireFile } from "./database.js";
 import { globalFlags } from "./show.js";
-import { isOwnMember, openOwnDatabase, readBolt, storedMember, type StoredDatabase } from "./stored-database.js";
+import { isEtcdTsMember, openLmdbDatabase, readBolt, storedMember, type StoredDatabase } from "./stored-database.js";
 
 /** Faults, and what is sound, part by part as they are found. */
 class Report {
-  #faults = 0;
+  #failureCount = 0;
 
   /** `read` returns what it has found to be sound; null: it cannot be read, and a line says why. */
-  async part<T>(name: string, read: () => Promise<{ text: string; found: T }>): Promise<T | null> {
+  async checkPart<T>(name: string, read: () => Promise<{ text: string; found: T }>): Promise<T | null> {
     try {
       const { text: line, found } = await read();
-      this.#line(name, "ok", line);
+      this.#printLine(name, "ok", line);
       return found;
     } catch (error) {
-      const failure = failureOf(error);
+      const failure = toCommandError(error);
       if (!(failure instanceof CommandError)) throw failure;
-      this.#faults++;
-      this.#line(name, "corrupt", failure.message);
+      this.#failureCount++;
+      this.#printLine(name, "corrupt", failure.message);
       return null;
     }
   }
 
-  #line(name: string, state: string, line: string): void {
+  #printLine(name: string, state: string, line: string): void {
     print(`${name.padEnd(9)} ${state.padEnd(8)} ${line.replaceAll("\n", `\n${" ".repeat(19)}`)}\n`);
   }
 
   /** Ends the command with what to do. */
   end(): void {
-    if (this.#faults === 0) return;
+    if (this.#failureCount === 0) return;
     throw new CommandError(
       ExitCode.Error,
       "do not start this member with these files. Check the disk first. In a cluster, replace the member: run member remove, " +
@@ -57,43 +57,47 @@ class Report {
   }
 }
 
-const damaged = (faults: readonly string[]): CommandError => new CommandError(ExitCode.Error, faults.join("\n"));
+const corruptionError = (problems: readonly string[]): CommandError =>
+  new CommandError(ExitCode.Error, problems.join("\n"));
 
 export const checkCommand = command({
   use: "check --data-dir {data dir}",
   short: "Checks the WAL, database and history of a stopped member",
   isExtension: true,
   flags: {
-    "data-dir": text("Required. Data directory of a stopped etcd-ts or etcd member"),
-    "wal-dir": text("WAL directory of that member (use --data-dir if none given)"),
+    "data-dir": stringFlag("Required. Data directory of a stopped etcd-ts or etcd member"),
+    "wal-dir": stringFlag("WAL directory of that member (use --data-dir if none given)"),
   },
   required: ["data-dir"],
-  run: ({ flags, set }) =>
-    toldPlainly(async () => {
-      const folders = { dataDir: flags["data-dir"], walDir: flags["wal-dir"] };
+  run: ({ flags, flagSet }) =>
+    withCommandErrors(async () => {
+      const dirs = { dataDir: flags["data-dir"], walDir: flags["wal-dir"] };
       const report = new Report();
-      const member = storedMember(folders);
-      if (isOwnMember(member)) await checkOwn(folders, report);
-      else await checkEtcd(member, report, set.values(globalFlags).timeout);
+      const member = storedMember(dirs);
+      if (isEtcdTsMember(member)) await checkEtcdTsMember(dirs, report);
+      else await checkEtcdMember(member, report, flagSet.values(globalFlags).timeout);
       report.end();
     }),
 });
 
-async function checkOwn(folders: DataFolders, report: Report): Promise<void> {
-  const held = holdMember(folders);
+async function checkEtcdTsMember(dirs: DataDirs, report: Report): Promise<void> {
+  const held = lockStoppedMember(dirs);
   try {
     const { paths } = held;
-    const log = await report.part("wal", async () => {
+    const log = await report.checkPart("wal", async () => {
       const { log: found, cut } = await readMemberLog(held);
       const torn = cut === null ? "" : `; a torn write at byte ${cut.offset} of ${cut.segment} was truncated`;
-      return { text: `${paths.walDir}: ${logText(found.mark.index, found.lastIndex, found.hardState)}${torn}`, found };
+      return {
+        text: `${paths.walDir}: ${walSummary(found.mark.index, found.lastIndex, found.hardState)}${torn}`,
+        found,
+      };
     });
-    const database = await report.part("database", async () => {
-      const fault = environmentFault(paths.dbPath);
-      if (fault !== null) throw damaged([`${paths.dbPath}: ${fault}`]);
-      const found = openOwnDatabase(paths.dbPath);
+    const database = await report.checkPart("database", async () => {
+      const problem = findLmdbError(paths.dbPath);
+      if (problem !== null) throw corruptionError([`${paths.dbPath}: ${problem}`]);
+      const found = openLmdbDatabase(paths.dbPath);
       const position = positionOf(found);
-      if (log !== null) checkHalvesFit(held, log, position);
+      if (log !== null) verifyWalMatchesBackend(held, log, position);
       return { text: `${paths.dbPath}: up to entry ${position.consistentIndex} of term ${position.term}`, found };
     });
     await checkHistory(database, report);
@@ -102,25 +106,25 @@ async function checkOwn(folders: DataFolders, report: Report): Promise<void> {
   }
 }
 
-async function checkEtcd(member: MemberPaths, report: Report, timeoutMs: number): Promise<void> {
+async function checkEtcdMember(member: MemberPaths, report: Report, timeoutMs: number): Promise<void> {
   const { dbPath: path, walDir } = member;
-  refuseMissing(path);
+  requireFile(path);
   // A forgotten --wal-dir is not corruption.
-  if (etcdSegments(walDir).length === 0) refuseIncomplete(member);
-  const lock = await holdDatabase(path, timeoutMs);
+  if (etcdSegments(walDir).length === 0) checkDataDirComplete(member);
+  const lock = await lockDatabase(path, timeoutMs);
   try {
-    await report.part("wal", () => {
+    await report.checkPart("wal", () => {
       const head = readEtcdLog(walDir);
       const mark = head.snapshots.at(-1)?.index ?? 0;
-      for (const _ of entriesBehind(walDir, mark));
+      for (const _ of entriesAfter(walDir, mark));
       const { torn, lastIndex, hardState } = head;
       const cut = torn === null ? "" : `; a torn write at byte ${torn.offset} of ${torn.segment} was ignored`;
-      return Promise.resolve({ text: `${walDir}: ${logText(mark, lastIndex, hardState)}${cut}`, found: null });
+      return Promise.resolve({ text: `${walDir}: ${walSummary(mark, lastIndex, hardState)}${cut}`, found: null });
     });
-    const database = await report.part("database", () => {
+    const database = await report.checkPart("database", () => {
       const file = openDatabase(path);
-      const faults = checkBolt(file).map(({ message }) => message);
-      if (faults.length > 0) throw damaged([`${path}: ${faults.length} errors`, ...faults]);
+      const problems = checkBolt(file).map(({ message }) => message);
+      if (problems.length > 0) throw corruptionError([`${path}: ${problems.length} errors`, ...problems]);
       const found = readBolt(path, file);
       const { consistentIndex, term } = positionOf(found);
       return Promise.resolve({ text: `${path}: up to entry ${consistentIndex} of term ${term}`, found });
@@ -131,7 +135,7 @@ async function checkEtcd(member: MemberPaths, report: Report, timeoutMs: number)
   }
 }
 
-function logText(
+function walSummary(
   mark: number,
   lastIndex: number,
   hardState: { readonly term: number; readonly commit: number } | null,
@@ -154,15 +158,18 @@ function positionOf(database: StoredDatabase): { consistentIndex: number; term: 
 async function checkHistory(database: StoredDatabase | null, report: Report): Promise<void> {
   if (database === null) return;
   try {
-    const history = await report.part("index", async () => {
-      const faults = await historyFaults({ ...historyOptions(database), leases: database.entries(Bucket.Lease) });
-      if (faults.length > 0) throw damaged(faults);
+    const history = await report.checkPart("index", async () => {
+      const problems = await findHistoryProblems({
+        ...historyOptions(database),
+        leases: database.entries(Bucket.Lease),
+      });
+      if (problems.length > 0) throw corruptionError(problems);
       const found = await openHistory(database);
       const compacted = found.compactRevision > 0 ? `, compacted at ${found.compactRevision}` : "";
       return { text: `${found.liveKeys} keys at revision ${found.currentRevision}${compacted}`, found };
     });
     if (history === null) return;
-    await report.part("hashkv", async () => {
+    await report.checkPart("hashkv", async () => {
       const { hash, revision } = await history.hashKv(0);
       const compare = `all members must report the same hash: etcdctl endpoint hashkv --rev ${revision}`;
       return { text: `${hash} at revision ${revision}; ${compare}`, found: null };

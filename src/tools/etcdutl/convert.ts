@@ -3,17 +3,17 @@
  * and unrelated to etcd's `migrate`, which changes the storage version.
  */
 import { join } from "node:path";
-import { command, CommandError, ExitCode, log, text } from "../cli/index.js";
+import { command, CommandError, ExitCode, log, stringFlag } from "../cli/index.js";
 import {
   convertInPlace,
   convertInto,
   memberPaths,
   type Conversion,
   type Converted,
-  type DataFolders,
+  type DataDirs,
 } from "../../server/index.js";
-import { failureOf } from "./failure.js";
-import { holdDatabase } from "./hold-database.js";
+import { toCommandError } from "./failure.js";
+import { lockDatabase } from "./hold-database.js";
 import { Progress } from "./progress.js";
 import { globalFlags } from "./show.js";
 
@@ -22,42 +22,44 @@ export const convertCommand = command({
   short: "Converts a stopped member's data directory between the formats of etcd and etcd-ts",
   isExtension: true,
   flags: {
-    "data-dir": text("Required. Data directory of a stopped member"),
-    "wal-dir": text("WAL directory of that member (use --data-dir if none given)"),
-    "output-dir": text("Write a new data directory here and leave the original unchanged (default: convert in place)"),
-    "output-wal-dir": text("WAL directory to create (use --output-dir if none given)"),
-    to: text("Format to convert to: etcd-ts or etcd", "etcd-ts", { choices: ["etcd-ts", "etcd"] }),
+    "data-dir": stringFlag("Required. Data directory of a stopped member"),
+    "wal-dir": stringFlag("WAL directory of that member (use --data-dir if none given)"),
+    "output-dir": stringFlag(
+      "Write a new data directory here and leave the original unchanged (default: convert in place)",
+    ),
+    "output-wal-dir": stringFlag("WAL directory to create (use --output-dir if none given)"),
+    to: stringFlag("Format to convert to: etcd-ts or etcd", "etcd-ts", { choices: ["etcd-ts", "etcd"] }),
   },
   required: ["data-dir"],
-  run: async ({ flags, set }) => {
+  run: async ({ flags, flagSet }) => {
     const format = flags.to;
     if (format !== "etcd-ts" && format !== "etcd")
       throw new CommandError(ExitCode.BadArgs, `--to must be etcd-ts or etcd, not ${JSON.stringify(format)}`);
     // An unset shell variable must not turn a copy into a conversion in place.
-    if (flags["output-dir"] === "" && (set.isChanged("output-dir") || flags["output-wal-dir"] !== ""))
+    if (flags["output-dir"] === "" && (flagSet.isChanged("output-dir") || flags["output-wal-dir"] !== ""))
       throw new CommandError(ExitCode.BadArgs, "--output-dir is empty: name a directory, or omit both output flags");
     const from = { dataDir: flags["data-dir"], walDir: flags["wal-dir"] };
     const to = { dataDir: flags["output-dir"], walDir: flags["output-wal-dir"] };
-    const about = { "data-dir": from.dataDir, "output-dir": to.dataDir || from.dataDir, to: format };
-    log("info", "converting a member's data", about);
+    const logFields = { "data-dir": from.dataDir, "output-dir": to.dataDir || from.dataDir, to: format };
+    log("info", "converting a member's data", logFields);
     const progress = new Progress("converting the database");
     const conversion: Conversion = { from, format, onProgress: progress.update };
-    const began = performance.now();
+    const startMs = performance.now();
     try {
       const done = await (to.dataDir === ""
-        ? inPlace(conversion)
-        : into(to, conversion, set.values(globalFlags).timeout));
+        ? runInPlace(conversion)
+        : runIntoDirectory(to, conversion, flagSet.values(globalFlags).timeout));
       progress.end();
-      if (done === null) log("info", "the data directory already has this format", about);
-      else report(done, { ...about, took: `${((performance.now() - began) / 1000).toFixed(1)}s` });
+      if (done === null) log("info", "the data directory already has this format", logFields);
+      else logConversion(done, { ...logFields, took: `${((performance.now() - startMs) / 1000).toFixed(1)}s` });
     } catch (error) {
       progress.end();
-      throw failureOf(error);
+      throw toCommandError(error);
     }
   },
 });
 
-async function inPlace(conversion: Conversion): Promise<Converted | null> {
+async function runInPlace(conversion: Conversion): Promise<Converted | null> {
   const done = await convertInPlace(conversion);
   if (done === null) return null;
   const { snapDir, walDir } = memberPaths(conversion.from.dataDir, conversion.from.walDir);
@@ -67,22 +69,22 @@ async function inPlace(conversion: Conversion): Promise<Converted | null> {
   return done;
 }
 
-async function into(to: DataFolders, conversion: Conversion, timeoutMs: number): Promise<Converted> {
+async function runIntoDirectory(to: DataDirs, conversion: Conversion, timeoutMs: number): Promise<Converted> {
   const { dbPath } = memberPaths(conversion.from.dataDir, "");
-  const held = conversion.format === "etcd" ? null : await holdDatabase(dbPath, timeoutMs);
+  const lock = conversion.format === "etcd" ? null : await lockDatabase(dbPath, timeoutMs);
   try {
     return await convertInto(to, conversion);
   } finally {
-    held?.release();
+    lock?.release();
   }
 }
 
-function report(done: Converted, about: Readonly<Record<string, string>>): void {
+function logConversion(done: Converted, logFields: Readonly<Record<string, string>>): void {
   if (done.torn !== null) log("warn", "ignored an unacknowledged torn write at the end of the WAL", { ...done.torn });
   if (done.endsTenants)
-    log("warn", "tenant settings, such as quotas, are no longer in force: etcd does not enforce them", about);
+    log("warn", "tenant settings, such as quotas, are no longer in force: etcd does not enforce them", logFields);
   log("info", "converted a member's data", {
-    ...about,
+    ...logFields,
     "local-member-id": done.memberId.toString(16),
     "cluster-id": done.clusterId.toString(16),
     "cluster-version": done.clusterVersion ?? "",

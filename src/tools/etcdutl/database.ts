@@ -7,7 +7,7 @@ import { checkDigest, databaseBytes } from "../../storage/snap/index.js";
 export { checkDigest, databaseBytes };
 
 /** The command ends, with what is wrong, unless there is such a file. */
-export function refuseMissing(path: string): void {
+export function requireFile(path: string): void {
   const found = statSync(path, { throwIfNoEntry: false });
   if (found === undefined) throw new CommandError(ExitCode.Error, `stat ${path}: no such file or directory`);
 }

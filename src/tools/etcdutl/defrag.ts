@@ -1,20 +1,20 @@
 /** etcdutl defrag: a stopped member's database without its free pages. */
-import { command, CommandError, ExitCode, log, text } from "../cli/index.js";
-import { failureOf } from "./failure.js";
+import { command, CommandError, ExitCode, log, stringFlag } from "../cli/index.js";
+import { toCommandError } from "./failure.js";
 import { globalFlags } from "./show.js";
 import { openStored, storedMember } from "./stored-database.js";
 
 export const defragCommand = command({
   use: "defrag",
   short: "Defragments the storage of the etcd",
-  flags: { "data-dir": text("Required. Defragments a data directory not in use by etcd.") },
+  flags: { "data-dir": stringFlag("Required. Defragments a data directory not in use by etcd.") },
   required: ["data-dir"],
-  run: async ({ flags, set }) => {
+  run: async ({ flags, flagSet }) => {
     const dataDir = flags["data-dir"];
     try {
       const member = storedMember({ dataDir, walDir: "" });
       const path = member.dbPath;
-      const database = await openStored(member, set.values(globalFlags).timeout);
+      const database = await openStored(member, flagSet.values(globalFlags).timeout);
       try {
         log("info", "defragmenting", { path });
         await database.rewrite(new Map());
@@ -23,7 +23,7 @@ export const defragCommand = command({
         await database.close();
       }
     } catch (error) {
-      const failure = failureOf(error);
+      const failure = toCommandError(error);
       if (!(failure instanceof CommandError) || failure.code !== ExitCode.Error) throw failure;
       throw new CommandError(ExitCode.Error, `Failed to defragment etcd data[${dataDir}] (${failure.message})`);
     }

@@ -3,15 +3,15 @@ import { createReadStream, createWriteStream, mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { plaintextOf, readKeyFile, type BackupKey } from "../../backup/index.js";
-import { text, type Call, type Flags } from "../cli/index.js";
+import { stringFlag, type Invocation, type Flags } from "../cli/index.js";
 
 export const keyFlag = {
-  "backup-encryption-key-file": text("File with the age keys of an encrypted backup"),
+  "backup-encryption-key-file": stringFlag("File with the age keys of an encrypted backup"),
 };
 
 /** Returns the keys that `keyFlag` names, if any. Throws BackupKeyError. */
-export async function keysOf({ set }: Call<Flags>): Promise<readonly BackupKey[]> {
-  const path = set.values(keyFlag)["backup-encryption-key-file"];
+export async function keysOf({ flagSet }: Invocation<Flags>): Promise<readonly BackupKey[]> {
+  const path = flagSet.values(keyFlag)["backup-encryption-key-file"];
   return path === "" ? [] : readKeyFile(path);
 }
 

@@ -4,12 +4,12 @@ import { BoltError } from "../../storage/bolt/index.js";
 import { CommandError, ExitCode } from "../cli/index.js";
 import { BootstrapError, DataDirError, RestoreError } from "../../server/index.js";
 import { ProtoError } from "../../proto/index.js";
-import { RevisionKeyError, StoreDamagedError } from "../../storage/backend/index.js";
+import { RevisionKeyError, StoreCorruptError } from "../../storage/backend/index.js";
 import { EtcdLogError } from "../../storage/etcd-log/index.js";
 import { SnapshotFileError } from "../../storage/snap/index.js";
 import { WalError } from "../../storage/wal/index.js";
 
-const plain = [
+const expectedErrors = [
   BackupError,
   BoltError,
   BootstrapError,
@@ -19,22 +19,22 @@ const plain = [
   RestoreError,
   RevisionKeyError,
   SnapshotFileError,
-  StoreDamagedError,
+  StoreCorruptError,
   WalError,
 ];
 
-export function failureOf(error: unknown): unknown {
+export function toCommandError(error: unknown): unknown {
   if (error instanceof CommandError) return error;
-  const isPlain = plain.some((one) => error instanceof one);
-  if (!isPlain && (error as NodeJS.ErrnoException).code === undefined) return error;
+  const isExpected = expectedErrors.some((one) => error instanceof one);
+  if (!isExpected && (error as NodeJS.ErrnoException).code === undefined) return error;
   return new CommandError(ExitCode.Error, (error as Error).message);
 }
 
 /** Does a command's work on files; what is wrong with them becomes its error. */
-export async function toldPlainly(work: () => void | Promise<void>): Promise<void> {
+export async function withCommandErrors(work: () => void | Promise<void>): Promise<void> {
   try {
     await work();
   } catch (error) {
-    throw failureOf(error);
+    throw toCommandError(error);
   }
 }

@@ -12,7 +12,7 @@ import { History, type HistoryOptions } from "../../storage/mvcc/index.js";
 import type { Entry, StoredDatabase } from "./stored-database.js";
 
 /** Reads a stopped member's records from the first to the last, again and again. */
-class Records {
+class SequentialRecords {
   readonly #database: StoredDatabase;
   readonly #key = new RevisionKeyReader();
   #entries: Iterator<Entry> | null = null;
@@ -49,7 +49,7 @@ class Records {
 }
 
 export const historyOptions = (database: StoredDatabase): HistoryOptions => ({
-  backend: new Records(database),
+  backend: new SequentialRecords(database),
   yield: () => nextTurn(),
   crc32c,
 });

@@ -9,12 +9,12 @@ const retryMs = 50;
 const panicCode = 2;
 
 /** Waits up to `timeoutMs` (0: for ever) for the lock; null: there is no such file. The command ends without it. */
-export async function holdDatabase(path: string, timeoutMs: number): Promise<DirLock | null> {
-  const began = performance.now();
+export async function lockDatabase(path: string, timeoutMs: number): Promise<DirLock | null> {
+  const startMs = performance.now();
   while (existsSync(path)) {
     const lock = DirLock.acquire(path);
     if (lock.held) return lock;
-    if (timeoutMs > 0 && performance.now() - began >= timeoutMs)
+    if (timeoutMs > 0 && performance.now() - startMs >= timeoutMs)
       throw new CommandError(panicCode, `${path} is in use by another process: stop that server first`);
     await delay(retryMs);
   }

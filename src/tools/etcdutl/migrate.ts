@@ -3,15 +3,15 @@
  * the key `storageVersion`, which 3.5 has not (etcd's storage/schema).
  */
 import type { EntryBatch } from "../../platform/base/index.js";
-import { command, CommandError, ExitCode, log, text, truth } from "../cli/index.js";
+import { command, CommandError, ExitCode, log, stringFlag, boolFlag } from "../cli/index.js";
 import { decodeInternalRaftRequest, RaftRequestFields, RequestField } from "../../proto/index.js";
 import { ReplayedLog, type MemberPaths } from "../../server/index.js";
 import { Bucket, decodeUint64, metaKey } from "../../storage/backend/index.js";
-import { entriesBehind, readEtcdLog } from "../../storage/etcd-log/index.js";
+import { entriesAfter, readEtcdLog } from "../../storage/etcd-log/index.js";
 import { Wal } from "../../storage/wal/index.js";
-import { failureOf } from "./failure.js";
+import { toCommandError } from "./failure.js";
 import { globalFlags } from "./show.js";
-import { isOwnMember, openStored, storedMember, type MetaChanges, type StoredDatabase } from "./stored-database.js";
+import { isEtcdTsMember, openStored, storedMember, type MetaChanges, type StoredDatabase } from "./stored-database.js";
 
 interface Version {
   readonly major: number;
@@ -59,7 +59,7 @@ const nameOf = (key: Uint8Array): string => Buffer.from(key).toString("latin1");
 const storageVersion = nameOf(metaKey.storageVersion);
 
 /** Why etcd would not go from one version to the other; null: it does. */
-function planFault(current: Version, target: Version): string | null {
+function migrationPlanError(current: Version, target: Version): string | null {
   if (current.major !== target.major) return "changing major storage version is not supported";
   const highest = Math.max(current.minor, target.minor);
   if (highest <= minorMax) return null;
@@ -68,7 +68,7 @@ function planFault(current: Version, target: Version): string | null {
 }
 
 /** The lowest minor version that can read the log: a request that etcd's own tests make names one. */
-function minorNeeded(batches: Iterable<EntryBatch>): number {
+function requiredMinorVersion(batches: Iterable<EntryBatch>): number {
   const entry = new RaftRequestFields();
   let needed = 0;
   for (const batch of batches) {
@@ -84,11 +84,11 @@ function minorNeeded(batches: Iterable<EntryBatch>): number {
 }
 
 /** The log's entries behind its newest snapshot. */
-async function logBatches(member: MemberPaths): Promise<Iterable<EntryBatch>> {
-  const folder = member.walDir;
-  if (!isOwnMember(member)) return entriesBehind(folder, readEtcdLog(folder).snapshots.at(-1)?.index ?? 0);
+async function readWalBatches(member: MemberPaths): Promise<Iterable<EntryBatch>> {
+  const dir = member.walDir;
+  if (!isEtcdTsMember(member)) return entriesAfter(dir, readEtcdLog(dir).snapshots.at(-1)?.index ?? 0);
   const replayed = new ReplayedLog();
-  const wal = await Wal.open({ dir: folder, onDurable: () => {}, onFatal: () => {} });
+  const wal = await Wal.open({ dir, onDurable: () => {}, onFatal: () => {} });
   try {
     await wal.replay(replayed);
   } finally {
@@ -110,11 +110,11 @@ async function changesFor(
     log("info", "storage version up-to-date", { "storage-version": versionText(current) });
     return null;
   }
-  const needed = minorNeeded(await logBatches(member));
-  const fault = planFault(current, target);
+  const needed = requiredMinorVersion(await readWalBatches(member));
+  const planError = migrationPlanError(current, target);
   const error =
-    fault !== null
-      ? `cannot create migration plan: ${fault}`
+    planError !== null
+      ? `cannot create migration plan: ${planError}`
       : target.minor < current.minor && target.minor < needed
         ? `cannot downgrade storage, WAL contains newer entries, as the target version (${versionText(target)}.0) is lower than the version (3.${needed}.0) detected from WAL logs`
         : null;
@@ -130,19 +130,19 @@ export const migrateCommand = command({
   use: "migrate",
   short: "Migrates schema of etcd data dir files to make them compatible with different etcd version",
   flags: {
-    "data-dir": text("Path to the etcd data dir"),
-    "target-version": text(
+    "data-dir": stringFlag("Path to the etcd data dir"),
+    "target-version": stringFlag(
       'Target etcd version to migrate contents of data dir. Minimal value 3.5. Format "X.Y" for example 3.6.',
     ),
-    force: truth("Ignore migration failure and forcefully override storage version. Not recommended."),
+    force: boolFlag("Ignore migration failure and forcefully override storage version. Not recommended."),
   },
   required: ["data-dir", "target-version"],
-  run: async ({ flags, set }) => {
+  run: async ({ flags, flagSet }) => {
     const dataDir = flags["data-dir"];
     const target = parseTarget(flags["target-version"]);
     try {
       const member = storedMember({ dataDir, walDir: "" });
-      const database = await openStored(member, set.values(globalFlags).timeout);
+      const database = await openStored(member, flagSet.values(globalFlags).timeout);
       try {
         const changes = await changesFor(database, member, target, flags.force);
         if (changes === null) return;
@@ -152,7 +152,7 @@ export const migrateCommand = command({
         await database.close();
       }
     } catch (error) {
-      throw failureOf(error);
+      throw toCommandError(error);
     }
   },
 });

@@ -1,24 +1,33 @@
 /** The forms in which etcdutl prints: --write-out. */
-import { CommandError, duration, ExitCode, print, tableText, text, type Call, type Flags } from "../cli/index.js";
+import {
+  CommandError,
+  durationFlag,
+  ExitCode,
+  print,
+  tableText,
+  stringFlag,
+  type Invocation,
+  type Flags,
+} from "../cli/index.js";
 
 export const globalFlags = {
-  timeout: duration("time to wait to obtain a file lock on db file, 0 to block indefinitely", 10_000, "10s"),
-  "write-out": text("set the output format (fields, json, protobuf, simple, table)", "simple", {
+  timeout: durationFlag("time to wait to obtain a file lock on db file, 0 to block indefinitely", 10_000, "10s"),
+  "write-out": stringFlag("set the output format (fields, json, protobuf, simple, table)", "simple", {
     short: "w",
     choices: ["fields", "json", "protobuf", "simple", "table"],
   }),
 };
 
-interface Shown {
+interface FormattedResult {
   readonly titles: readonly string[];
   readonly rows: readonly (readonly string[])[];
   readonly fields: string;
   readonly json: string;
 }
 
-export function show({ set }: Call<Flags>, { titles, rows, fields, json }: Shown): void {
-  const form = set.values(globalFlags)["write-out"];
-  switch (form) {
+export function show({ flagSet }: Invocation<Flags>, { titles, rows, fields, json }: FormattedResult): void {
+  const format = flagSet.values(globalFlags)["write-out"];
+  switch (format) {
     case "simple":
       return print(rows.map((row) => `${row.join(", ")}\n`).join(""));
     case "fields":
@@ -28,7 +37,7 @@ export function show({ set }: Call<Flags>, { titles, rows, fields, json }: Shown
     case "table":
       return print(tableText(titles, rows));
     default: {
-      const text = form === "protobuf" ? "protobuf not supported as output format" : "unsupported output format";
+      const text = format === "protobuf" ? "protobuf not supported as output format" : "unsupported output format";
       throw new CommandError(ExitCode.BadFeature, text);
     }
   }

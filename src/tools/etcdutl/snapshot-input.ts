@@ -10,7 +10,7 @@ import type { BackupKey } from "../../backup/index.js";
 import { CommandError, ExitCode } from "../cli/index.js";
 import { boltCopyOf } from "../../server/index.js";
 import { fileFormatOf } from "../../storage/snap/index.js";
-import { refuseMissing } from "./database.js";
+import { requireFile } from "./database.js";
 import { decryptFile } from "./encryption.js";
 import { Progress } from "./progress.js";
 import { withScratchDirectory } from "./scratch-directory.js";
@@ -21,7 +21,7 @@ export async function readSnapshotInput(
   scratchDir: string,
   keys: readonly BackupKey[] = [],
 ): Promise<string> {
-  refuseMissing(path);
+  requireFile(path);
   if (!statSync(path).isFile()) throw new CommandError(ExitCode.Error, `${path} is not a regular file`);
   const decrypted = fileFormatOf(path) === "age" ? await decryptFile(path, scratchDir, keys) : path;
   const plain = await decompressed(decrypted, scratchDir);
@@ -52,7 +52,7 @@ export async function withSnapshotInput<T>(
   keys: readonly BackupKey[] = [],
 ): Promise<T> {
   if (fileFormatOf(path) === "bbolt") return use(path);
-  refuseMissing(path);
+  requireFile(path);
   return withScratchDirectory(async (scratchDir) => use(await readSnapshotInput(path, scratchDir, keys)));
 }
 

@@ -2,7 +2,7 @@
 import type { BackupKey } from "../../backup/index.js";
 import { bytesText, quoteText } from "../../platform/base/index.js";
 import type { BoltFile } from "../../storage/bolt/index.js";
-import { command, CommandError, ExitCode, log, text, truth, unsigned } from "../cli/index.js";
+import { command, CommandError, ExitCode, log, stringFlag, boolFlag, uintFlag } from "../cli/index.js";
 import { crc32c } from "../../platform/native/index.js";
 import { decodeKeyValue } from "../../proto/index.js";
 import { restoreMember, type SnapshotSource } from "../../server/index.js";
@@ -18,9 +18,9 @@ import {
   targetOf,
   verifyCommand,
 } from "./backup.js";
-import { checkDigest, databaseBytes, openChecked, refuseMissing } from "./database.js";
+import { checkDigest, databaseBytes, openChecked, requireFile } from "./database.js";
 import { keyFlag, keysOf } from "./encryption.js";
-import { failureOf, toldPlainly } from "./failure.js";
+import { toCommandError, withCommandErrors } from "./failure.js";
 import { Progress } from "./progress.js";
 import { show } from "./show.js";
 import { readSnapshotInput, withSnapshotInput } from "./snapshot-input.js";
@@ -50,9 +50,9 @@ function statusOf(file: BoltFile): Status {
       if (name !== Bucket.Key) continue;
       reader.read(key, 0, key.length);
       revision = reader.main;
-      const user = Buffer.from(decodeKeyValue(value).key).toString("latin1");
-      if (reader.tombstone) keys.delete(user);
-      else keys.add(user);
+      const userKey = Buffer.from(decodeKeyValue(value).key).toString("latin1");
+      if (reader.tombstone) keys.delete(userKey);
+      else keys.add(userKey);
     }
   }
   return { hash, revision, totalKey: keys.size, version };
@@ -65,10 +65,10 @@ const statusCommand = command({
 The items in the lists are hash, revision, total keys, total size.
 `,
   extensionFlags: keyFlag,
-  run: (call) =>
-    toldPlainly(async () => {
-      const [path] = call.args;
-      if (path === undefined || call.args.length !== 1)
+  run: (invocation) =>
+    withCommandErrors(async () => {
+      const [path] = invocation.args;
+      if (path === undefined || invocation.args.length !== 1)
         throw new CommandError(ExitCode.BadArgs, "snapshot status requires exactly one argument");
       const { hash, revision, totalKey, totalSize, version } = await withSnapshotInput(
         databaseFileAt(path),
@@ -80,10 +80,10 @@ The items in the lists are hash, revision, total keys, total size.
             file.close();
           }
         },
-        await keysOf(call),
+        await keysOf(invocation),
       );
       const row = [hash.toString(16), String(revision), String(totalKey), bytesText(totalSize), version];
-      show(call, {
+      show(invocation, {
         titles: ["hash", "revision", "total keys", "total size", "version"],
         rows: [row],
         fields: `"Hash" : ${hash}\n"Revision" : ${revision}\n"Keys" : ${totalKey}\n"Size" : ${totalSize}\n"Version" : ${version}\n`,
@@ -96,7 +96,8 @@ The items in the lists are hash, revision, total keys, total size.
  * Members of the old cluster, and hosts that have restored another state, are not let into a cluster that was made with
  * this token.
  */
-const tokenOf = (state: string, history: string): string => `${history} ${readSnapshotPosition(state).index}`;
+const restoredClusterToken = (state: string, history: string): string =>
+  `${history} ${readSnapshotPosition(state).index}`;
 
 /** Returns the path of the snapshot as a plain bbolt file. */
 async function verifiedSnapshot(
@@ -119,31 +120,34 @@ const restoreCommand = command({
   use: "restore <filename> --data-dir {output dir} [options]",
   short: "Restores an etcd member snapshot to an etcd directory",
   flags: {
-    "data-dir": text("Path to the output data directory"),
-    "wal-dir": text("Path to the WAL directory (use --data-dir if none given)"),
-    "initial-cluster": text("Initial cluster configuration for restore bootstrap", "default=http://localhost:2380"),
-    "initial-cluster-token": text(
+    "data-dir": stringFlag("Path to the output data directory"),
+    "wal-dir": stringFlag("Path to the WAL directory (use --data-dir if none given)"),
+    "initial-cluster": stringFlag(
+      "Initial cluster configuration for restore bootstrap",
+      "default=http://localhost:2380",
+    ),
+    "initial-cluster-token": stringFlag(
       "Initial cluster token for the etcd cluster during restore bootstrap",
       "etcd-cluster",
     ),
-    "initial-advertise-peer-urls": text(
+    "initial-advertise-peer-urls": stringFlag(
       "List of this member's peer URLs to advertise to the rest of the cluster",
       "http://localhost:2380",
     ),
-    name: text("Human-readable name for this member", "default"),
-    "skip-hash-check": truth("Ignore snapshot integrity hash value (required if copied from data directory)"),
-    "initial-memory-map-size": unsigned(
+    name: stringFlag("Human-readable name for this member", "default"),
+    "skip-hash-check": boolFlag("Ignore snapshot integrity hash value (required if copied from data directory)"),
+    "initial-memory-map-size": uintFlag(
       "Initial memory map size of the database in bytes. It uses the default value if not defined or defined to 0",
       mapBytes,
     ),
-    "bump-revision": unsigned("How much to increase the latest revision after restore"),
-    "mark-compacted": truth(
+    "bump-revision": uintFlag("How much to increase the latest revision after restore"),
+    "mark-compacted": boolFlag(
       "Mark the latest revision after restore as the point of scheduled compaction (required if --bump-revision > 0, disallowed otherwise)",
     ),
   },
   extensionFlags: { ...targetFlags, ...keyFlag },
-  run: async (call) => {
-    const { args, flags } = call;
+  run: async (invocation) => {
+    const { args, flags } = invocation;
     const [path] = args;
     if (path === undefined || args.length !== 1)
       throw new CommandError(ExitCode.BadArgs, "snapshot restore requires exactly one argument");
@@ -152,11 +156,11 @@ const restoreCommand = command({
       throw new CommandError(ExitCode.BadArgs, "--mark-compacted required if --revision-bump > 0");
     const dataDir = flags["data-dir"] || `${flags.name}.etcd`;
     const walDir = flags["wal-dir"];
-    const about = { path, "wal-dir": walDir || `${dataDir}/member/wal`, "data-dir": dataDir };
-    const target = targetOf(call.set);
-    const isOfServer = isBackup(path);
-    if (!isOfServer) {
-      refuseMissing(databaseFileAt(path));
+    const logFields = { path, "wal-dir": walDir || `${dataDir}/member/wal`, "data-dir": dataDir };
+    const target = targetOf(invocation.flagSet);
+    const isContinuousBackup = isBackup(path);
+    if (!isContinuousBackup) {
+      requireFile(databaseFileAt(path));
       if (Object.keys(target).length > 0)
         throw new CommandError(
           ExitCode.BadArgs,
@@ -167,15 +171,16 @@ const restoreCommand = command({
     let bytes = 0;
     let token = flags["initial-cluster-token"];
     let printSummary = (): void => {};
-    const snapshot: SnapshotSource = async (folder, use) => {
+    const snapshot: SnapshotSource = async (dir, use) => {
       const open = async (state: string, built?: BuiltState): Promise<void> => {
         const file = openChecked(state);
         bytes = databaseBytes(state);
         try {
           if (built !== undefined) {
-            if (!call.set.isChanged("initial-cluster-token")) token = tokenOf(state, built.history);
+            if (!invocation.flagSet.isChanged("initial-cluster-token"))
+              token = restoredClusterToken(state, built.history);
             const { totalKey } = statusOf(file);
-            printSummary = () => printRestored(call, built, totalKey);
+            printSummary = () => printRestored(invocation, built, totalKey);
           }
           await use({ file, fileBytes: bytes, token });
         } finally {
@@ -183,13 +188,13 @@ const restoreCommand = command({
           file.close();
         }
       };
-      if (isOfServer) {
-        const built = await buildState(path, call, target, folder);
+      if (isContinuousBackup) {
+        const built = await buildState(path, invocation, target, dir);
         return open(built.path, built);
       }
-      await open(await verifiedSnapshot(databaseFileAt(path), folder, flags["skip-hash-check"], await keysOf(call)));
+      await open(await verifiedSnapshot(databaseFileAt(path), dir, flags["skip-hash-check"], await keysOf(invocation)));
     };
-    log("info", "restoring snapshot", about);
+    log("info", "restoring snapshot", logFields);
     try {
       await restoreMember(snapshot, {
         dataDir,
@@ -201,9 +206,9 @@ const restoreCommand = command({
         onProgress: (done) => progress.update(done, bytes),
       });
     } catch (error) {
-      throw failureOf(error);
+      throw toCommandError(error);
     }
-    log("info", "restored snapshot", { ...about, "initial-cluster-token": token });
+    log("info", "restored snapshot", { ...logFields, "initial-cluster-token": token });
     printSummary();
   },
 });

@@ -7,7 +7,7 @@ import { dirname, resolve } from "node:path";
 import { keepOwner, syncPath } from "../../platform/base/index.js";
 import {
   type BoltFile,
-  drive,
+  runToCompletion,
   PageOutput,
   sizeBuckets,
   writeBuckets,
@@ -19,9 +19,9 @@ import type { DirLock } from "../../platform/native/index.js";
 import {
   locateDatabase,
   memberPaths,
-  refuseOverwrittenLegacy,
-  refuseUnfinished,
-  type DataFolders,
+  checkLegacyNotOverwritten,
+  checkNotUnfinished,
+  type DataDirs,
   type MemberPaths,
 } from "../../server/index.js";
 import {
@@ -34,13 +34,13 @@ import {
   rebuildPath,
   removeRebuild,
   replaceEnvironment,
-  spaceOf,
+  volumeSpaceSync,
   type PinnedRead,
 } from "../../storage/backend/index.js";
-import { fileFormatOf, soundEntriesOf } from "../../storage/snap/index.js";
-import { databaseBytes, openDatabase, refuseMissing } from "./database.js";
-import { failureOf } from "./failure.js";
-import { holdDatabase } from "./hold-database.js";
+import { fileFormatOf, validatedEntriesOf } from "../../storage/snap/index.js";
+import { databaseBytes, openDatabase, requireFile } from "./database.js";
+import { toCommandError } from "./failure.js";
+import { lockDatabase } from "./hold-database.js";
 
 export interface Entry {
   /** Both are valid until the next one. */
@@ -62,10 +62,10 @@ export interface StoredDatabase {
  * Returns the paths of the stopped member in `dataDir`, with the database where it is. Throws DataDirError if the file at
  * `member/snap/db` is not the member's data.
  */
-export function storedMember({ dataDir, walDir }: DataFolders): MemberPaths {
+export function storedMember({ dataDir, walDir }: DataDirs): MemberPaths {
   const paths = memberPaths(dataDir, walDir);
-  refuseUnfinished(paths);
-  refuseOverwrittenLegacy(paths);
+  checkNotUnfinished(paths);
+  checkLegacyNotOverwritten(paths);
   return locateDatabase(paths);
 }
 
@@ -82,12 +82,12 @@ export function databaseFileAt(path: string): string {
   try {
     return storedMember({ dataDir, walDir: "" }).dbPath;
   } catch (error) {
-    throw failureOf(error);
+    throw toCommandError(error);
   }
 }
 
 /** Returns whether the member is one of etcd-ts. If the database's header is corrupt, the other files decide. */
-export function isOwnMember({ dbPath, pairFile }: MemberPaths): boolean {
+export function isEtcdTsMember({ dbPath, pairFile }: MemberPaths): boolean {
   const format = fileFormatOf(dbPath);
   return format === "lmdb" || (format === "unknown" && existsSync(pairFile));
 }
@@ -95,26 +95,26 @@ export function isOwnMember({ dbPath, pairFile }: MemberPaths): boolean {
 /** Locks and opens a member's database in place. */
 export async function openStored(paths: MemberPaths, timeoutMs: number): Promise<StoredDatabase> {
   const { dbPath, lockFile } = paths;
-  refuseMissing(dbPath);
-  if (isOwnMember(paths)) return LmdbDatabase.open(dbPath, await holdDatabase(lockFile, timeoutMs));
+  requireFile(dbPath);
+  if (isEtcdTsMember(paths)) return LmdbDatabase.open(dbPath, await lockDatabase(lockFile, timeoutMs));
   return openBolt(dbPath, timeoutMs);
 }
 
 /** Locks and opens a bbolt file. */
 export async function openBolt(path: string, timeoutMs: number): Promise<StoredDatabase> {
-  return BoltDatabase.open(path, await holdDatabase(path, timeoutMs));
+  return BoltDatabase.open(path, await lockDatabase(path, timeoutMs));
 }
 
 /** Opens an environment of this server that has been checked, and that nobody else can open. */
-export const openOwnDatabase = (dbPath: string): StoredDatabase => new LmdbDatabase(dbPath, null);
+export const openLmdbDatabase = (dbPath: string): StoredDatabase => new LmdbDatabase(dbPath, null);
 
 /** The database in a bbolt file that is open. */
 export const readBolt = (path: string, file: BoltFile): StoredDatabase => new BoltDatabase(path, file, null);
 
-function refuseShortage(folder: string, bytes: number): void {
-  const { freeBytes } = spaceOf(folder);
+function requireFreeSpace(dir: string, bytes: number): void {
+  const { freeBytes } = volumeSpaceSync(dir);
   if (freeBytes >= bytes) return;
-  const text = `not enough disk space: ${bytes} bytes are needed in ${folder}, ${freeBytes} are free`;
+  const text = `not enough disk space: ${bytes} bytes are needed in ${dir}, ${freeBytes} are free`;
   throw new CommandError(ExitCode.Error, text);
 }
 
@@ -139,18 +139,18 @@ class BoltDatabase implements StoredDatabase {
   }
 
   entries(bucket: Bucket): Iterable<Entry> {
-    return soundEntriesOf(this.#file, bucket);
+    return validatedEntriesOf(this.#file, bucket);
   }
 
   rewrite(changes: MetaChanges): Promise<void> {
-    const folder = dirname(this.#path);
-    refuseShortage(folder, databaseBytes(this.#path));
+    const dir = dirname(this.#path);
+    requireFreeSpace(dir, databaseBytes(this.#path));
     // A start of etcd clears away what has such a name.
     const temporary = `${this.#path}.tmp.${process.pid}`;
     try {
       this.#write(temporary, changes);
       renameSync(temporary, this.#path);
-      syncPath(folder);
+      syncPath(dir);
     } finally {
       rmSync(temporary, { force: true });
     }
@@ -162,10 +162,10 @@ class BoltDatabase implements StoredDatabase {
     try {
       const sources = Array.from(this.#file.buckets(), ({ name, header }): BucketSource => {
         const isMeta = Buffer.from(name).toString() === Bucket.Meta;
-        const entries = isMeta ? changed(this.#file.entries(header), changes) : null;
+        const entries = isMeta ? applyMetaChanges(this.#file.entries(header), changes) : null;
         return { name, open: () => new Cursor(entries ?? this.#file.entries(header)) };
       });
-      const layout = drive(sizeBuckets(sources));
+      const layout = runToCompletion(sizeBuckets(sources));
       const output = new PageOutput();
       const flush = (): void => {
         for (let at = 0; at < output.length;) at += writeSync(fd, output.bytes, at, output.length - at);
@@ -190,7 +190,7 @@ class BoltDatabase implements StoredDatabase {
 const writeBytes = 1 << 20;
 
 /** The few entries of meta as they will be, in order. */
-function changed(entries: Iterable<Entry>, changes: MetaChanges): readonly Entry[] {
+function applyMetaChanges(entries: Iterable<Entry>, changes: MetaChanges): readonly Entry[] {
   const values = new Map<string, Uint8Array>();
   for (const { key, value } of entries) values.set(Buffer.from(key).toString("latin1"), Uint8Array.from(value));
   for (const [key, value] of changes) {
@@ -274,7 +274,7 @@ class LmdbDatabase implements StoredDatabase {
 
   async rewrite(changes: MetaChanges): Promise<void> {
     const bytes = statSync(this.#dbPath).size;
-    refuseShortage(dirname(this.#dbPath), bytes);
+    requireFreeSpace(dirname(this.#dbPath), bytes);
     removeRebuild(this.#dbPath);
     try {
       const { dictionary } = this.#reader;
@@ -295,7 +295,7 @@ class LmdbDatabase implements StoredDatabase {
     try {
       for (const bucket of buckets) {
         const entries = this.entries(bucket);
-        for (const { key, value } of bucket === Bucket.Meta ? changed(entries, changes) : entries) {
+        for (const { key, value } of bucket === Bucket.Meta ? applyMetaChanges(entries, changes) : entries) {
           into.put(bucket, key, value, true);
           if (into.bytes >= transactionBytes) await into.flush();
         }

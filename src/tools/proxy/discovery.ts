@@ -3,7 +3,7 @@ import { connect } from "node:net";
 import type { LogFields, Logger } from "../../platform/base/index.js";
 import { srvEndpoints, type SrvEndpoint } from "../../client/index.js";
 import { quoted } from "../cli/index.js";
-import { Refusal } from "./surroundings.js";
+import { ProxyStartError } from "./surroundings.js";
 
 interface DiscoveryOptions {
   /** Empty: nothing is looked up. */
@@ -20,24 +20,24 @@ export async function discoverEndpoints(
 ): Promise<readonly SrvEndpoint[]> {
   if (domain === "") return [];
   const found = await srvEndpoints(domain, service).catch((error: Error) => {
-    throw new Refusal(error.message);
+    throw new ProxyStartError(error.message);
   });
-  const about = (endpoints: readonly SrvEndpoint[]): LogFields => ({
+  const logFields = (endpoints: readonly SrvEndpoint[]): LogFields => ({
     "srv-server": domain,
     endpoints: endpoints.map(({ url }) => url),
   });
-  logger.info("discovered cluster from SRV", about(found));
+  logger.info("discovered cluster from SRV", logFields(found));
   if (isInsecure) return found;
-  logger.info("validating discovered SRV endpoints", about(found));
-  const faults = await Promise.all(found.map(faultOf));
-  const usable = found.filter((_, i) => faults[i] === undefined);
-  const error = faults.filter((fault) => fault !== undefined).join(",");
-  if (error === "") logger.info("using validated discovered SRV endpoints", about(usable));
-  else logger.warn("failed to validate discovered endpoints", { ...about(usable), error });
+  logger.info("validating discovered SRV endpoints", logFields(found));
+  const problems = await Promise.all(found.map(validateEndpoint));
+  const usable = found.filter((_, i) => problems[i] === undefined);
+  const error = problems.filter((problem) => problem !== undefined).join(",");
+  if (error === "") logger.info("using validated discovered SRV endpoints", logFields(usable));
+  else logger.warn("failed to validate discovered endpoints", { ...logFields(usable), error });
   return usable;
 }
 
-async function faultOf({ url, host, port }: SrvEndpoint): Promise<string | undefined> {
+async function validateEndpoint({ url, host, port }: SrvEndpoint): Promise<string | undefined> {
   if (!url.startsWith("https://")) return `${quoted(url)} is insecure`;
   return new Promise((resolve) => {
     const socket = connect({ host, port }, () => {

@@ -9,14 +9,14 @@
 import { command, type Command } from "../cli/index.js";
 import { gatewayCommand } from "./gateway/command.js";
 import { grpcProxyCommand } from "./grpc/command.js";
-import type { Surroundings } from "./surroundings.js";
+import type { ProxyDependencies } from "./surroundings.js";
 
 /** The commands of `etcd` that are no server. */
-export function proxies(surroundings: Surroundings): Command {
+export function proxies(dependencies: ProxyDependencies): Command {
   return command({
     use: "etcd",
     short: "etcd server",
     style: { repeatsErrors: "bare" },
-    commands: [gatewayCommand(surroundings), grpcProxyCommand(surroundings)],
+    commands: [gatewayCommand(dependencies), grpcProxyCommand(dependencies)],
   });
 }

@@ -3,14 +3,14 @@ import type { LogLevel, RootLogger } from "../../platform/base/index.js";
 import { CommandError, ExitCode, printError } from "../cli/index.js";
 
 /** Ends the command with a text on stderr that has no "Error: " before it. */
-export class Refusal extends CommandError {
+export class ProxyStartError extends CommandError {
   constructor(message: string) {
     printError(`${message}\n`);
     super(ExitCode.Error);
   }
 }
 
-export interface Surroundings {
+export interface ProxyDependencies {
   /** As it was typed, for the log. */
   readonly commandLine: readonly string[];
   readonly openLogger: (level: LogLevel) => RootLogger;

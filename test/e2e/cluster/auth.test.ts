@@ -20,8 +20,8 @@ import {
   ourCommand,
   Prng,
   rpcTypes,
-  steady,
-  temporaryFolder,
+  stableLeaderFlags,
+  temporaryDir,
   test,
   type ClusterMember,
   type JsonObject,
@@ -51,29 +51,29 @@ async function logIn(client: GrpcClient, name: string): Promise<string | undefin
 }
 
 /** What a member's snapshot holds of users and roles. */
-async function authOf(client: GrpcClient, token: string | undefined, file: string): Promise<unknown> {
+async function authBuckets(client: GrpcClient, token: string | undefined, file: string): Promise<unknown> {
   const { messages } = await call(client, token, "Maintenance/Snapshot", {});
   const bytes = Buffer.concat(messages.map(({ blob }) => Buffer.from(String(blob ?? ""), "base64")));
   writeFileSync(file, bytes);
   const bolt = BoltFile.open(file, bytes.length - checksumBytes);
-  const held = ["auth", "authUsers", "authRoles"].map((name) =>
+  const buckets = ["auth", "authUsers", "authRoles"].map((name) =>
     [...bolt.entries(bolt.bucket(name)!)].map(({ key, value }) => [base64(key), base64(value)]),
   );
   bolt.close();
-  return held;
+  return buckets;
 }
 
 etcdTest("a mixed cluster authorizes consistently, and its members stay identical", async (t, { etcd }) => {
   const seed = chooseSeed();
   t.diagnostic(`SEED=${seed}`);
   const prng = new Prng(seed);
-  const cluster = await Cluster.start([[etcd], ourCommand(), ourCommand()], ["--bcrypt-cost=4", ...steady]);
-  const folder = await temporaryFolder();
+  const cluster = await Cluster.start([[etcd], ourCommand(), ourCommand()], ["--bcrypt-cost=4", ...stableLeaderFlags]);
+  const dir = await temporaryDir();
   const clients = cluster.members.map(({ clientPort }: ClusterMember) => new GrpcClient(clientPort));
   t.after(async () => {
     for (const client of clients) client.close();
     await cluster.stop();
-    await folder.remove();
+    await dir.remove();
   });
   const [first] = clients as [GrpcClient, GrpcClient, GrpcClient];
   for (const [path, request] of [
@@ -84,39 +84,39 @@ etcdTest("a mixed cluster authorizes consistently, and its members stay identica
     assert.equal((await call(first, undefined, path, request)).status, 0, path);
 
   const calls = new AuthCalls(prng);
-  const isQuiet = ({ method, request }: AuthCall): boolean =>
+  const isUsable = ({ method, request }: AuthCall): boolean =>
     !["AuthDisable", "Watch", "Defragment", "Snapshot", "Downgrade"].includes(method) &&
     !(request["name"] === "root" && method === "UserChangePassword");
   // A token of one member is good at all of them.
   let root = await logIn(first, "root");
   for (let step = 0; step < operations; step++) {
     const next = calls.next();
-    if (!isQuiet(next)) continue;
+    if (!isUsable(next)) continue;
     const user = next.by === null ? undefined : next.by === "root" ? root : await logIn(prng.pick(clients), next.by);
     const { text } = await call(prng.pick(clients), user, `${next.service}/${next.method}`, next.request);
     if (text === "etcdserver: invalid auth token" && next.by === "root") root = await logIn(first, "root");
   }
 
   root = await logIn(first, "root");
-  const revisions: JsonObject[] = [];
-  const held: unknown[] = [];
+  const hashes: JsonObject[] = [];
+  const authStates: unknown[] = [];
   for (const [i, client] of clients.entries()) {
     // A linearizable read returns when all that is committed is applied there.
     assert.equal((await call(client, root, "KV/Range", { key: base64("a") })).status, 0);
     const { messages } = await call(client, root, "Maintenance/HashKV", {});
     const { header: _, ...hash } = messages[0]!;
-    revisions.push(hash);
-    held.push(await authOf(client, root, join(folder.path, `${i}.db`)));
+    hashes.push(hash);
+    authStates.push(await authBuckets(client, root, join(dir.path, `${i}.db`)));
   }
   for (const i of [1, 2]) {
-    assert.deepEqual(revisions[i], revisions[0], `SEED=${seed}: keys of member ${i}`);
-    assert.deepEqual(held[i], held[0], `SEED=${seed}: users and roles of member ${i}`);
+    assert.deepEqual(hashes[i], hashes[0], `SEED=${seed}: keys of member ${i}`);
+    assert.deepEqual(authStates[i], authStates[0], `SEED=${seed}: users and roles of member ${i}`);
   }
 });
 
 test("a member enforces the auth state from a received snapshot, also after --force-new-cluster", async (t) => {
   const ours = ourCommand();
-  const flags = ["--bcrypt-cost=4", "--snapshot-count=50", "--snapshot-catchup-entries=5", ...steady];
+  const flags = ["--bcrypt-cost=4", "--snapshot-count=50", "--snapshot-catchup-entries=5", ...stableLeaderFlags];
   const cluster = await Cluster.start([ours, ours, ours], flags);
   t.after(() => cluster.stop());
   const leader = await cluster.leader();
@@ -145,15 +145,15 @@ test("a member enforces the auth state from a received snapshot, also after --fo
   await late.relaunch().ready();
   await late.member!.waitForLog("received and saved database snapshot");
 
-  const judges = async (): Promise<void> => {
+  const assertEnforced = async (): Promise<void> => {
     const put = (headers: Readonly<Record<string, string>>): Promise<JsonObject> =>
       callAt(late.clientPort, "KV/Put", { key }, headers);
     await assert.rejects(put({}), /user name is empty/);
     await assert.rejects(put(await logInAt(late, "former")), /permission denied/);
     await put(await logInAt(late, "new"));
   };
-  await judges();
+  await assertEnforced();
   await Promise.all(cluster.members.map(({ member }) => (member === late.member ? member!.stop() : member!.kill())));
   await late.launch(ours, "", "new", ["--force-new-cluster"]).ready();
-  await judges();
+  await assertEnforced();
 });

@@ -7,22 +7,22 @@
  */
 import assert from "node:assert/strict";
 import { History, type HistoryEvent } from "../history.js";
-import type { Answer, Call } from "./load.js";
+import type { CallResponse, Call } from "./load.js";
 
-interface Checked {
+interface CheckResult {
   readonly history: History;
   /** HashKV of the model at each revision, which is a member's where nothing was compacted. */
   readonly hashes: readonly number[];
-  readonly figures: Readonly<Record<string, number>>;
+  readonly stats: Readonly<Record<string, number>>;
 }
 
-type Answered = Call & { readonly answer: Answer };
+type CompletedCall = Call & { readonly response: CallResponse };
 
-const isAnswered = (call: Call): call is Answered => call.answer !== null;
+const isCompleted = (call: Call): call is CompletedCall => call.response !== null;
 
-const eventsByRevision = (told: readonly HistoryEvent[]): HistoryEvent[][] => {
+const eventsByRevision = (events: readonly HistoryEvent[]): HistoryEvent[][] => {
   const groups: HistoryEvent[][] = [];
-  for (const event of told) {
+  for (const event of events) {
     if (groups.at(-1)?.[0]?.revision === event.revision) groups.at(-1)!.push(event);
     else groups.push([event]);
   }
@@ -30,25 +30,25 @@ const eventsByRevision = (told: readonly HistoryEvent[]): HistoryEvent[][] => {
 };
 
 /** By what an event shows of the write that made it. */
-const traceOf = (key: string, value: string | undefined): string => `${key}=${value ?? ""}`;
+const signatureOf = (key: string, value: string | undefined): string => `${key}=${value ?? ""}`;
 
 class Replay {
   readonly history = new History();
   readonly hashes: number[] = [0, this.history.hash];
   /** The write of revision r is at r, what was answered from that state at r + ½. */
-  readonly places = new Map<Call, number>();
-  readonly #writes = new Map<number, Answered>();
+  readonly positions = new Map<Call, number>();
+  readonly #writes = new Map<number, CompletedCall>();
   /** Answered with a revision that they have not made. */
-  readonly #reads = new Map<number, Answered[]>();
+  readonly #reads = new Map<number, CompletedCall[]>();
   /** Writes without an answer, by the first event that they would make; deletes of one key are alike. */
-  readonly #open = new Map<string, Call[]>();
+  readonly #indeterminate = new Map<string, Call[]>();
   unansweredButDone = 0;
 
   constructor(calls: readonly Call[]) {
     for (const call of calls) {
-      if (!isAnswered(call)) this.#addOpen(call);
-      else if (call.answer.hasChanged) this.#addWrite(call);
-      else this.#reads.set(call.answer.revision, [...(this.#reads.get(call.answer.revision) ?? []), call]);
+      if (!isCompleted(call)) this.#addIndeterminate(call);
+      else if (call.response.hasChanged) this.#addWrite(call);
+      else this.#reads.set(call.response.revision, [...(this.#reads.get(call.response.revision) ?? []), call]);
     }
     this.#checkReads();
   }
@@ -58,54 +58,54 @@ class Replay {
     const { history } = this;
     const { revision } = events[0]!;
     assert.equal(revision, history.revision + 1, "the watch on all keys reports every revision");
-    const write = this.#writes.get(revision) ?? this.#takeOpen(events[0]!);
+    const write = this.#writes.get(revision) ?? this.#claimIndeterminate(events[0]!);
     this.#writes.delete(revision);
     const { guard, changes, id } = write;
-    if (guard !== null) assert.equal(this.#changedAt(guard.key), guard.revision, `${id}: its guard at ${revision}`);
+    if (guard !== null) assert.equal(this.#modRevision(guard.key), guard.revision, `${id}: its guard at ${revision}`);
     const before = history.events.length;
     assert.ok(history.apply(changes), `${id} changes nothing at revision ${revision}`);
     assert.deepEqual(events, history.events.slice(before), `${id} at revision ${revision}`);
-    this.places.set(write, revision);
+    this.positions.set(write, revision);
     this.hashes.push(history.hash);
     this.#checkReads();
   }
 
   /** No answer may tell of a revision that is not there. */
   checkNoneLost(): void {
-    for (const { id, port, answer } of [...this.#writes.values(), ...[...this.#reads.values()].flat()]) {
-      const what = answer.hasChanged ? "a write" : "a read";
+    for (const { id, port, response } of [...this.#writes.values(), ...[...this.#reads.values()].flat()]) {
+      const what = response.hasChanged ? "a write" : "a read";
       assert.fail(
-        `${id}, ${what} served by ${port} at ${answer.revision}, is lost: the last revision is ${this.history.revision}`,
+        `${id}, ${what} served by ${port} at ${response.revision}, is lost: the last revision is ${this.history.revision}`,
       );
     }
   }
 
-  #addWrite(call: Answered): void {
-    const { revision } = call.answer;
+  #addWrite(call: CompletedCall): void {
+    const { revision } = call.response;
     const other = this.#writes.get(revision);
     assert.equal(other, undefined, `revision ${revision} was assigned to both ${call.id} and ${other?.id}`);
     this.#writes.set(revision, call);
   }
 
-  #addOpen(call: Call): void {
+  #addIndeterminate(call: Call): void {
     const [first] = call.changes;
     if (first === undefined) return;
-    const trace = traceOf(first.key, first.kind === "put" ? first.value : undefined);
-    this.#open.set(trace, [...(this.#open.get(trace) ?? []), call]);
+    const signature = signatureOf(first.key, first.kind === "put" ? first.value : undefined);
+    this.#indeterminate.set(signature, [...(this.#indeterminate.get(signature) ?? []), call]);
   }
 
-  #takeOpen({ revision, key, state }: HistoryEvent): Call {
-    const trace = traceOf(key, state?.value);
-    const call = this.#open.get(trace)?.shift();
+  #claimIndeterminate({ revision, key, state }: HistoryEvent): Call {
+    const signature = signatureOf(key, state?.value);
+    const call = this.#indeterminate.get(signature)?.shift();
     assert.ok(
       call,
-      `revision ${revision} was made by ${trace.slice(0, 60)}: no call requested it, or it was applied twice`,
+      `revision ${revision} was made by ${signature.slice(0, 60)}: no call requested it, or it was applied twice`,
     );
     this.unansweredButDone++;
     return call;
   }
 
-  #changedAt(key: string): number {
+  #modRevision(key: string): number {
     return this.history.get(key)?.mod ?? 0;
   }
 
@@ -113,54 +113,54 @@ class Replay {
     const { revision } = this.history;
     for (const call of this.#reads.get(revision) ?? []) {
       this.#checkRead(call);
-      if (!call.isSerializable) this.places.set(call, revision + 0.5);
+      if (!call.isSerializable) this.positions.set(call, revision + 0.5);
     }
     this.#reads.delete(revision);
   }
 
   /** What was answered from the state that is now: a read, a write whose guard did not hold, a delete of nothing. */
-  #checkRead({ id, port, guard, changes, reads, answer }: Answered): void {
+  #checkRead({ id, port, guard, changes, reads, response }: CompletedCall): void {
     const { history } = this;
-    const where = `${id}, served by ${port} at revision ${answer.revision}`;
-    if (guard !== null) assert.notEqual(this.#changedAt(guard.key), guard.revision, `${where}: its guard held`);
+    const where = `${id}, served by ${port} at revision ${response.revision}`;
+    if (guard !== null) assert.notEqual(this.#modRevision(guard.key), guard.revision, `${where}: its guard held`);
     if (reads === null) return assert.ok(!history.has(changes[0]!.key), `${where}: it should have deleted its key`);
     const { key, isPrefix } = reads;
     const keys = isPrefix ? history.keys().filter((each) => each.startsWith(key)) : history.has(key) ? [key] : [];
-    const there = keys.map((each) => history.get(each)!);
-    assert.deepEqual(answer.found, there, `${where}, read of ${key}`);
+    const expected = keys.map((each) => history.get(each)!);
+    assert.deepEqual(response.found, expected, `${where}, read of ${key}`);
   }
 }
 
 /** No call has its place before that of one which had ended when it began. */
-const checkTimes = (places: ReadonlyMap<Call, number>): void => {
-  const byBegin = [...places].toSorted(([a], [b]) => a.begin - b.begin);
-  const byEnd = [...places].filter(([{ answer }]) => answer !== null).toSorted(([a], [b]) => a.end - b.end);
+const checkRealTimeOrder = (positions: ReadonlyMap<Call, number>): void => {
+  const byBegin = [...positions].toSorted(([a], [b]) => a.begin - b.begin);
+  const byEnd = [...positions].filter(([{ response }]) => response !== null).toSorted(([a], [b]) => a.end - b.end);
   let ended = 0;
   let newest = byEnd[0];
-  for (const [call, place] of byBegin) {
+  for (const [call, position] of byBegin) {
     for (; ended < byEnd.length && byEnd[ended]![0].end < call.begin; ended++)
       if (byEnd[ended]![1] > newest![1]) newest = byEnd[ended];
-    if (ended === 0 || place >= newest![1]) continue;
+    if (ended === 0 || position >= newest![1]) continue;
     const [before, at] = newest!;
     const pauseMs = (call.begin - before.end).toFixed(1);
     assert.fail(
-      `${call.id} at ${call.port} took effect at ${place}, though it began ${pauseMs} ms after the end of ` +
+      `${call.id} at ${call.port} took effect at ${position}, though it began ${pauseMs} ms after the end of ` +
         `${before.id} at ${before.port}, which took effect at ${at}`,
     );
   }
 };
 
 /** `told`: every event since the store was new. */
-export function checkCalls(calls: readonly Call[], told: readonly HistoryEvent[]): Checked {
+export function checkCalls(calls: readonly Call[], watchedEvents: readonly HistoryEvent[]): CheckResult {
   const replay = new Replay(calls);
-  for (const events of eventsByRevision(told)) replay.apply(events);
+  for (const events of eventsByRevision(watchedEvents)) replay.apply(events);
   replay.checkNoneLost();
-  checkTimes(replay.places);
+  checkRealTimeOrder(replay.positions);
   const { history, hashes, unansweredButDone } = replay;
-  const unanswered = calls.filter(({ answer }) => answer === null).length;
+  const unanswered = calls.filter(({ response }) => response === null).length;
   return {
     history,
     hashes,
-    figures: { calls: calls.length, revisions: history.revision, unanswered, unansweredButDone },
+    stats: { calls: calls.length, revisions: history.revision, unanswered, unansweredButDone },
   };
 }

@@ -9,11 +9,11 @@ import {
   Cluster,
   ourCommand,
   serveDns,
-  steady,
+  stableLeaderFlags,
   until,
   type ClusterMember,
 } from "../../support/index.js";
-import { Proof } from "./proof.js";
+import { ConsistencyChecker } from "./proof.js";
 
 const peerScheme = process.argv[2] === "https" ? "https" : "http";
 const addresses: Record<string, string> = {};
@@ -21,7 +21,7 @@ const ignored = new Set<string>();
 const dns = await serveDns({ srv: {}, addresses, ignores: (name) => ignored.has(name) }, 53);
 const hostOf = ({ peerUrl }: ClusterMember): string => new URL(peerUrl).hostname;
 
-const flags = [...steady, ...(peerScheme === "https" ? ["--peer-auto-tls"] : [])];
+const flags = [...stableLeaderFlags, ...(peerScheme === "https" ? ["--peer-auto-tls"] : [])];
 const cluster = await Cluster.start([ourCommand(), ourCommand(), ourCommand()], flags, {
   peerScheme,
   peerDomain: "pods.test",
@@ -42,18 +42,18 @@ async function restart(member: ClusterMember, ...more: readonly string[]): Promi
 }
 
 try {
-  const proof = new Proof(cluster, { seed: chooseSeed(), workers: 4, pauseMsMax: 20 });
+  const checker = new ConsistencyChecker(cluster, { seed: chooseSeed(), workers: 4, pauseMsMax: 20 });
   const leader = await cluster.leader();
   const [first, second] = cluster.members.filter((member) => member !== leader) as [ClusterMember, ClusterMember];
-  const lease = String((await first.ask("Lease/LeaseGrant", { TTL: "3600" }))["ID"]);
-  await proof.load.progress(50, "before any fault");
+  const lease = String((await first.callWithRetry("Lease/LeaseGrant", { TTL: "3600" }))["ID"]);
+  await checker.load.progress(50, "before any fault");
 
   // No query gets a response. Requests and a change of leader use open connections, or the last known addresses.
   for (const member of cluster.members) ignored.add(hostOf(member));
   await useLeaseAt(first, lease);
   await cluster.moveLeader(second);
   await useLeaseAt(first, lease);
-  await proof.load.progress(100, "during a DNS outage");
+  await checker.load.progress(100, "during a DNS outage");
 
   // One member is gone, and queries for its name hang. A restarted member, which knows no address, still finds the other.
   ignored.clear();
@@ -61,7 +61,7 @@ try {
   await first.member!.kill();
   await restart(leader);
   await useLeaseAt(leader, lease);
-  await proof.load.progress(50, "while one name never resolves");
+  await checker.load.progress(50, "while one name never resolves");
 
   // It comes back at another address. Its peers must dial that one, or it gets no streams from them.
   addresses[hostOf(first)] = "127.0.0.9";
@@ -70,8 +70,8 @@ try {
   const served = (): number =>
     first.member!.log.filter((line) => /established TCP streaming.*stream-writer-type/.test(line)).length;
   await until(() => served() >= 4, "both peers have dialed the new address");
-  await proof.load.progress(50, "after a change of address");
-  await proof.finish();
+  await checker.load.progress(50, "after a change of address");
+  await checker.finish();
 } finally {
   await cluster.stop();
   dns.close();

@@ -15,14 +15,14 @@ import {
   ourCommand,
   putWithLease,
   readMetric,
-  StandingDisk,
-  temporaryFolder,
+  FreezableDisk,
+  temporaryDir,
   until,
   type ClusterMember,
   type JsonObject,
 } from "../../support/index.js";
-import { belowStrace } from "./faults.js";
-import { Proof } from "./proof.js";
+import { underStrace } from "./faults.js";
+import { ConsistencyChecker } from "./proof.js";
 
 const ours = ourCommand();
 const run = promisify(execFile);
@@ -33,7 +33,7 @@ const startThree = async (t: TestContext, flags: readonly string[] = [], network
   t.after(() => cluster.stop());
   return cluster;
 };
-const end = async (member: ClusterMember): Promise<void> => {
+const killMember = async (member: ClusterMember): Promise<void> => {
   const running = member.member!;
   member.member = null;
   await running.kill();
@@ -46,43 +46,43 @@ const follower = async (cluster: Cluster): Promise<ClusterMember> => {
 describe("a cluster", () => {
   test("without a quorum rejects writes, serves serializable reads, and resumes when the quorum returns", async (t) => {
     const cluster = await startThree(t);
-    const proof = new Proof(cluster, load);
-    await proof.load.progress(30, "before");
-    const [left, ...others] = cluster.members as [ClusterMember, ClusterMember, ClusterMember];
-    await Promise.all(others.map(end));
-    const refused = /etcdserver: (request timed out|no leader)|context deadline exceeded/;
-    await assert.rejects(left.call("Lease/LeaseGrant", { TTL: "60" }), refused);
-    await assert.rejects(left.call("KV/Range", { key: base64("a") }), refused);
-    await left.call("KV/Range", { key: base64("a"), serializable: true });
+    const checker = new ConsistencyChecker(cluster, load);
+    await checker.load.progress(30, "before");
+    const [survivor, ...others] = cluster.members as [ClusterMember, ClusterMember, ClusterMember];
+    await Promise.all(others.map(killMember));
+    const unavailable = /etcdserver: (request timed out|no leader)|context deadline exceeded/;
+    await assert.rejects(survivor.call("Lease/LeaseGrant", { TTL: "60" }), unavailable);
+    await assert.rejects(survivor.call("KV/Range", { key: base64("a") }), unavailable);
+    await survivor.call("KV/Range", { key: base64("a"), serializable: true });
     await Promise.all(others.map((each) => each.relaunch().ready()));
-    await proof.load.progress(30, "with a quorum again");
-    t.diagnostic(JSON.stringify(await proof.finish()));
+    await checker.load.progress(30, "with a quorum again");
+    t.diagnostic(JSON.stringify(await checker.finish()));
   });
 
   test("stays available while its leader's WAL fsync stalls", { skip: !hasStrace && "no strace" }, async (t) => {
     const cluster = await startThree(t);
     const slow = await follower(cluster);
-    await end(slow);
+    await killMember(slow);
     // The first writes are fast, so that it starts and comes to lead.
-    const command = belowStrace(ours, "-e", "inject=fdatasync:delay_enter=4000000:when=30+");
+    const command = underStrace(ours, "-e", "inject=fdatasync:delay_enter=4000000:when=30+");
     await slow.launch(command, "").ready();
     await cluster.moveLeader(slow);
-    const proof = new Proof(cluster, load);
-    await proof.load.progress(100, "with one slow disk");
+    const checker = new ConsistencyChecker(cluster, load);
+    await checker.load.progress(100, "with one slow disk");
     await slow.member!.waitForLog("the log's disk stands still: handing leadership over");
     await until(async () => (await cluster.leader()) !== slow, "another member becomes leader");
-    await proof.load.progress(50, "under the new leader");
-    await end(slow);
+    await checker.load.progress(50, "under the new leader");
+    await killMember(slow);
     await slow.launch(ours, "").ready();
-    t.diagnostic(JSON.stringify(await proof.finish()));
+    t.diagnostic(JSON.stringify(await checker.finish()));
   });
 
   test("stays available while its leader's whole disk is frozen, and that member recovers afterwards", async (t) => {
-    const disks: (StandingDisk | string)[] = [];
+    const disks: (FreezableDisk | string)[] = [];
     const prepare = async ({ dataDir }: ClusterMember): Promise<void> => {
       if (disks.length > 0) return;
       await mkdir(dataDir);
-      disks.push(StandingDisk.mount(dataDir, `${dataDir}.image`, 400));
+      disks.push(FreezableDisk.mount(dataDir, `${dataDir}.image`, 400));
     };
     const cluster = await Cluster.start([ours, ours, ours], [], { prepare });
     const [disk] = disks;
@@ -91,19 +91,19 @@ describe("a cluster", () => {
     if (typeof disk !== "object") return t.skip(disk);
     const [member] = cluster.members as [ClusterMember];
     await cluster.moveLeader(member);
-    const proof = new Proof(cluster, load);
-    await proof.load.progress(30, "before");
-    disk.stand();
+    const checker = new ConsistencyChecker(cluster, load);
+    await checker.load.progress(30, "before");
+    disk.freeze();
     const others = cluster.members.slice(1);
     await until(async () => {
-      const said = await Promise.all(others.map((each) => each.status().catch(() => null)));
-      const ids = said.map((status) => (status?.["header"] as JsonObject | undefined)?.["member_id"]);
-      return said.every((status) => status !== null && ids.includes(status["leader"]!));
+      const statuses = await Promise.all(others.map((each) => each.status().catch(() => null)));
+      const ids = statuses.map((status) => (status?.["header"] as JsonObject | undefined)?.["member_id"]);
+      return statuses.every((status) => status !== null && ids.includes(status["leader"]!));
     }, "another member becomes leader");
-    await proof.load.progress(50, "under the new leader");
-    disk.goOn();
-    await proof.load.progress(30, "after the disk is thawed");
-    t.diagnostic(JSON.stringify(await proof.finish()));
+    await checker.load.progress(50, "under the new leader");
+    disk.thaw();
+    await checker.load.progress(30, "after the disk is thawed");
+    t.diagnostic(JSON.stringify(await checker.finish()));
   });
 
   test("rejects writes while a member's disk is full, and resumes when there is space again", async (t) => {
@@ -111,26 +111,27 @@ describe("a cluster", () => {
     t.after(() => cluster.stop());
     const [member, other] = cluster.members as [ClusterMember, ClusterMember];
     if (member.disk === null) return t.skip("cannot mount a disk on this machine");
-    const proof = new Proof(cluster, { ...load, pauseMsMax: 0, largeBytesMax: 500_000 });
-    await proof.load.progress(20, "before");
+    const checker = new ConsistencyChecker(cluster, { ...load, pauseMsMax: 0, largeBytesMax: 500_000 });
+    await checker.load.progress(20, "before");
     // With this much free it takes writes; the load uses it up.
-    member.disk.leave(20);
+    member.disk.setFreeSpace(20);
     const id = await member.id();
-    const alarms = async (): Promise<string> => JSON.stringify((await other.ask("Maintenance/Alarm"))["alarms"] ?? []);
-    const isFull = JSON.stringify([{ memberID: id, alarm: 1 }]);
+    const alarms = async (): Promise<string> =>
+      JSON.stringify((await other.callWithRetry("Maintenance/Alarm"))["alarms"] ?? []);
+    const noSpaceAlarm = JSON.stringify([{ memberID: id, alarm: 1 }]);
     let raised = "";
     await until(
-      async () => (raised = await alarms()) === isFull,
+      async () => (raised = await alarms()) === noSpaceAlarm,
       () => `the full disk is noticed; alarms: ${raised}; log output:\n${member.member!.log.slice(-15).join("\n")}`,
     );
     await assert.rejects(other.call("KV/Put", { key: base64("a") }), /database space exceeded/);
     // The next run knows as well what its alarm was for.
-    await end(member);
+    await killMember(member);
     member.disk.resize(1_000);
     await member.relaunch().ready();
-    await proof.load.progress(50, "with free space again");
+    await checker.load.progress(50, "with free space again");
     assert.equal(await alarms(), "[]");
-    t.diagnostic(JSON.stringify(await proof.finish()));
+    t.diagnostic(JSON.stringify(await checker.finish()));
   });
 
   test("accepts writes while a new member receives a snapshot", async (t) => {
@@ -138,14 +139,15 @@ describe("a cluster", () => {
     const cluster = await startThree(t, ["--snapshot-count=100", "--snapshot-catchup-entries=10"], network);
     const value = base64(Buffer.alloc(1_000_000, "x"));
     const megabytes = process.env["LONG"] === undefined ? 25 : 1_000;
-    for (let i = 0; i < megabytes; i++) await cluster.members[0]!.ask("KV/Put", { key: base64(`large/${i}`), value });
+    for (let i = 0; i < megabytes; i++)
+      await cluster.members[0]!.callWithRetry("KV/Put", { key: base64(`large/${i}`), value });
     // Then the log is cut, and no longer holds what a new member lacks.
-    for (let i = 0; i < 300; i++) await cluster.members[0]!.ask("KV/Put", { key: base64(`medium/${i}`) });
-    const before = cluster.members[0]!;
+    for (let i = 0; i < 300; i++) await cluster.members[0]!.callWithRetry("KV/Put", { key: base64(`medium/${i}`) });
+    const existing = cluster.members[0]!;
     let writes = 0;
     let isJoining = true;
     const writing = (async () => {
-      for (; isJoining; writes++) await before.ask("KV/Put", { key: base64(`small/${writes}`) });
+      for (; isJoining; writes++) await existing.callWithRetry("KV/Put", { key: base64(`small/${writes}`) });
     })();
     // At most a megabyte is under way at a time: the snapshot takes 5 s, several election timeouts, whatever its size.
     network.delayMs = 5_000 / megabytes;
@@ -157,7 +159,7 @@ describe("a cluster", () => {
     await added.member!.waitForLog("received and saved database snapshot");
     const received = "etcd_network_snapshot_receive_total_duration_seconds_sum\\{.*\\}";
     assert.ok((await readMetric(added.clientPort, received)) > 3);
-    const { header } = await added.ask("KV/Range", { key: base64("a") });
+    const { header } = await added.callWithRetry("KV/Range", { key: base64("a") });
     const hashes = await cluster.hashes(String((header as JsonObject)["revision"]));
     assert.equal(new Set(hashes).size, 1);
   });
@@ -167,10 +169,10 @@ describe("a cluster", () => {
     const [first] = cluster.members as [ClusterMember];
     await putWithLease(first.clientPort, "lock", 4);
     const leader = await cluster.leader();
-    await end(leader);
-    const left = cluster.members.find(({ member }) => member !== null)!;
+    await killMember(leader);
+    const survivor = cluster.members.find(({ member }) => member !== null)!;
     const isHeld = async (): Promise<boolean> => {
-      const { kvs } = await callAt(left.clientPort, "KV/Range", { key: base64("lock") });
+      const { kvs } = await callAt(survivor.clientPort, "KV/Range", { key: base64("lock") });
       return kvs !== undefined;
     };
     await until(
@@ -186,8 +188,8 @@ describe("a cluster", () => {
   test("whose election timeout is too short for its network changes leaders but loses nothing", async (t) => {
     const network = new FaultyNetwork();
     const cluster = await startThree(t, ["--heartbeat-interval=10", "--election-timeout=100"], network);
-    const proof = new Proof(cluster, load);
-    await proof.load.progress(20, "with a fast network");
+    const checker = new ConsistencyChecker(cluster, load);
+    await checker.load.progress(20, "with a fast network");
     const changes = (): Promise<number> =>
       readMetric(cluster.members[0]!.clientPort, "etcd_server_leader_changes_seen_total");
     const before = await changes();
@@ -196,14 +198,14 @@ describe("a cluster", () => {
     await until(async () => (await changes()) > before + 1, "the leader changes");
     clearInterval(jitter);
     network.heal();
-    await proof.load.progress(20, "with a fast network again");
-    t.diagnostic(JSON.stringify(await proof.finish()));
+    await checker.load.progress(20, "with a fast network again");
+    t.diagnostic(JSON.stringify(await checker.finish()));
   });
 
   test("with a long election timeout takes that long to elect a new leader, and loses nothing", async (t) => {
     const cluster = await startThree(t, ["--heartbeat-interval=1000", "--election-timeout=8000"]);
-    const proof = new Proof(cluster, load);
-    await proof.load.progress(20, "before");
+    const checker = new ConsistencyChecker(cluster, load);
+    await checker.load.progress(20, "before");
     const leader = await cluster.leader();
     leader.member!.signal("SIGSTOP");
     const others = cluster.members.filter((each) => each !== leader);
@@ -213,8 +215,8 @@ describe("a cluster", () => {
       "another member becomes leader",
     );
     leader.member!.signal("SIGCONT");
-    await proof.load.progress(20, "after");
-    t.diagnostic(JSON.stringify(await proof.finish()));
+    await checker.load.progress(20, "after");
+    t.diagnostic(JSON.stringify(await checker.finish()));
   });
 
   test("can be snapshotted under load, and the restored copy is a consistent point in time", async (t) => {
@@ -222,14 +224,14 @@ describe("a cluster", () => {
     if (cache.kind !== "ready") return t.skip("needs Go to build etcd");
     const { etcd, etcdctl, etcdutl } = cache.binaries;
     const cluster = await startThree(t);
-    const folder = await temporaryFolder();
-    t.after(() => folder.remove());
-    const proof = new Proof(cluster, load);
-    await proof.load.progress(50, "before");
-    const file = join(folder.path, "backup.db");
+    const dir = await temporaryDir();
+    t.after(() => dir.remove());
+    const checker = new ConsistencyChecker(cluster, load);
+    await checker.load.progress(50, "before");
+    const file = join(dir.path, "backup.db");
     const from = await follower(cluster);
     await run(etcdctl, ["--endpoints", `http://127.0.0.1:${from.clientPort}`, "snapshot", "save", file]);
-    await proof.load.progress(20, "after");
+    await checker.load.progress(20, "after");
     const prepare = ({ name, peerUrl, dataDir }: ClusterMember): Promise<unknown> =>
       run(etcdutl, [
         ...["snapshot", "restore", file, "--data-dir", dataDir, "--name", name],
@@ -238,13 +240,13 @@ describe("a cluster", () => {
     const restored = await Cluster.start([[etcd]], [], { prepare });
     t.after(() => restored.stop());
     const [member] = restored.members as [ClusterMember];
-    const { header } = await member.ask("KV/Range", { key: base64("a") });
+    const { header } = await member.callWithRetry("KV/Range", { key: base64("a") });
     const revision = Number((header as JsonObject)["revision"]);
     const [hash] = await restored.hashes(String(revision));
-    proof.expectHash(revision, Number(hash));
+    checker.expectHash(revision, Number(hash));
     // From there it grows by members of ours.
     await restored.add(ours);
     assert.equal(new Set(await restored.hashes(String(revision))).size, 1);
-    t.diagnostic(JSON.stringify(await proof.finish()));
+    t.diagnostic(JSON.stringify(await checker.finish()));
   });
 });

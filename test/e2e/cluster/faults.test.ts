@@ -13,7 +13,7 @@ for (const size of [3, 5]) {
     const seed = chooseSeed();
     t.diagnostic(`SEED=${seed}`);
     const commands = Array.from({ length: size }, ourCommand);
-    const figures = await runFaults({ seed, commands, rounds, log: (line) => t.diagnostic(line) });
-    t.diagnostic(JSON.stringify(figures));
+    const stats = await runFaults({ seed, commands, rounds, log: (line) => t.diagnostic(line) });
+    t.diagnostic(JSON.stringify(stats));
   });
 }

@@ -14,7 +14,7 @@ import {
   type JsonObject,
   type Member,
 } from "../../support/index.js";
-import { Proof } from "./proof.js";
+import { ConsistencyChecker } from "./proof.js";
 
 interface FaultsOptions {
   readonly seed: number;
@@ -25,6 +25,10 @@ interface FaultsOptions {
   readonly log: (line: string) => void;
 }
 
+/**
+ * Relative weight of each fault. `cutOff` drops a member's traffic in both directions, `deafen` only incoming and
+ * `silence` only outgoing. `refuse` makes its peer port refuse connections.
+ */
 const faults = {
   kill: 4,
   killAll: 1,
@@ -50,18 +54,18 @@ const logLinesShown = 40;
 
 /** What is left of a disk that runs full: little enough that the load writes as much at once. */
 const megabytesLeft = 2;
-const megabytesAgain = 1_000;
+const megabytesAfterRepair = 1_000;
 
 /** Short, so that members which were away often need a snapshot. */
 const flags = ["--snapshot-count=200", "--snapshot-catchup-entries=50"];
 
 /** Below strace the member is the process that was started, and strace its child's child. */
-export const belowStrace = (command: readonly string[], ...injected: readonly string[]): readonly string[] => {
+export const underStrace = (command: readonly string[], ...injected: readonly string[]): readonly string[] => {
   const calls = "trace=fdatasync,fsync,msync";
   return ["strace", "-D", "-f", "--seccomp-bpf", "-qq", "-o", "/dev/null", "-e", calls, ...injected, ...command];
 };
 
-class Faults {
+class FaultInjector {
   readonly #cluster: Cluster;
   readonly #network: FaultyNetwork;
   readonly #prng: Prng;
@@ -80,22 +84,22 @@ class Faults {
     const fault = prng.weighted(faults);
     const leader = prng.oneIn(2) ? await this.#leader() : null;
     const member = leader ?? prng.pick(this.#cluster.members);
-    const lastsMs = prng.pick([300, 1500, 1500, 4000]);
-    await this.#run(fault, member, lastsMs);
-    return `${fault} ${member.name}${leader === null ? "" : " (leader)"} ${lastsMs} ms`;
+    const durationMs = prng.pick([300, 1500, 1500, 4000]);
+    await this.#run(fault, member, durationMs);
+    return `${fault} ${member.name}${leader === null ? "" : " (leader)"} ${durationMs} ms`;
   }
 
-  async #run(fault: Fault, member: ClusterMember, lastsMs: number): Promise<void> {
+  async #run(fault: Fault, member: ClusterMember, durationMs: number): Promise<void> {
     switch (fault) {
       case "kill":
-        return this.#away([member], (running) => running.kill(), lastsMs);
+        return this.#restartAfter([member], (running) => running.kill(), durationMs);
       case "killAll":
-        return this.#away(this.#cluster.members, (running) => running.kill(), lastsMs);
+        return this.#restartAfter(this.#cluster.members, (running) => running.kill(), durationMs);
       case "restart":
-        return this.#away([member], (running) => running.stop(), 0);
+        return this.#restartAfter([member], (running) => running.stop(), 0);
       case "pause": {
         member.member!.signal("SIGSTOP");
-        await delay(lastsMs);
+        await delay(durationMs);
         member.member!.signal("SIGCONT");
         return;
       }
@@ -104,13 +108,13 @@ class Faults {
       case "silence":
       case "split":
       case "delay":
-        return this.#disturb(fault, member, lastsMs);
+        return this.#disruptNetwork(fault, member, durationMs);
       case "refuse":
-        return this.#network.refuse(member.peerUrl, () => delay(lastsMs));
+        return this.#network.refuseConnections(member.peerUrl, () => delay(durationMs));
       case "slowDisk":
-        return this.#onDisk(member, "inject=fdatasync,fsync,msync:delay_enter=150000", lastsMs);
+        return this.#disruptDisk(member, "inject=fdatasync,fsync,msync:delay_enter=150000", durationMs);
       case "failingDisk":
-        return this.#onDisk(member, "inject=fdatasync:error=EIO:when=40+", lastsMs);
+        return this.#disruptDisk(member, "inject=fdatasync:error=EIO:when=40+", durationMs);
       case "fullDisk":
         return this.#fillDisk();
       case "replace": {
@@ -133,7 +137,7 @@ class Faults {
   }
 
   /** Ends processes, and starts them again after a while. */
-  async #away(
+  async #restartAfter(
     members: readonly ClusterMember[],
     end: (running: Member) => Promise<unknown>,
     ms: number,
@@ -145,38 +149,39 @@ class Faults {
     await Promise.all(members.map((member) => member.launch(this.#commands.get(member)!, "").ready()));
   }
 
-  async #disturb(
+  async #disruptNetwork(
     fault: "cutOff" | "deafen" | "silence" | "split" | "delay",
     member: ClusterMember,
-    lastsMs: number,
+    durationMs: number,
   ): Promise<void> {
     const all = this.#cluster.members;
     const others = all.filter((each) => each !== member);
-    const isHere = (each: ClusterMember): boolean => all.indexOf(each) % 2 === 0;
+    const isInFirstHalf = (each: ClusterMember): boolean => all.indexOf(each) % 2 === 0;
     if (fault === "delay") this.#network.delayMs = this.#prng.between(10, 150);
     else if (fault === "split") {
       for (const from of all)
-        for (const to of all) if (isHere(from) !== isHere(to)) this.#network.cut(from.peerUrl, to.peerUrl);
+        for (const to of all)
+          if (isInFirstHalf(from) !== isInFirstHalf(to)) this.#network.cut(from.peerUrl, to.peerUrl);
     } else {
       for (const other of others) {
         if (fault !== "silence") this.#network.cut(other.peerUrl, member.peerUrl);
         if (fault !== "deafen") this.#network.cut(member.peerUrl, other.peerUrl);
       }
     }
-    await delay(lastsMs);
+    await delay(durationMs);
     this.#network.heal();
   }
 
   /** Lets a member go on with a disk that is slow or fails, and then with a good one. */
-  async #onDisk(member: ClusterMember, injection: string, lastsMs: number): Promise<void> {
+  async #disruptDisk(member: ClusterMember, injection: string, durationMs: number): Promise<void> {
     const command = this.#commands.get(member)!;
     if (!hasStrace) return;
     await member.member!.kill();
-    const disturbed = member.launch(belowStrace(command, "-e", injection), "");
+    const disturbed = member.launch(underStrace(command, "-e", injection), "");
     // On a disk that fails it may end before it serves.
     await disturbed.ready().catch(() => {});
-    await Promise.race([disturbed.exited, delay(lastsMs)]);
-    await this.#away([member], (running) => running.kill(), 0);
+    await Promise.race([disturbed.exited, delay(durationMs)]);
+    await this.#restartAfter([member], (running) => running.kill(), 0);
   }
 
   /** Lets the disk of a member run full under load, if one has a disk of its own, and makes room once that is noticed. */
@@ -184,19 +189,19 @@ class Faults {
     const member = this.#cluster.members.find(({ disk }) => disk !== null);
     if (member === undefined) return;
     const running = member.member!;
-    let hasEnded = false;
-    void running.exited.then(() => (hasEnded = true));
+    let hasExited = false;
+    void running.exited.then(() => (hasExited = true));
     const id = await member.id();
-    member.disk!.leave(megabytesLeft);
+    member.disk!.setFreeSpace(megabytesLeft);
     // It may be full in the midst of a write: that ends the member.
-    await until(async () => hasEnded || (await this.#isOutOfSpace(id)), `${member.name} notices its full disk`);
-    member.disk!.resize(megabytesAgain);
-    if (hasEnded) await this.#away([member], () => running.exited, 0);
+    await until(async () => hasExited || (await this.#isOutOfSpace(id)), `${member.name} notices its full disk`);
+    member.disk!.resize(megabytesAfterRepair);
+    if (hasExited) await this.#restartAfter([member], () => running.exited, 0);
     await until(async () => !(await this.#isOutOfSpace(id)), `${member.name} has free space again`);
   }
 
   async #isOutOfSpace(memberID: string): Promise<boolean> {
-    const { alarms } = await this.#cluster.members[0]!.ask("Maintenance/Alarm");
+    const { alarms } = await this.#cluster.members[0]!.callWithRetry("Maintenance/Alarm");
     return ((alarms ?? []) as JsonObject[]).some((each) => each["memberID"] === memberID);
   }
 
@@ -216,15 +221,15 @@ export async function runFaults(options: FaultsOptions): Promise<Readonly<Record
   const network = new FaultyNetwork();
   const cluster = await Cluster.start(options.commands, flags, { network, hasSmallDisk: true });
   try {
-    const proof = new Proof(cluster, { seed: options.seed, workers: 8, pauseMsMax: 30 });
-    const faulty = new Faults(cluster, network, options);
+    const checker = new ConsistencyChecker(cluster, { seed: options.seed, workers: 8, pauseMsMax: 30 });
+    const injector = new FaultInjector(cluster, network, options);
     for (let round = 0; round < options.rounds; round++) {
-      const what = await faulty.next();
+      const what = await injector.next();
       const healed = performance.now();
-      await proof.load.progress(30, `after ${what}`);
+      await checker.load.progress(30, `after ${what}`);
       options.log(`${what}; 30 writes completed ${Math.round(performance.now() - healed)} ms later`);
     }
-    return await proof.finish();
+    return await checker.finish();
   } catch (error) {
     for (const { name, member } of cluster.members)
       options.log(`last log lines of ${name}:\n${member?.log.slice(-logLinesShown).join("\n")}`);

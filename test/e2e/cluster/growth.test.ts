@@ -1,24 +1,24 @@
 /** A cluster that grows from one member to five and shrinks to one again, while clients write, read and watch. */
 import { test } from "node:test";
 import { Cluster, ourCommand } from "../../support/index.js";
-import { Proof } from "./proof.js";
+import { ConsistencyChecker } from "./proof.js";
 
 const ours = ourCommand();
 
 test("loses nothing when growing from one member to five and shrinking back", async (t) => {
   const cluster = await Cluster.start([ours]);
   t.after(() => cluster.stop());
-  const proof = new Proof(cluster, { seed: 5, workers: 6, pauseMsMax: 20 });
+  const checker = new ConsistencyChecker(cluster, { seed: 5, workers: 6, pauseMsMax: 20 });
   for (let count = 2; count <= 5; count++) {
     // Every other one learns first.
     await cluster.add(ours, { isLearner: count % 2 === 0 });
-    await proof.load.progress(20, `with ${count} members`);
+    await checker.load.progress(20, `with ${count} members`);
   }
-  await proof.compareHashes();
+  await checker.compareHashes();
   while (cluster.members.length > 1) {
     // The leader goes as well, and the one that founded the cluster.
     await cluster.remove(await cluster.leader());
-    await proof.load.progress(20, `with ${cluster.members.length} members left`);
+    await checker.load.progress(20, `with ${cluster.members.length} members left`);
   }
-  t.diagnostic(JSON.stringify(await proof.finish()));
+  t.diagnostic(JSON.stringify(await checker.finish()));
 });

@@ -7,7 +7,7 @@ import { base64, decodeMessage, encodeMessage, frame, GrpcClient, hangMs, Prng }
 import type { Json, JsonObject } from "../../support/index.js";
 import type { Change, KeyState } from "../history.js";
 
-export interface Answer {
+export interface CallResponse {
   /** The store's, as it answered. */
   readonly revision: number;
   /** It has made this revision. */
@@ -31,7 +31,7 @@ export interface Call {
   readonly begin: number;
   end: number;
   /** null: none came, or an error, which leaves open whether it has acted. */
-  answer: Answer | null;
+  response: CallResponse | null;
 }
 
 export interface LoadOptions {
@@ -46,7 +46,7 @@ export interface LoadOptions {
 }
 
 /** A call that is not answered by then is given up, and its outcome unknown: its member may be cut off. */
-const patienceMs = 8_000;
+const callTimeoutMs = 8_000;
 
 const keys = Array.from({ length: 24 }, (_, i) => `shared/${String(i).padStart(2, "0")}`);
 
@@ -96,7 +96,7 @@ const requestOf = (call: Call): readonly [Method, JsonObject] => {
   return first.kind === "put" ? ["Put", putOf(first)] : ["DeleteRange", { key: base64(first.key) }];
 };
 
-const answerOf = (method: Method, plain: JsonObject): Answer => {
+const responseOf = (method: Method, plain: JsonObject): CallResponse => {
   const revision = Number((plain["header"] as JsonObject)["revision"]);
   const [inner] = (plain["responses"] ?? []) as JsonObject[];
   const range = method === "Range" ? plain : (inner?.["response_range"] as JsonObject | undefined);
@@ -110,7 +110,7 @@ export class ClusterLoad {
   readonly #options: LoadOptions;
   readonly #clients = new Map<number, GrpcClient>();
   /** Where keys were changed last, as far as the workers have heard: guards are chosen so that some hold. */
-  readonly #heard = new Map<string, number>();
+  readonly #knownModRevisions = new Map<string, number>();
   readonly #running: Promise<unknown>;
   #acknowledgedWrites = 0;
   #isStopped = false;
@@ -154,7 +154,7 @@ export class ClusterLoad {
       this.calls.push(call);
       await this.#send(call);
       // Where nobody listens, the next call would fail at once as well.
-      await delay(call.answer === null ? 20 : prng.below(pauseMsMax + 1));
+      await delay(call.response === null ? 20 : prng.below(pauseMsMax + 1));
     }
   }
 
@@ -163,7 +163,7 @@ export class ClusterLoad {
     const value = prng.oneIn(20) ? `${id}/${"x".repeat(prng.between(500, this.#options.largeBytesMax ?? 20_000))}` : id;
     const put: Change = { kind: "put", key, value };
     const marker: Change = { kind: "put", key: `unique/${id}`, value: id };
-    const common = { id, changes: [], guard: null, reads: null, isSerializable: false, end: Infinity, answer: null };
+    const common = { id, changes: [], guard: null, reads: null, isSerializable: false, end: Infinity, response: null };
     switch (prng.weighted({ put: 30, delete: 6, txn: 10, guarded: 14, read: 25, list: 5, serializable: 10 })) {
       case "put":
         return { ...common, changes: [put] };
@@ -174,7 +174,7 @@ export class ClusterLoad {
         return { ...common, changes: [marker, put, { kind: "delete", key: other }] };
       }
       case "guarded": {
-        const guard = { key, revision: this.#heard.get(key) ?? 0 };
+        const guard = { key, revision: this.#knownModRevisions.get(key) ?? 0 };
         return { ...common, changes: [put], guard, reads: { key, isPrefix: false } };
       }
       case "read":
@@ -190,18 +190,20 @@ export class ClusterLoad {
     const [method, request] = requestOf(call);
     const body = frame(encodeMessage(`etcdserverpb.${method}Request`, request));
     const client = this.#clientOf(call.port);
-    const reply = await client.raw({ path: `/etcdserverpb.KV/${method}`, body, guardMs: patienceMs }).catch(() => null);
+    const reply = await client
+      .raw({ path: `/etcdserverpb.KV/${method}`, body, guardMs: callTimeoutMs })
+      .catch(() => null);
     const [message] = reply?.messages ?? [];
     if (reply?.status !== 0 || message === undefined) return;
     call.end = performance.now();
-    call.answer = answerOf(method, decodeMessage(`etcdserverpb.${method}Response`, message).plain);
-    this.#learn(call, call.answer);
+    call.response = responseOf(method, decodeMessage(`etcdserverpb.${method}Response`, message).plain);
+    this.#noteResponse(call, call.response);
   }
 
-  #learn({ changes, reads }: Call, { revision, hasChanged, found }: Answer): void {
-    if (found !== null && reads?.isPrefix === false) this.#heard.set(reads.key, found[0]?.mod ?? 0);
+  #noteResponse({ changes, reads }: Call, { revision, hasChanged, found }: CallResponse): void {
+    if (found !== null && reads?.isPrefix === false) this.#knownModRevisions.set(reads.key, found[0]?.mod ?? 0);
     if (!hasChanged) return;
-    for (const { kind, key } of changes) this.#heard.set(key, kind === "put" ? revision : 0);
+    for (const { kind, key } of changes) this.#knownModRevisions.set(key, kind === "put" ? revision : 0);
     this.#acknowledgedWrites++;
     for (const wake of this.#wake.splice(0)) wake();
   }

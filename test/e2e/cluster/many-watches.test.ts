@@ -21,23 +21,24 @@ const keysPerTxn = 100;
 /** One client with a stream of many watches, which goes on at another member when its own ends. */
 class Watcher {
   /** By key, the revisions that it was told. */
-  readonly told = new Map<string, number[]>();
+  readonly received = new Map<string, number[]>();
   #isStopped = false;
 
   constructor(stream: number) {
-    for (let i = 0; i < watchesPerStream; i++) this.told.set(keyOf(stream, i), []);
+    for (let i = 0; i < watchesPerStream; i++) this.received.set(keyOf(stream, i), []);
   }
 
   async follow(nextPort: () => number): Promise<void> {
     while (!this.#isStopped) {
       const stream = new GrpcStream(nextPort(), "/etcdserverpb.Watch/Watch");
-      for (const [key, revisions] of this.told) {
+      for (const [key, revisions] of this.received) {
         const create_request = { key: base64(key), start_revision: String((revisions.at(-1) ?? 0) + 1) };
         stream.send(encodeMessage("etcdserverpb.WatchRequest", { create_request }));
       }
       while (stream.isOpen && !this.#isStopped) {
         await stream.changed(200);
-        for (const bytes of stream.take()) this.#take(decodeMessage("etcdserverpb.WatchResponse", bytes).plain);
+        for (const bytes of stream.drainMessages())
+          this.#handleResponse(decodeMessage("etcdserverpb.WatchResponse", bytes).plain);
       }
       stream.close();
     }
@@ -47,11 +48,11 @@ class Watcher {
     this.#isStopped = true;
   }
 
-  #take({ canceled, events = [] }: JsonObject): void {
+  #handleResponse({ canceled, events = [] }: JsonObject): void {
     assert.equal(canceled, undefined);
     for (const { kv } of events as { kv: JsonObject }[]) {
       const key = Buffer.from(String(kv["key"]), "base64").toString();
-      this.told.get(key)!.push(Number(kv["mod_revision"]));
+      this.received.get(key)!.push(Number(kv["mod_revision"]));
     }
   }
 }
@@ -85,21 +86,21 @@ test(`${streams * watchesPerStream} watches survive the loss of the leader`, asy
   await changeAll(() => running()[0]!);
   const leader = await cluster.leader();
   const changing = changeAll(() => running()[0]!);
-  const ended = leader.member!;
+  const leaderProcess = leader.member!;
   leader.member = null;
-  await ended.kill();
+  await leaderProcess.kill();
   await changing;
   await changeAll(() => running()[0]!);
 
   const client = running()[0]!;
-  const { kvs } = await client.ask("KV/Range", { key: base64("watched/"), range_end: base64("watched0") });
+  const { kvs } = await client.callWithRetry("KV/Range", { key: base64("watched/"), range_end: base64("watched0") });
   const newest = new Map(
     (kvs as JsonObject[]).map((kv) => [Buffer.from(String(kv["key"]), "base64").toString(), kv] as const),
   );
-  const told = new Map(watchers.flatMap((watcher) => [...watcher.told]));
-  assert.equal(newest.size, told.size);
+  const received = new Map(watchers.flatMap((watcher) => [...watcher.received]));
+  assert.equal(newest.size, received.size);
   for (const [key, kv] of newest) {
-    const revisions = told.get(key)!;
+    const revisions = received.get(key)!;
     await until(
       () => revisions.at(-1) === Number(kv["mod_revision"]),
       `${key} is reported at revision ${String(kv["mod_revision"])}`,

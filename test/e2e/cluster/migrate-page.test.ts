@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { dirname } from "node:path";
 import { test } from "node:test";
-import { etcdBinaries, ourCommand, temporaryFolder, until } from "../../support/index.js";
+import { etcdBinaries, ourCommand, temporaryDir, until } from "../../support/index.js";
 import { etcdutl } from "../data-dir/rig.js";
 import { blocksOf, hosts, Operator, type Host } from "./operator.js";
 
@@ -21,29 +21,29 @@ test("the page's commands switch a cluster to etcd-ts and back, in place and by 
   const cache = await etcdBinaries();
   if (cache.kind !== "ready") return t.skip("needs Go to build etcd");
   if (process.platform !== "linux") return t.skip("needs several loopback addresses");
-  const folder = await temporaryFolder();
+  const dir = await temporaryDir();
   const { binaries } = cache;
-  const operator = new Operator(folder.path, dirname(binaries.etcdctl));
+  const operator = new Operator(dir.path, dirname(binaries.etcdctl));
   t.after(async () => {
-    await operator.end();
-    await folder.remove();
+    await operator.killMembers();
+    await dir.remove();
   });
   const section = (heading: string): Promise<readonly string[]> => blocksOf("migrate.md", "sh", heading);
   const [before = ""] = await section("Before you start");
   const [compare = ""] = await section("Switch in place");
   const [convert = ""] = await section("Switch back");
-  const [variables = "", remove = "", putAway = "", add = "", start = "", promote = ""] =
+  const [variables = "", remove = "", moveDataAside = "", add = "", start = "", promote = ""] =
     await section("Replace members instead");
   // convert.test.ts runs the one remaining block.
   assert.equal((await blocksOf("migrate.md", "sh")).length, 10);
-  const first = (host: Host): Promise<void> =>
+  const bootstrap = (host: Host): Promise<void> =>
     operator.serve(host, binaries.etcd, variablesFor(host, variables), start.replace("existing", "new"));
-  await Promise.all(hosts.map((host) => operator.type(host, "mkdir -p /var/lib/").then(() => first(host))));
-  await operator.type(1, before, "etcdctl put kept value");
-  const agree = async (host: Host): Promise<void> => {
+  await Promise.all(hosts.map((host) => operator.runCommands(host, "mkdir -p /var/lib/").then(() => bootstrap(host))));
+  await operator.runCommands(1, before, "etcdctl put kept value");
+  const waitForEqualHashes = async (host: Host): Promise<void> => {
     const hashes = async (): Promise<string[]> => {
       // A new member may not have learned yet that it was promoted.
-      const table = await operator.type(host, variablesFor(host, variables), compare).catch(() => "");
+      const table = await operator.runCommands(host, variablesFor(host, variables), compare).catch(() => "");
       return [...table.matchAll(/^│ http\S+ +│ +(\d+) │ +(\d+) │/gm)].map(([, hash, at]) => `${hash} at ${at}`);
     };
     await until(async () => (await hashes()).length === 3 && new Set(await hashes()).size === 1, "equal hashes");
@@ -52,22 +52,22 @@ test("the page's commands switch a cluster to etcd-ts and back, in place and by 
   for (const server of servers) {
     for (const host of hosts) {
       await operator.serving.get(host)!.stop();
-      if (server === binaries.etcd) await operator.type(host, convert.replace("etcdutl", etcdutl));
+      if (server === binaries.etcd) await operator.runCommands(host, convert.replace("etcdutl", etcdutl));
       await operator.serve(host, server, variablesFor(host, variables), start);
-      await agree(host);
+      await waitForEqualHashes(host);
     }
   }
   for (const server of servers) {
     for (const host of hosts) {
-      const here = variablesFor(host, variables);
-      await operator.repeat(host, here, remove);
+      const hostVariables = variablesFor(host, variables);
+      await operator.runWithRetry(host, hostVariables, remove);
       await operator.serving.get(host)!.exited;
-      await operator.type(host, putAway);
-      await operator.repeat(host, here, add);
-      await operator.serve(host, server, here, start);
-      await operator.type(host, here, promote, "etcdctl put last $name");
-      await agree(host);
+      await operator.runCommands(host, moveDataAside);
+      await operator.runWithRetry(host, hostVariables, add);
+      await operator.serve(host, server, hostVariables, start);
+      await operator.runCommands(host, hostVariables, promote, "etcdctl put last $name");
+      await waitForEqualHashes(host);
     }
   }
-  assert.match(await operator.type(1, variables, "etcdctl get kept"), /^kept\nvalue\n$/);
+  assert.match(await operator.runCommands(1, variables, "etcdctl get kept"), /^kept\nvalue\n$/);
 });

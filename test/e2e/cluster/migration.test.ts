@@ -4,7 +4,7 @@
  */
 import { test } from "node:test";
 import { chooseSeed, Cluster, etcdBinaries, ourCommand, Prng } from "../../support/index.js";
-import { Proof } from "./proof.js";
+import { ConsistencyChecker } from "./proof.js";
 
 const shortLog = ["--snapshot-count=50", "--snapshot-catchup-entries=20"];
 
@@ -17,18 +17,18 @@ test("an etcd cluster migrates to etcd-ts and back under load", async (t) => {
   const prng = new Prng(seed);
   const cluster = await Cluster.start([etcd, etcd, etcd], shortLog);
   try {
-    const proof = new Proof(cluster, { seed, workers: 6, pauseMsMax: 20 });
+    const checker = new ConsistencyChecker(cluster, { seed, workers: 6, pauseMsMax: 20 });
     for (const command of [ourCommand(), etcd]) {
       for (const old of [...cluster.members]) {
-        await proof.load.progress(100, "before a member is replaced");
+        await checker.load.progress(100, "before a member is replaced");
         const added = await cluster.add(command, { isLearner: prng.oneIn(2) });
         await added.member!.waitForLog("received and saved database snapshot");
-        await proof.compareHashes();
+        await checker.compareHashes();
         await cluster.remove(old);
       }
     }
-    await proof.load.progress(100, "after the migration");
-    t.diagnostic(JSON.stringify(await proof.finish()));
+    await checker.load.progress(100, "after the migration");
+    t.diagnostic(JSON.stringify(await checker.finish()));
   } finally {
     await cluster.stop();
   }

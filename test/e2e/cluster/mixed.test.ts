@@ -16,7 +16,7 @@ import {
   isJsonObject,
   ourCommand,
   Prng,
-  steady,
+  stableLeaderFlags,
   type ClusterMember,
   type JsonObject,
 } from "../../support/index.js";
@@ -28,7 +28,7 @@ const flags = [
   "--snapshot-count=100",
   "--snapshot-catchup-entries=20",
   "--initial-cluster-token=not-the-default",
-  ...steady,
+  ...stableLeaderFlags,
 ];
 
 const revisionOf = ({ body }: Outcome): number => {
@@ -40,20 +40,20 @@ const revisionOf = ({ body }: Outcome): number => {
 const isForAnyMember = ({ kind }: Operation): boolean => kind !== "live" && kind !== "restart";
 
 /** Random requests at once from several clients, each to any of the members. */
-async function round(cluster: Cluster, prng: Prng): Promise<void> {
+async function runRound(cluster: Cluster, prng: Prng): Promise<void> {
   const memberIds = await Promise.all(cluster.members.map((member) => member.id()));
   let current = 1;
   const work = async (seed: number): Promise<void> => {
-    const choice = new Prng(seed);
+    const workerPrng = new Prng(seed);
     // Each client has connections of its own: some requests end theirs.
     const targets = cluster.members.map(({ clientPort }) => new Target(clientPort));
-    const generator = new Generator(seed, choice.pick(memberIds), defaultLimits);
+    const generator = new Generator(seed, workerPrng.pick(memberIds), defaultLimits);
     for (let n = 0; n < operationsPerRound / workers;) {
       const operation = generator.next(current);
       if (!isForAnyMember(operation)) continue;
       n++;
       // Answers are the conformance suite's business: here some depend on what the others do.
-      const outcome = await choice
+      const outcome = await workerPrng
         .pick(targets)
         .run(operation as Parameters<Target["run"]>[0])
         .catch(() => null);
@@ -92,8 +92,8 @@ async function compareMembers(cluster: Cluster, when: string): Promise<void> {
   const [first, ...others] = cluster.members as [ClusterMember, ...ClusterMember[]];
   await disarm(first);
   // A linearizable read returns when all that is committed is applied there.
-  const answers = await Promise.all(cluster.members.map((each) => each.call("KV/Range", { key: base64("x") })));
-  const revision = String((answers[0]!["header"] as JsonObject)["revision"]);
+  const responses = await Promise.all(cluster.members.map((each) => each.call("KV/Range", { key: base64("x") })));
+  const revision = String((responses[0]!["header"] as JsonObject)["revision"]);
   const expected = await stateOf(first, revision);
   for (const other of others)
     assert.deepEqual(await stateOf(other, revision), expected, `${when}: ${other.name} differs from ${first.name}`);
@@ -117,14 +117,14 @@ describe("etcd and etcd-ts members have the same state after random requests", {
       try {
         for (const leader of [cluster.members[0]!, cluster.members[2]!]) {
           await cluster.moveLeader(leader);
-          await round(cluster, prng);
+          await runRound(cluster, prng);
           await compareMembers(cluster, `led by ${kinds[cluster.members.indexOf(leader)]!.join(" ")}`);
         }
         await cluster.add(prng.pick([etcd, ours]), { isLearner: prng.oneIn(2) });
-        await round(cluster, prng);
+        await runRound(cluster, prng);
         await compareMembers(cluster, "with four members");
         await cluster.remove(prng.pick(cluster.members.slice(0, 3)));
-        await round(cluster, prng);
+        await runRound(cluster, prng);
         await compareMembers(cluster, "with three members again");
       } finally {
         await cluster.stop();

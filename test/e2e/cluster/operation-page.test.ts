@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
-import { ourCommand, packageRoot, temporaryFolder } from "../../support/index.js";
+import { ourCommand, packageRoot, temporaryDir } from "../../support/index.js";
 import { blocksOf, hosts, Operator, type Host } from "./operator.js";
 
 /** The first host's file for another one: as the page says, only its name and address differ. */
@@ -14,33 +14,33 @@ const fileFor = (host: Host, file: string): string =>
 const skip = process.platform === "linux" ? false : "needs several loopback addresses";
 
 test("the page's commands start three members, and replace a dead one", { skip }, async (t) => {
-  const folder = await temporaryFolder();
-  const operator = new Operator(folder.path, join(packageRoot, "dist", "bin"));
+  const dir = await temporaryDir();
+  const operator = new Operator(dir.path, join(packageRoot, "dist", "bin"));
   t.after(async () => {
-    await operator.end();
-    await folder.remove();
+    await operator.killMembers();
+    await dir.remove();
   });
   const server = ourCommand().join(" ");
   const [file = ""] = await blocksOf("operation.md", "yaml", "Run a three-member cluster");
   const [start = "", status = ""] = await blocksOf("operation.md", "sh", "Run a three-member cluster");
-  const first = async (host: Host): Promise<void> => {
-    await operator.type(host, "mkdir -p /etc/etcd /var/lib/");
+  const bootstrap = async (host: Host): Promise<void> => {
+    await operator.runCommands(host, "mkdir -p /etc/etcd /var/lib/");
     await operator.write(host, "/etc/etcd/etcd.yml", fileFor(host, file));
     await operator.serve(host, server, start);
   };
-  await Promise.all(hosts.map(first));
-  assert.equal((await operator.type(1, status)).match(/^│ \S+:2379 /gm)?.length, 3);
+  await Promise.all(hosts.map(bootstrap));
+  assert.equal((await operator.runCommands(1, status)).match(/^│ \S+:2379 /gm)?.length, 3);
 
   const [replace = "", restart = "", promote = ""] = await blocksOf("operation.md", "sh", "Replace a failed member");
-  const [left = "", remove = "", add = ""] = replace.split("\n");
-  await operator.type(1, left, "etcdctl put kept value");
+  const [useSurvivors = "", remove = "", add = ""] = replace.split("\n");
+  await operator.runCommands(1, useSurvivors, "etcdctl put kept value");
   await operator.serving.get(3)!.kill();
-  await operator.type(3, "rm -rf /var/lib/etcd");
-  await operator.repeat(1, left, remove);
-  await operator.repeat(1, left, add);
+  await operator.runCommands(3, "rm -rf /var/lib/etcd");
+  await operator.runWithRetry(1, useSurvivors, remove);
+  await operator.runWithRetry(1, useSurvivors, add);
   await operator.serve(3, server, restart);
-  await operator.type(1, left, promote);
-  assert.match(await operator.type(3, "etcdctl --endpoints=10.0.0.3:2379 get kept"), /^kept\nvalue\n$/);
-  const members = await operator.type(1, left, "etcdctl member list");
+  await operator.runCommands(1, useSurvivors, promote);
+  assert.match(await operator.runCommands(3, "etcdctl --endpoints=10.0.0.3:2379 get kept"), /^kept\nvalue\n$/);
+  const members = await operator.runCommands(1, useSurvivors, "etcdctl member list");
   assert.deepEqual(members.match(/, started, n\d, .*, false$/gm)?.length, 3, members);
 });

@@ -24,13 +24,13 @@ export async function blocksOf(page: string, language: "sh" | "yaml", heading?: 
 
 export class Operator {
   readonly serving = new Map<Host, Member>();
-  readonly #folder: string;
-  readonly #tools: string;
+  readonly #rootDir: string;
+  readonly #toolsDir: string;
 
   /** Of the hosts' files, and of the `etcdctl` that they have. */
-  constructor(folder: string, tools: string) {
-    this.#folder = folder;
-    this.#tools = tools;
+  constructor(rootDir: string, toolsDir: string) {
+    this.#rootDir = rootDir;
+    this.#toolsDir = toolsDir;
   }
 
   /** What a page says, on that host. */
@@ -38,20 +38,21 @@ export class Operator {
     return text
       .replaceAll("127.0.0.1", `${net}.${100 + host}`)
       .replaceAll("10.0.0.", `${net}.`)
-      .replaceAll(/\/(var\/lib|etc)\//g, `${this.#folder}/${host}/$1/`);
+      .replaceAll(/\/(var\/lib|etc)\//g, `${this.#rootDir}/${host}/$1/`);
   }
 
-  async type(host: Host, ...commands: readonly string[]): Promise<string> {
+  /** Runs shell commands on a host and returns their output. */
+  async runCommands(host: Host, ...commands: readonly string[]): Promise<string> {
     const script = `set -e\n${commands.map((command) => this.#onHost(host, command)).join("\n")}`;
-    const PATH = `${this.#tools}:${process.env["PATH"]}`;
+    const PATH = `${this.#toolsDir}:${process.env["PATH"]}`;
     const { stdout } = await run("bash", ["--norc", "-c", script], { env: { ...programEnv, PATH } });
     return stdout;
   }
 
   /** Types it again for as long as the cluster says that it is not healthy yet, or has no leader. */
-  async repeat(host: Host, ...commands: readonly string[]): Promise<void> {
+  async runWithRetry(host: Host, ...commands: readonly string[]): Promise<void> {
     const isDone = (): Promise<boolean> =>
-      this.type(host, ...commands).then(
+      this.runCommands(host, ...commands).then(
         () => true,
         (error: Error) => {
           if (/unhealthy cluster|no leader|leader changed/.test(error.message)) return false;
@@ -75,7 +76,7 @@ export class Operator {
     await member.ready();
   }
 
-  async end(): Promise<void> {
+  async killMembers(): Promise<void> {
     await Promise.all([...this.serving.values()].map((member) => member.kill()));
   }
 }

@@ -10,7 +10,7 @@ import {
   Cluster,
   etcdTest,
   ourCommand,
-  steady,
+  stableLeaderFlags,
   testWithBoth,
   until,
   type ClusterMember,
@@ -44,7 +44,7 @@ async function start(
   commands: readonly (readonly string[])[],
   peerScheme: "http" | "https" = "http",
 ): Promise<Cluster> {
-  const flags = [...steady, "--bcrypt-cost=4", ...(peerScheme === "https" ? ["--peer-auto-tls"] : [])];
+  const flags = [...stableLeaderFlags, "--bcrypt-cost=4", ...(peerScheme === "https" ? ["--peer-auto-tls"] : [])];
   const cluster = await Cluster.start(commands, flags, { peerScheme });
   t.after(() => cluster.stop());
   return cluster;
@@ -52,12 +52,12 @@ async function start(
 
 /** Returns the tokens of root and of a user without roles. */
 async function enableAuth(member: ClusterMember): Promise<readonly [root: string, plain: string]> {
-  await member.ask("KV/Put", { key: base64("hidden"), value: base64("for-root-only") });
+  await member.callWithRetry("KV/Put", { key: base64("hidden"), value: base64("for-root-only") });
   for (const name of ["root", "plain"]) await member.call("Auth/UserAdd", { name, password: "secret" });
   await member.call("Auth/UserGrantRole", { user: "root", role: "root" });
   await member.call("Auth/AuthEnable");
   const tokenOf = async (name: string): Promise<string> =>
-    String((await member.ask("Auth/Authenticate", { name, password: "secret" }))["token"]);
+    String((await member.callWithRetry("Auth/Authenticate", { name, password: "secret" }))["token"]);
   return [await tokenOf("root"), await tokenOf("plain")];
 }
 
@@ -97,9 +97,9 @@ testWithBoth("/members/promote requires the root role, also at a follower", asyn
   const follower = cluster.members.find((member) => member !== leader)!;
   const id = await (await cluster.addLearner([etcd])).id();
   const [root, plain] = await enableAuth(leader);
-  const promote = async (at: ClusterMember, token?: string): Promise<number> =>
+  const promote = async (member: ClusterMember, token?: string): Promise<number> =>
     (
-      await send(at, {
+      await send(member, {
         method: "POST",
         path: `/members/promote/${id}`,
         headers: token === undefined ? {} : { Authorization: token },

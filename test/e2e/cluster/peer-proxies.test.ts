@@ -10,11 +10,11 @@ import {
   debianDaemon,
   Member,
   ourCommand,
-  steady,
-  temporaryFolder,
+  stableLeaderFlags,
+  temporaryDir,
   until,
 } from "../../support/index.js";
-import { Proof } from "./proof.js";
+import { ConsistencyChecker } from "./proof.js";
 
 interface Proxy {
   readonly name: string;
@@ -98,17 +98,17 @@ for (const proxy of proxies) {
   test(`streams, snapshots and a proxy restart without an election: ${proxy.name}`, async (t) => {
     const command = await debianDaemon(proxy.program);
     if (command === null) return t.skip("needs Debian's packages");
-    const folder = await temporaryFolder();
-    const network = new ProxyNetwork(command, proxy, folder.path);
-    t.after(() => (network.close(), folder.remove()));
-    const flags = [...steady, "--snapshot-count=50", "--snapshot-catchup-entries=20"];
+    const dir = await temporaryDir();
+    const network = new ProxyNetwork(command, proxy, dir.path);
+    t.after(() => (network.close(), dir.remove()));
+    const flags = [...stableLeaderFlags, "--snapshot-count=50", "--snapshot-catchup-entries=20"];
     const cluster = await Cluster.start([ourCommand(), ourCommand(), ourCommand()], flags, { network });
     t.after(() => cluster.stop());
-    const proof = new Proof(cluster, { seed: chooseSeed(), workers: 4, pauseMsMax: 10 });
+    const checker = new ConsistencyChecker(cluster, { seed: chooseSeed(), workers: 4, pauseMsMax: 10 });
     const logged = (text: string): number =>
       cluster.members.flatMap(({ member }) => member!.log).filter((line) => line.includes(text)).length;
     await until(() => logged("established TCP streaming connection") >= 3 * 2 * 4, "all streams are open");
-    await proof.load.progress(200, "through the proxies");
+    await checker.load.progress(200, "through the proxies");
     assert.equal(logged("lost TCP streaming connection"), 0);
 
     const leader = await cluster.leader();
@@ -116,11 +116,11 @@ for (const proxy of proxies) {
     await network.restart(leader.peerUrl, () =>
       until(() => logged("ECONNREFUSED") >= 2, "both followers get ECONNREFUSED"),
     );
-    await proof.load.progress(50, "after the proxy's restart");
+    await checker.load.progress(50, "after the proxy's restart");
     assert.equal((await leader.status())["raftTerm"], raftTerm);
 
     const added = await cluster.add(ourCommand(), { isLearner: true });
     await added.member!.waitForLog("received and saved database snapshot");
-    await proof.finish();
+    await checker.finish();
   });
 }

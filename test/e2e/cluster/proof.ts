@@ -17,21 +17,22 @@ const watched: readonly WatchOptions[] = [
   { key: "shared/1", end: "shared/2", start: 1, noPut: true },
 ];
 
-type ProofOptions = Omit<LoadOptions, "ports">;
+type CheckerOptions = Omit<LoadOptions, "ports">;
 
-export class Proof {
+/** Starts load and watches on a cluster when constructed. `finish` stops them and verifies the results. */
+export class ConsistencyChecker {
   readonly load: ClusterLoad;
   readonly #cluster: Cluster;
   readonly #watchers = watched.map((options) => new CrashWatcher(options));
   readonly #watching: Promise<unknown>;
   /** HashKV on which all members agreed while the load went on. */
-  readonly #agreed = new Map<number, number>();
+  readonly #agreedHashes = new Map<number, number>();
 
-  constructor(cluster: Cluster, options: ProofOptions) {
+  constructor(cluster: Cluster, options: CheckerOptions) {
     this.#cluster = cluster;
     // While nobody runs, the clients go on trying.
     const ports = (): number[] => {
-      const running = this.#members;
+      const running = this.#runningMembers;
       return (running.length > 0 ? running : cluster.members).map(({ clientPort }) => clientPort);
     };
     this.load = new ClusterLoad({ ...options, ports });
@@ -47,18 +48,22 @@ export class Proof {
 
   /** Compares HashKV of all members at what is now the newest revision, and returns that. */
   async compareHashes(): Promise<number> {
-    const { header } = await this.#members[0]!.ask("KV/Range", { key: "eA==" });
+    const { header } = await this.#runningMembers[0]!.callWithRetry("KV/Range", { key: "eA==" });
     const revision = Number((header as { revision: string }).revision);
     const [hash, ...others] = await this.#cluster.hashes(String(revision));
     for (const [i, other] of others.entries())
-      assert.equal(other, hash, `HashKV at ${revision}: ${this.#members[i + 1]!.name} and ${this.#members[0]!.name}`);
-    this.#agreed.set(revision, Number(hash));
+      assert.equal(
+        other,
+        hash,
+        `HashKV at ${revision}: ${this.#runningMembers[i + 1]!.name} and ${this.#runningMembers[0]!.name}`,
+      );
+    this.#agreedHashes.set(revision, Number(hash));
     return revision;
   }
 
   /** HashKV at `revision`, as somebody else was told it, must be the model's. */
   expectHash(revision: number, hash: number): void {
-    this.#agreed.set(revision, hash);
+    this.#agreedHashes.set(revision, hash);
   }
 
   /** Ends the load and checks all that it has seen; returns figures to print. */
@@ -68,18 +73,18 @@ export class Proof {
     await this.#watching;
     const revision = await this.compareHashes();
     for (const [i, watcher] of this.#watchers.entries()) {
-      watcher.open(this.#members[i % this.#members.length]!.clientPort);
+      watcher.open(this.#runningMembers[i % this.#runningMembers.length]!.clientPort);
       await watcher.settle(revision);
       watcher.close();
     }
-    const { history, hashes, figures } = checkCalls(this.load.calls, this.#watchers[0]!.told);
-    for (const [at, hash] of this.#agreed) assert.equal(hash, hashes[at], `HashKV at ${at} matches the model`);
+    const { history, hashes, stats } = checkCalls(this.load.calls, this.#watchers[0]!.received);
+    for (const [at, hash] of this.#agreedHashes) assert.equal(hash, hashes[at], `HashKV at ${at} matches the model`);
     const events = this.#watchers.reduce((sum, watcher) => sum + watcher.check(history), 0);
-    return { ...figures, events };
+    return { ...stats, events };
   }
 
   /** Those that run. */
-  get #members(): readonly ClusterMember[] {
+  get #runningMembers(): readonly ClusterMember[] {
     return this.#cluster.members.filter(({ member }) => member !== null);
   }
 }

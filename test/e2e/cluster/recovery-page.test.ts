@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { dirname } from "node:path";
 import { test, type TestContext } from "node:test";
-import { ourCommand, temporaryFolder } from "../../support/index.js";
+import { ourCommand, temporaryDir } from "../../support/index.js";
 import { etcdctl, Site } from "../data-dir/rig.js";
 import { blocksOf, hosts, Operator, type Host } from "./operator.js";
 
@@ -16,7 +16,7 @@ const [verify = ""] = await section("Verify");
 const [fromOverwritten = ""] = await section("If etcd has overwritten an old etcd-ts directory");
 const skip = process.platform !== "linux" && "needs several loopback addresses";
 
-const on = (host: Host): string =>
+const variablesFor = (host: Host): string =>
   variables.replace("name=n1 address=10.0.0.1", `name=n${host} address=10.0.0.${host}`);
 
 class Runbook {
@@ -27,41 +27,49 @@ class Runbook {
   }
 
   static async open(t: TestContext): Promise<Runbook> {
-    const folder = await temporaryFolder();
-    const runbook = new Runbook(folder.path);
-    t.after(() => runbook.operator.end().then(folder.remove));
-    for (const host of hosts) await runbook.type(host, "mkdir -p /var/lib/");
+    const dir = await temporaryDir();
+    const runbook = new Runbook(dir.path);
+    t.after(() => runbook.operator.killMembers().then(dir.remove));
+    for (const host of hosts) await runbook.runCommands(host, "mkdir -p /var/lib/");
     return runbook;
   }
 
-  type(host: Host, ...commands: readonly string[]): Promise<string> {
-    return this.operator.type(host, on(host), ...commands);
+  runCommands(host: Host, ...commands: readonly string[]): Promise<string> {
+    return this.operator.runCommands(host, variablesFor(host), ...commands);
   }
 
   serve(host: Host, commands: string): Promise<void> {
-    return this.operator.serve(host, ourCommand().join(" "), on(host), commands.replace(/^etcd /m, "dist/bin/etcd "));
+    return this.operator.serve(
+      host,
+      ourCommand().join(" "),
+      variablesFor(host),
+      commands.replace(/^etcd /m, "dist/bin/etcd "),
+    );
   }
 
   /** Stops all members gracefully, so that each database has every write. */
   async stop(): Promise<void> {
     for (const member of this.operator.serving.values()) await member.stop();
-    await this.type(1, preserve);
+    await this.runCommands(1, preserve);
   }
 
   async grow(): Promise<void> {
     for (const host of [2, 3] as const) {
-      await this.operator.repeat(host, on(host), add);
+      await this.operator.runWithRetry(host, variablesFor(host), add);
       await this.serve(host, startAdded);
-      await this.type(host, promote);
+      await this.runCommands(host, promote);
     }
   }
 
   async assertRecovered(keys: readonly string[]): Promise<void> {
     const healthy = `until etcdctl endpoint health --cluster; do sleep 0.1; done`;
-    const table = await this.type(1, healthy, verify);
+    const table = await this.runCommands(1, healthy, verify);
     const hashes = Array.from(table.matchAll(/^│ http\S+ +│ +(\d+) │/gm), ([, hash]) => hash);
     assert.deepEqual([hashes.length, new Set(hashes).size], [3, 1], table);
-    assert.deepEqual((await this.type(3, "etcdctl get --prefix '' --keys-only")).split("\n").filter(Boolean), keys);
+    assert.deepEqual(
+      (await this.runCommands(3, "etcdctl get --prefix '' --keys-only")).split("\n").filter(Boolean),
+      keys,
+    );
   }
 }
 
@@ -72,24 +80,25 @@ test("every command block of the page is run here", async () => {
 test("a cluster recovers from one member, from a database file, and from a snapshot", { skip }, async (t) => {
   const runbook = await Runbook.open(t);
   await Promise.all(hosts.map((host) => runbook.serve(host, start)));
-  await runbook.type(1, "etcdctl put a 1", "etcdctl snapshot save /var/lib/saved", "etcdctl put b 2");
+  await runbook.runCommands(1, "etcdctl put a 1", "etcdctl snapshot save /var/lib/saved", "etcdctl put b 2");
 
   await runbook.stop();
-  assert.match(await runbook.type(1, check), /committed up to \d+/);
+  assert.match(await runbook.runCommands(1, check), /committed up to \d+/);
   await runbook.serve(1, force);
   await runbook.grow();
   await runbook.assertRecovered(["a", "b"]);
 
-  await runbook.type(1, "etcdctl put c 3");
+  await runbook.runCommands(1, "etcdctl put c 3");
   await runbook.stop();
-  assert.match(await runbook.type(1, status), /TOTAL KEYS/);
+  assert.match(await runbook.runCommands(1, status), /TOTAL KEYS/);
   await runbook.serve(1, fromDatabase);
   await runbook.grow();
   await runbook.assertRecovered(["a", "b", "c"]);
 
   await runbook.stop();
-  const saved = await runbook.type(1, "gzip -c /var/lib/saved | base64");
-  for (const host of hosts) await runbook.type(host, `echo '${saved}' | base64 -d > /var/lib/snapshot.db`, restore);
+  const saved = await runbook.runCommands(1, "gzip -c /var/lib/saved | base64");
+  for (const host of hosts)
+    await runbook.runCommands(host, `echo '${saved}' | base64 -d > /var/lib/snapshot.db`, restore);
   await Promise.all(hosts.map((host) => runbook.serve(host, start)));
   await runbook.assertRecovered(["a"]);
 });
@@ -98,7 +107,7 @@ test("the surviving database of a directory in the old layout starts a cluster",
   const runbook = await Runbook.open(t);
   const site = await Site.create(t);
   site.unpack("289535d");
-  await runbook.type(1, `cp -a ${site.dataDir} /var/lib/etcd`, "rm -r /var/lib/etcd/member/wal");
+  await runbook.runCommands(1, `cp -a ${site.dataDir} /var/lib/etcd`, "rm -r /var/lib/etcd/member/wal");
   await runbook.serve(1, fromOverwritten);
-  assert.equal(await runbook.type(1, "etcdctl get k1 --print-value-only"), "v5\n");
+  assert.equal(await runbook.runCommands(1, "etcdctl get k1 --print-value-only"), "v5\n");
 });

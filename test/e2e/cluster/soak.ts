@@ -16,8 +16,8 @@ async function main(): Promise<void> {
     const prng = new Prng(seed);
     const others = prng.oneIn(2) ? kinds : [ourCommand()];
     const commands = [ourCommand(), ...Array.from({ length: prng.between(2, 4) }, () => prng.pick(others))];
-    const foreign = commands.filter((command) => command[0] !== ourCommand()[0]).length;
-    print(`SEED=${seed}: ${commands.length} members, of which ${foreign} run etcd`);
+    const etcdCount = commands.filter((command) => command[0] !== ourCommand()[0]).length;
+    print(`SEED=${seed}: ${commands.length} members, of which ${etcdCount} run etcd`);
     print(JSON.stringify(await runFaults({ seed, commands, rounds, log: print })));
   }
 }

@@ -11,7 +11,7 @@ import {
   etcd35Version,
   etcdRelease,
   etcdVersion,
-  formerEtcdVersion,
+  previousEtcdVersion,
   previousRelease,
   previousServer,
   Prng,
@@ -19,7 +19,7 @@ import {
   type ClusterMember,
 } from "../../support/index.js";
 import { asMember, etcdutl, ours, Site, succeed } from "../data-dir/rig.js";
-import { Proof } from "./proof.js";
+import { ConsistencyChecker } from "./proof.js";
 
 type Command = readonly string[];
 
@@ -50,22 +50,22 @@ async function rollUnderLoad(
   const cluster = await Cluster.start([first, first, first], flags);
   t.after(() => cluster.stop());
   const initialCluster = cluster.members.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join();
-  const proof = new Proof(cluster, { seed, workers: 6, pauseMsMax: 20 });
+  const checker = new ConsistencyChecker(cluster, { seed, workers: 6, pauseMsMax: 20 });
   for (const { command, prepare } of rounds) {
     for (const member of cluster.members) {
-      await proof.load.progress(60, "before a member is stopped");
+      await checker.load.progress(60, "before a member is stopped");
       const id = await member.id();
       await (prng.oneIn(2) ? member.member!.kill() : member.member!.stop());
-      await proof.load.progress(prng.pick([1, 120]), "while a member is stopped");
+      await checker.load.progress(prng.pick([1, 120]), "while a member is stopped");
       await prepare?.(member);
       await member.launch(command, initialCluster).ready();
       assert.equal(await member.id(), id);
-      await proof.compareHashes();
+      await checker.compareHashes();
     }
   }
-  await proof.load.progress(60, "after the last start");
-  t.diagnostic(JSON.stringify(await proof.finish()));
-  return { cluster, revision: await proof.compareHashes() };
+  await checker.load.progress(60, "after the last start");
+  t.diagnostic(JSON.stringify(await checker.finish()));
+  return { cluster, revision: await checker.compareHashes() };
 }
 
 test(`a cluster of etcd ${etcdVersion} is switched to etcd-ts in place, and back`, async (t) => {
@@ -79,7 +79,7 @@ test(`a cluster of etcd ${etcdVersion} is switched to etcd-ts in place, and back
   await rollUnderLoad(t, etcd, [{ command: ours }, back], shortLog);
 });
 
-for (const version of [formerEtcdVersion, etcd35Version]) {
+for (const version of [previousEtcdVersion, etcd35Version]) {
   test(`a cluster of etcd ${version} is switched to etcd-ts in place`, async (t) => {
     const release = await etcdRelease(version);
     if (release.kind !== "ready") return t.skip(release.reason);

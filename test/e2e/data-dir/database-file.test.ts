@@ -18,7 +18,18 @@ import { test } from "node:test";
 import { crc32, deflateRawSync, gzipSync } from "node:zlib";
 import { fileFormatOf } from "../../../src/storage/snap/index.js";
 import { Cluster, SmallDisk } from "../../support/index.js";
-import { asMember, etcdctl, etcdutl, ours, putKeys, readAndKill, rejected, Site, succeed, summaryOf } from "./rig.js";
+import {
+  asMember,
+  etcdctl,
+  etcdutl,
+  ours,
+  putKeys,
+  readAndKill,
+  etcdutlError,
+  Site,
+  succeed,
+  summaryOf,
+} from "./rig.js";
 
 /** Returns a zip archive of deflated files. */
 function zipOf(files: Readonly<Record<string, Buffer>>): Buffer {
@@ -55,7 +66,7 @@ test("status, hashkv and restore recognize databases and snapshots by content, a
   const summary = await summaryOf(member);
   const status = await json("snapshot", "status", saved);
   assert.deepEqual(await json("snapshot", "status", site.paths.dbPath), status, "status of a running member");
-  await member.stopWhole();
+  await member.stopCleanly();
   rmSync(site.paths.walDir, { recursive: true });
   assert.equal(String((await json("hashkv", site.paths.dbPath))["hash"]), summary.hash, "without the WAL");
   const [database, snapshot] = [readFileSync(site.paths.dbPath), readFileSync(saved)];
@@ -74,7 +85,7 @@ test("status, hashkv and restore recognize databases and snapshots by content, a
     assert.deepEqual(await json("snapshot", "status", input), status);
     assert.equal(String((await json("hashkv", input))["hash"]), summary.hash);
     const restore = ["snapshot", "restore", input, ...site.flags, ...asMember];
-    if (!hasDigest) assert.match(await rejected(...restore), /snapshot missing hash but --skip-hash-check=false/);
+    if (!hasDigest) assert.match(await etcdutlError(...restore), /snapshot missing hash but --skip-hash-check=false/);
     await succeed(etcdutl, ...restore, ...(hasDigest ? [] : ["--skip-hash-check"]));
     assert.deepEqual(await site.read(ours), summary);
     assert.deepEqual(
@@ -108,7 +119,7 @@ test("truncated, corrupt and ambiguous inputs are rejected with the cause, and l
   const input = join(site.root, "input");
   for (const [content, message] of inputs) {
     writeFileSync(input, content);
-    assert.match(await rejected("snapshot", "restore", input, "--skip-hash-check", ...site.flags), message);
+    assert.match(await etcdutlError("snapshot", "restore", input, "--skip-hash-check", ...site.flags), message);
     assert.ok(!existsSync(site.dataDir));
   }
 });
@@ -119,25 +130,28 @@ test("a snapshot or database alone at member/snap/db starts only with --force-ne
   const copy = join(site.root, "copy");
   for (const file of [path, copy]) {
     site.place(file);
-    assert.match(await site.refusal(ours), /start a new one-member cluster from the database with --force-new-cluster/);
+    assert.match(
+      await site.startAndFail(ours),
+      /start a new one-member cluster from the database with --force-new-cluster/,
+    );
     // The other members in the flag are not part of the new cluster, or it would have no quorum.
     const others = "--initial-cluster=default=http://127.0.0.1:7,other=http://127.0.0.1:8";
     const member = await site.start(ours, "--force-new-cluster", others);
     assert.deepEqual(await summaryOf(member), summary);
-    await member.stopWhole();
+    await member.stopCleanly();
     copyFileSync(site.paths.dbPath, copy);
     assert.deepEqual(await site.read(ours), summary);
   }
   writeFileSync(copy, Buffer.from(readFileSync(path, "latin1").replace("saved3", "saved9"), "latin1"));
   site.place(copy);
-  assert.match(await site.refusal(ours, "--force-new-cluster"), /expected sha256/);
+  assert.match(await site.startAndFail(ours, "--force-new-cluster"), /expected sha256/);
 });
 
 test("--force-new-cluster with a forgotten --wal-dir does not drop the WAL", async (t) => {
   const site = await Site.create(t, { hasWalDir: true });
   const summary = await site.fill(ours);
   assert.match(
-    await site.refusal(ours, "--wal-dir=", "--force-new-cluster"),
+    await site.startAndFail(ours, "--wal-dir=", "--force-new-cluster"),
     new RegExp(`Start with --wal-dir ${site.walDir}`),
   );
   assert.deepEqual(await site.read(ours), summary);
@@ -148,7 +162,7 @@ test("after a restore without --wal-dir, a start with it names the WAL's locatio
   const { path, summary } = await site.saveSnapshot();
   await succeed(etcdutl, "snapshot", "restore", path, "--data-dir", site.dataDir, ...asMember);
   const inside = join(site.paths.memberDir, "wal");
-  assert.match(await site.refusal(ours), new RegExp(`move the files in ${inside} to ${site.walDir}`));
+  assert.match(await site.startAndFail(ours), new RegExp(`move the files in ${inside} to ${site.walDir}`));
   await succeed("sh", "-c", `mv ${inside}/* ${site.walDir}/`);
   assert.deepEqual(await site.read(ours), summary);
 });
@@ -170,10 +184,13 @@ test("a conversion in place can be repeated, and rejects a running member and an
   const site = await Site.create(t);
   const member = await site.start(ours);
   const convert = ["convert", "--to", "etcd", ...site.flags];
-  assert.match(await rejected(...convert), /in use by another process/);
+  assert.match(await etcdutlError(...convert), /in use by another process/);
   await member.kill();
-  assert.match(await rejected(...convert, "--output-dir="), /--output-dir is empty/);
-  assert.match(await rejected("convert", "--data-dir", join(site.root, "typo")), /is not a member's data directory/);
+  assert.match(await etcdutlError(...convert, "--output-dir="), /--output-dir is empty/);
+  assert.match(
+    await etcdutlError("convert", "--data-dir", join(site.root, "typo")),
+    /is not a member's data directory/,
+  );
   assert.deepEqual([fileFormatOf(site.paths.dbPath), readdirSync(site.root)], ["lmdb", ["data"]]);
   await succeed(etcdutl, ...convert);
   assert.match((await succeed(etcdutl, ...convert)).stderr, /already has this format/);
@@ -214,8 +231,8 @@ test("adoption checks the disk space first, and works with the WAL on another fi
     const summary = await site.fill(ours);
     await succeed(etcdutl, "convert", "--to", "etcd", ...site.flags);
     const before = readdirSync(volume);
-    disk.leave(1);
-    assert.match(await site.refusal(ours), /not enough disk space: .* are needed in .*wal/);
+    disk.setFreeSpace(1);
+    assert.match(await site.startAndFail(ours), /not enough disk space: .* are needed in .*wal/);
     assert.deepEqual([fileFormatOf(site.paths.dbPath), readdirSync(volume)], ["bbolt", before]);
     disk.resize(100);
     assert.deepEqual(await site.read(ours), summary);
@@ -236,13 +253,13 @@ test("a restore fills mount points, and fails cleanly if they are full", async (
     const filler = join(site.dataDir, "lost+found", "filler");
     for (const freeBytes of [0, 12_288]) {
       writeFileSync(filler, Buffer.alloc((20 << 20) - freeBytes));
-      assert.match(await rejected(...restore), /cannot write to .*data: .*no space left|not enough disk space/);
+      assert.match(await etcdutlError(...restore), /cannot write to .*data: .*no space left|not enough disk space/);
       assert.deepEqual(readdirSync(site.dataDir), ["lost+found"]);
     }
     rmSync(filler);
     await succeed(etcdutl, ...restore);
     assert.deepEqual(await site.read(ours), summary);
-    assert.match(await rejected(...restore, `--data-dir=${join(site.root, "other")}`), /exists and holds a WAL/);
+    assert.match(await etcdutlError(...restore, `--data-dir=${join(site.root, "other")}`), /exists and holds a WAL/);
   } finally {
     disk.unmount();
   }
@@ -252,19 +269,19 @@ test("errors name wrong paths and missing files, and their remedies work", async
   const site = await Site.create(t, { hasWalDir: true });
   const summary = await site.fill(ours);
   const { memberDir, pairFile, dbPath } = site.paths;
-  assert.match(await site.refusal(ours, `--data-dir=${memberDir}`), /pass its parent as --data-dir/);
+  assert.match(await site.startAndFail(ours, `--data-dir=${memberDir}`), /pass its parent as --data-dir/);
   rmSync(pairFile);
-  const [command = "false"] = /echo [0-9a-f]+ > \S+\.pair/.exec(await site.refusal(ours)) ?? [];
+  const [command = "false"] = /echo [0-9a-f]+ > \S+\.pair/.exec(await site.startAndFail(ours)) ?? [];
   await succeed("sh", "-c", command);
   assert.deepEqual(await site.read(ours), summary);
   await succeed(etcdutl, "convert", "--to", "etcd", ...site.flags);
-  assert.match(await rejected("check", "--data-dir", site.dataDir), /Start with --wal-dir/);
+  assert.match(await etcdutlError("check", "--data-dir", site.dataDir), /Start with --wal-dir/);
   await site.read(ours);
   const segments = readdirSync(site.walDir)
     .filter((name) => name.endsWith(".seg"))
     .map((name) => join(site.walDir, name));
   writeFileSync(segments[0]!, "");
-  assert.match(await site.refusal(ours), /is damaged at offset .*--rejoin-after-loss/);
+  assert.match(await site.startAndFail(ours), /is damaged at offset .*--rejoin-after-loss/);
   for (const path of [dbPath, ...segments]) rmSync(path);
   await (await site.start(ours, "--force-new-cluster")).waitForLog("--force-new-cluster found no data");
 });
@@ -273,13 +290,13 @@ test("a member that has lost its directory logs the remedies", async (t) => {
   const cluster = await Cluster.start([ours, ours]);
   t.after(() => cluster.stop());
   const lost = cluster.members[1]!;
-  await cluster.members[0]!.ask("KV/Put", { key: "aw==" });
+  await cluster.members[0]!.callWithRetry("KV/Put", { key: "aw==" });
   await lost.member!.kill();
   rmSync(lost.dataDir, { recursive: true });
-  const again = lost.relaunch();
-  await again.exited;
+  const restarted = lost.relaunch();
+  await restarted.exited;
   assert.match(
-    again.log.join("\n"),
+    restarted.log.join("\n"),
     /has already been bootstrapped, .*--rejoin-after-loss.*etcdctl member remove [0-9a-f]+/,
   );
 });

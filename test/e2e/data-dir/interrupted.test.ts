@@ -10,7 +10,7 @@ import { test } from "../../../src/platform/base/test-tier.test-support.js";
 import { BoltFile } from "../../../src/storage/bolt/index.js";
 import { convertInPlace, locateDatabase, prepareDataDir, restoreMember } from "../../../src/server/index.js";
 import { databaseBytes } from "../../../src/storage/snap/index.js";
-import { etcdTest, temporaryFolder } from "../../support/index.js";
+import { etcdTest, temporaryDir } from "../../support/index.js";
 import { crashStates } from "./crash-states.js";
 import {
   asMember,
@@ -100,7 +100,7 @@ const scenarios: readonly Scenario[] = [
 ];
 
 async function statesOf(t: TestContext, site: Site, operation: () => Promise<unknown>): Promise<(() => void)[]> {
-  const store = await temporaryFolder();
+  const store = await temporaryDir();
   t.after(store.remove);
   const states = await crashStates(site.root, store.path, operation);
   assert.ok(states.length >= 6, `only ${states.length} steps were seen`);
@@ -108,7 +108,7 @@ async function statesOf(t: TestContext, site: Site, operation: () => Promise<unk
   return states;
 }
 
-function assertTidy({ paths }: Site): void {
+function assertNoLeftovers({ paths }: Site): void {
   const names = [paths.snapDir, paths.walDir].flatMap((directory) => readdirSync(directory));
   assert.deepEqual(
     names.filter((name) => /^\.staging|^[0-9a-f-]+\.(wal|snap)$/.test(name)),
@@ -122,10 +122,10 @@ for (const { name, hasWalDir, prepare, flags = [], withstandsEtcd = true } of sc
   test(`etcd-ts serves all data after a kill at any step: ${name}`, async (t) => {
     const site = await Site.create(t, { hasWalDir });
     const { summary, operation } = await prepare(site);
-    for (const [step, putBack] of (await statesOf(t, site, operation)).entries()) {
-      putBack();
+    for (const [step, restoreState] of (await statesOf(t, site, operation)).entries()) {
+      restoreState();
       assert.deepEqual(await site.read(ours, ...flags), summary, `after step ${step}`);
-      assertTidy(site);
+      assertNoLeftovers(site);
     }
   });
 
@@ -136,8 +136,8 @@ for (const { name, hasWalDir, prepare, flags = [], withstandsEtcd = true } of sc
       const site = await Site.create(t, { hasWalDir });
       const { summary, operation } = await prepare(site);
       const outcomes = new Set<boolean>();
-      for (const [step, putBack] of (await statesOf(t, site, operation)).entries()) {
-        putBack();
+      for (const [step, restoreState] of (await statesOf(t, site, operation)).entries()) {
+        restoreState();
         const member = await site.tryStart([etcd]);
         outcomes.add(member === null);
         let expected = summary;
@@ -154,16 +154,18 @@ for (const { name, hasWalDir, prepare, flags = [], withstandsEtcd = true } of sc
 }
 
 /** A restore can only be noticed once it has created something inside the data directory. */
-async function restoreStates(t: TestContext, site: Site, path: string, sign: string): Promise<(() => void)[]> {
-  return (await statesOf(t, site, () => restore(site, path))).filter((putBack) => (putBack(), existsSync(sign)));
+async function restoreStates(t: TestContext, site: Site, path: string, marker: string): Promise<(() => void)[]> {
+  return (await statesOf(t, site, () => restore(site, path))).filter(
+    (restoreState) => (restoreState(), existsSync(marker)),
+  );
 }
 
 test("after a killed restore, etcd-ts serves all data, or exits and the restore can be repeated", async (t) => {
   const site = await Site.create(t, { hasWalDir: true });
   const { path, summary } = await site.saveSnapshot();
   let repeated = 0;
-  for (const [step, putBack] of (await restoreStates(t, site, path, site.dataDir)).entries()) {
-    putBack();
+  for (const [step, restoreState] of (await restoreStates(t, site, path, site.dataDir)).entries()) {
+    restoreState();
     const first = await site.tryStart(ours);
     if (first === null) {
       await succeed(etcdutl, "snapshot", "restore", path, ...site.flags, ...asMember);
@@ -177,8 +179,8 @@ test("after a killed restore, etcd-ts serves all data, or exits and the restore 
 etcdTest("etcd does not bootstrap a cluster on the directory of a killed restore", async (t, { etcd }) => {
   const site = await Site.create(t);
   const { path } = await site.saveSnapshot();
-  for (const putBack of await restoreStates(t, site, path, site.paths.memberDir)) {
-    putBack();
-    await site.refusal([etcd]);
+  for (const restoreState of await restoreStates(t, site, path, site.paths.memberDir)) {
+    restoreState();
+    await site.startAndFail([etcd]);
   }
 });

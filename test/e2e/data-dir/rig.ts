@@ -9,10 +9,10 @@ import {
   base64,
   callAt,
   Member,
-  optionsAlike,
+  optionsWithFixedIds,
   ourCommand,
   packageRoot,
-  temporaryFolder,
+  temporaryDir,
   type JsonObject,
 } from "../../support/index.js";
 import { runProgram, type ProgramResult } from "../pair.js";
@@ -57,7 +57,7 @@ export async function succeed(program: string, ...args: readonly string[]): Prom
 }
 
 /** Runs our etcdutl, which must fail with a message and no stack trace. Returns its standard error. */
-export async function rejected(...args: readonly string[]): Promise<string> {
+export async function etcdutlError(...args: readonly string[]): Promise<string> {
   const { code, stderr } = await runProgram(etcdutl, args);
   assert.notEqual(code, 0, `${args.join(" ")} succeeded`);
   assert.doesNotMatch(stderr, /^\s+at /m);
@@ -81,11 +81,11 @@ export class Site {
   }
 
   static async create(t: TestContext, { hasWalDir = false } = {}): Promise<Site> {
-    const folder = await temporaryFolder();
-    const site = new Site(folder.path, hasWalDir);
+    const dir = await temporaryDir();
+    const site = new Site(dir.path, hasWalDir);
     t.after(async () => {
       for (const member of site.#members) await member.kill();
-      await folder.remove();
+      await dir.remove();
     });
     return site;
   }
@@ -99,7 +99,7 @@ export class Site {
     // A lone member of etcd waits for most of an election timeout before it campaigns.
     const quick = ["--heartbeat-interval=20", "--election-timeout=200"];
     const all = [...this.flags, ...(command === ours ? [] : quick), ...flags];
-    const member = Member.launch(await optionsAlike(command, this.dataDir, all));
+    const member = Member.launch(await optionsWithFixedIds(command, this.dataDir, all));
     this.#members.push(member);
     return member;
   }
@@ -117,7 +117,7 @@ export class Site {
   }
 
   /** Starts a server that must exit with an error, and returns its log. */
-  async refusal(command: readonly string[], ...flags: readonly string[]): Promise<string> {
+  async startAndFail(command: readonly string[], ...flags: readonly string[]): Promise<string> {
     const member = await this.launch(command, ...flags);
     assert.equal(await serves(member), false, "the server started");
     assert.notEqual((await member.exited).code, 0);

@@ -10,12 +10,23 @@ import {
   etcdRelease,
   etcdVersion,
   etcdVersions,
-  formerEtcdVersion,
+  previousEtcdVersion,
   until,
   type EtcdBinaries,
   type Member,
 } from "../../support/index.js";
-import { asMember, etcdctl, etcdutl, ours, putKeys, readAndKill, rejected, Site, succeed, summaryOf } from "./rig.js";
+import {
+  asMember,
+  etcdctl,
+  etcdutl,
+  ours,
+  putKeys,
+  readAndKill,
+  etcdutlError,
+  Site,
+  succeed,
+  summaryOf,
+} from "./rig.js";
 
 function testWith(
   version: string,
@@ -54,8 +65,8 @@ for (const version of etcdVersions) {
         const site = await Site.create(t, { hasWalDir });
         const assertUntouched = async (): Promise<void> => {
           const before = filesOf(site);
-          await site.refusal([etcd]);
-          await site.refusal([etcd], "--force-new-cluster");
+          await site.startAndFail([etcd]);
+          await site.startAndFail([etcd], "--force-new-cluster");
           assert.deepEqual(filesOf(site), before);
         };
         const { path } = await site.saveSnapshot();
@@ -73,7 +84,7 @@ for (const version of etcdVersions) {
   testWith(version, "does not delete our WAL when it finds no database", async (t, { etcd }) => {
     const site = await Site.create(t, { hasWalDir: true });
     const summary = await site.fill(ours);
-    await site.refusal([etcd], `--data-dir=${join(site.root, "mistyped")}`);
+    await site.startAndFail([etcd], `--data-dir=${join(site.root, "mistyped")}`);
     assert.deepEqual(await site.read(ours), summary);
   });
 
@@ -110,7 +121,7 @@ for (const version of etcdVersions) {
 
 for (const version of etcdVersions.filter((each) => each !== etcd34Version)) {
   testWith(version, "etcd-ts adopts its directory, and it cannot start on the originals", async (t, { etcd }) => {
-    const site = await Site.create(t, { hasWalDir: version === formerEtcdVersion });
+    const site = await Site.create(t, { hasWalDir: version === previousEtcdVersion });
     const summary = await site.fill([etcd]);
     const original = readFileSync(site.paths.dbPath);
     const member = await site.start(ours);
@@ -120,7 +131,7 @@ for (const version of etcdVersions.filter((each) => each !== etcd34Version)) {
     assert.deepEqual(readFileSync(join(keptSnap, "db")), original);
     assert.ok(readdirSync(keptWal).some((name) => name.endsWith(".wal")));
     assert.deepEqual(await readAndKill(member), summary);
-    await site.refusal([etcd]);
+    await site.startAndFail([etcd]);
     assert.deepEqual(await site.read(ours), summary);
   });
 }
@@ -131,12 +142,12 @@ testWith(
   async (t, { etcd }) => {
     const site = await Site.create(t);
     const summary = await site.fill([etcd]);
-    assert.match(await site.refusal(ours), /upgrade the member to etcd 3\.5 first/);
+    assert.match(await site.startAndFail(ours), /upgrade the member to etcd 3\.5 first/);
     assert.deepEqual(await site.read([etcd]), summary);
   },
 );
 
-testWith(formerEtcdVersion, "starts again after a downgrade and a conversion in place", async (t, { etcd }) => {
+testWith(previousEtcdVersion, "starts again after a downgrade and a conversion in place", async (t, { etcd }) => {
   const site = await Site.create(t);
   await site.fill([etcd]);
   const member = await site.start(ours);
@@ -145,7 +156,7 @@ testWith(formerEtcdVersion, "starts again after a downgrade and a conversion in 
   await succeed(etcdctl, `--endpoints=127.0.0.1:${member.port}`, "downgrade", "enable", "3.6");
   await clusterVersionIs(member, "3.6");
   const summary = await summaryOf(member);
-  await member.stopWhole();
+  await member.stopCleanly();
   await succeed(etcdutl, "convert", "--to", "etcd", ...site.flags);
   assert.deepEqual(await site.read([etcd]), summary);
 });
@@ -157,7 +168,7 @@ testWith(
     const site = await Site.create(t);
     const summary = site.unpack("e226809");
     assert.equal((await site.read([etcd])).keys, "0");
-    const log = await site.refusal(ours);
+    const log = await site.startAndFail(ours);
     const [, command = ""] = /\\"etcdutl (snapshot restore \S+ --skip-hash-check) --data-dir NEW/.exec(log) ?? [];
     const misleading = [
       ["convert", ...site.flags, "--output-dir", join(site.root, "converted")],
@@ -165,7 +176,7 @@ testWith(
       ["snapshot", "restore", site.paths.dbPath, "--skip-hash-check", "--data-dir", join(site.root, "restored")],
       ["check", ...site.flags],
     ];
-    for (const args of misleading) assert.match(await rejected(...args), /The data survives in /);
+    for (const args of misleading) assert.match(await etcdutlError(...args), /The data survives in /);
     await succeed(etcdutl, ...command.split(" "), "--data-dir", join(site.root, "new"), ...asMember);
     site.wipe();
     renameSync(join(site.root, "new"), site.dataDir);
@@ -180,7 +191,7 @@ testWith(
   async (t, { etcd }) => {
     const site = await Site.create(t);
     const summary = site.unpack("e226809");
-    await site.refusal([etcd], "--initial-cluster-state=existing");
+    await site.startAndFail([etcd], "--initial-cluster-state=existing");
     assert.ok(existsSync(site.paths.dbPath));
     assert.deepEqual(await site.read(ours), summary);
   },

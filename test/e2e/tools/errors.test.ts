@@ -11,24 +11,24 @@ import { execute, type Command } from "../../../src/tools/cli/index.js";
 import { etcdctl } from "../../../src/tools/etcdctl/index.js";
 import { etcdutl } from "../../../src/tools/etcdutl/index.js";
 import { hangMs, until } from "../../support/index.js";
-import { inFiles } from "../in-files.js";
+import { runInProcess } from "../in-files.js";
 import { programEnv } from "../pair.js";
-import { programPath, ToolRig } from "./rig.js";
+import { programPath, ToolHarness } from "./rig.js";
 
-const rig = await ToolRig.start((directory) => ["--bcrypt-cost=4", `--backup-to=${directory}/backup`]);
-after(() => rig.stop());
-const at = (name: string): string => join(rig.directory, name);
-mkdirSync(at("directory"));
-writeFileSync(at("garbage"), "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n");
-writeFileSync(at("empty"), "");
-await rig.member.waitForLog("the backup has a snapshot");
-for (const key of ["k", "/busy/k", "/busy/k"]) await rig.ctl("put", key, "v");
-await rig.ctl("compaction", "3");
-await rig.ctl("snapshot", "save", at("snapshot.db"));
-await rig.member.stop();
-cpSync(at("data"), at("stopped"), { recursive: true, filter: (path) => !path.includes(".sock") });
-await rig.restart();
-const lease = (await rig.ctl("lease", "grant", "100000")).split(" ")[1]!;
+const harness = await ToolHarness.start((directory) => ["--bcrypt-cost=4", `--backup-to=${directory}/backup`]);
+after(() => harness.stop());
+const tempPath = (name: string): string => join(harness.directory, name);
+mkdirSync(tempPath("directory"));
+writeFileSync(tempPath("garbage"), "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n");
+writeFileSync(tempPath("empty"), "");
+await harness.member.waitForLog("the backup has a snapshot");
+for (const key of ["k", "/busy/k", "/busy/k"]) await harness.ctl("put", key, "v");
+await harness.ctl("compaction", "3");
+await harness.ctl("snapshot", "save", tempPath("snapshot.db"));
+await harness.member.stop();
+cpSync(tempPath("data"), tempPath("stopped"), { recursive: true, filter: (path) => !path.includes(".sock") });
+await harness.restart();
+const lease = (await harness.ctl("lease", "grant", "100000")).split(" ")[1]!;
 
 /**
  * Arguments for the commands that need some. `<name>` is a path in the temporary directory. Commands that would run
@@ -42,7 +42,7 @@ const argumentsOf: Readonly<Record<string, string>> = {
   "etcdctl watch": "/busy/k --rev=4",
   "etcdctl lock": "lock --ttl=1",
   "etcdctl elect": "election me",
-  "etcdctl make-mirror": `${rig.endpoint} --rev=2`,
+  "etcdctl make-mirror": `${harness.endpoint} --rev=2`,
   "etcdctl move-leader": "1",
   "etcdctl check perf": "--prefix=/busy/",
   "etcdctl check datascale": "--prefix=/busy/",
@@ -100,9 +100,9 @@ const runnable = (command: Command): Command[] => [
 const commands = [etcdctl(), etcdutl()].flatMap(runnable);
 
 /** The command line, starting with the tool's name. `pathOf` resolves `<name>`. */
-function lineOf({ path }: Command, pathOf: (name: string) => string = at): string[] {
+function lineOf({ path }: Command, pathOf: (name: string) => string = tempPath): string[] {
   const words = `${path} ${argumentsOf[path] ?? ""}`.trim().split(" ");
-  const endpoints = path.startsWith("etcdctl") ? [`--endpoints=${rig.endpoint}`] : [];
+  const endpoints = path.startsWith("etcdctl") ? [`--endpoints=${harness.endpoint}`] : [];
   return [...words.map((word) => word.replace(/^<(.*)>$/, (_, name: string) => pathOf(name))), ...endpoints];
 }
 
@@ -130,7 +130,7 @@ async function runProcess(
 /** In this process, which is cheaper. */
 async function runHere(line: readonly string[]): Promise<number> {
   const [tool, ...args] = line;
-  const { stderr, code } = await inFiles("", () =>
+  const { stderr, code } = await runInProcess("", () =>
     execute(tool === "etcdctl" ? etcdctl() : etcdutl(), args, { PATH: programEnv["PATH"], EDITOR: "true" }),
   );
   assertClean(line, stderr);
@@ -163,22 +163,22 @@ test("output to a full disk is reported in one line", async (t) => {
 });
 
 test("a snapshot on a full disk is reported in one line", async () => {
-  symlinkSync("/dev/full", at("full.db.part"));
-  const { stderr, code } = await rig.run(["snapshot", "save", at("full.db")]);
+  symlinkSync("/dev/full", tempPath("full.db.part"));
+  const { stderr, code } = await harness.run(["snapshot", "save", tempPath("full.db")]);
   assert.deepEqual([code, stderr.trimEnd().split("\n").at(-1)], [5, "Error: write: no space left on device"]);
 });
 
 test("a closed pipe terminates the command silently, by SIGPIPE", async (t) => {
-  execFileSync("mkfifo", [at("pipe")]);
-  const reader = openSync(at("pipe"), "r+");
-  const pipe = openSync(at("pipe"), "w");
+  execFileSync("mkfifo", [tempPath("pipe")]);
+  const reader = openSync(tempPath("pipe"), "r+");
+  const pipe = openSync(tempPath("pipe"), "w");
   closeSync(reader);
   t.after(() => closeSync(pipe));
-  const ends = new Map<string, unknown>();
+  const exitStatuses = new Map<string, unknown>();
   for (const command of commands)
-    ends.set(command.path, (await runProcess(withNames(lineOf(command), "2"), "ignore", pipe)).end);
+    exitStatuses.set(command.path, (await runProcess(withNames(lineOf(command), "2"), "ignore", pipe)).end);
   for (const path of ["etcdctl get", "etcdctl watch", "etcdctl export", "etcdutl hashkv"])
-    assert.equal(ends.get(path), "SIGPIPE", path);
+    assert.equal(exitStatuses.get(path), "SIGPIPE", path);
 });
 
 test("a directory, a file of the wrong kind or an impossible path in place of each path argument", async () => {
@@ -186,10 +186,10 @@ test("a directory, a file of the wrong kind or an impossible path in place of ea
     for (const [, name] of (argumentsOf[command.path] ?? "").matchAll(/<(.*?)>/g)) {
       for (const wrong of ["directory", "garbage", "garbage/below", "x".repeat(300)]) {
         // Fresh for each run, since commands may write to them.
-        const scratch = at(`scratch-${crypto.randomUUID()}`);
+        const scratch = tempPath(`scratch-${crypto.randomUUID()}`);
         mkdirSync(join(scratch, "directory", "occupied"), { recursive: true });
-        cpSync(at("garbage"), join(scratch, "garbage"));
-        const line = lineOf(command, (one) => (one === name ? join(scratch, wrong) : at(one)));
+        cpSync(tempPath("garbage"), join(scratch, "garbage"));
+        const line = lineOf(command, (one) => (one === name ? join(scratch, wrong) : tempPath(one)));
         const code = await runHere(line);
         if (command.name !== "save" || wrong !== "garbage") assert.notEqual(code, 0, line.join(" "));
       }
@@ -198,11 +198,11 @@ test("a directory, a file of the wrong kind or an impossible path in place of ea
 });
 
 test("a directory in place of standard input", async (t) => {
-  const [directory, output] = [openSync(at("directory"), "r"), openSync("/dev/null", "w")];
+  const [directory, output] = [openSync(tempPath("directory"), "r"), openSync("/dev/null", "w")];
   t.after(() => [directory, output].forEach(closeSync));
   for (const words of ["put k", "txn", "import", "watch -i", "user add x", "user passwd u", "get k --user=u"]) {
     const { end } = await runProcess(
-      ["etcdctl", ...words.split(" "), `--endpoints=${rig.endpoint}`],
+      ["etcdctl", ...words.split(" "), `--endpoints=${harness.endpoint}`],
       directory,
       output,
     );
@@ -213,31 +213,31 @@ test("a directory in place of standard input", async (t) => {
 test("unusable key and certificate files, and malformed endpoints", async () => {
   const isOffline = ({ path }: Command): boolean =>
     /^etcdutl|help|version|options|completion|snapshot (status|restore)/.test(path);
-  const impatient = ["--dial-timeout=1ms", "--command-timeout=1ms"];
-  for (const file of ["directory", "garbage", "empty", "missing"].map(at)) {
+  const shortTimeouts = ["--dial-timeout=1ms", "--command-timeout=1ms"];
+  for (const file of ["directory", "garbage", "empty", "missing"].map(tempPath)) {
     for (const command of commands) {
       if ("backup-encryption-key-file" in { ...command.spec.flags, ...command.spec.extensionFlags })
         assert.notEqual(await runHere([...lineOf(command), `--backup-encryption-key-file=${file}`]), 0, command.path);
       if (isOffline(command)) continue;
       assert.notEqual(
-        await runHere([...lineOf(command), ...impatient, `--cert=${file}`, `--key=${file}`]),
+        await runHere([...lineOf(command), ...shortTimeouts, `--cert=${file}`, `--key=${file}`]),
         0,
         command.path,
       );
     }
   }
   for (const endpoint of ["http://", "127.0.0.1:99999", "[::1", "ftp://127.0.0.1:1"])
-    assert.notEqual(await runHere(["etcdctl", "get", "k", ...impatient, `--endpoints=${endpoint}`]), 0);
+    assert.notEqual(await runHere(["etcdctl", "get", "k", ...shortTimeouts, `--endpoints=${endpoint}`]), 0);
 });
 
 for (const signal of ["SIGINT", "SIGTERM"] as const) {
   test(`etcdutl removes its temporary directory on ${signal}`, async () => {
-    const TMPDIR = at(signal);
+    const TMPDIR = tempPath(signal);
     mkdirSync(TMPDIR);
     // Concatenated gzip members are one stream, which takes seconds to decompress.
     const padding = Array<Buffer>(1000).fill(gzipSync(Buffer.alloc(1 << 20)));
-    writeFileSync(at("large.gz"), Buffer.concat([gzipSync(readFileSync(at("snapshot.db"))), ...padding]));
-    const child = spawn(programPath("etcdutl"), ["snapshot", "status", at("large.gz")], {
+    writeFileSync(tempPath("large.gz"), Buffer.concat([gzipSync(readFileSync(tempPath("snapshot.db"))), ...padding]));
+    const child = spawn(programPath("etcdutl"), ["snapshot", "status", tempPath("large.gz")], {
       env: { ...programEnv, TMPDIR },
     });
     const exited = once(child, "exit");

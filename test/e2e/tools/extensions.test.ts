@@ -7,16 +7,16 @@ import { candidates, execute, type Command } from "../../../src/tools/cli/index.
 import { etcdctl } from "../../../src/tools/etcdctl/index.js";
 import { etcdutl } from "../../../src/tools/etcdutl/index.js";
 import { base64, callAt, freePorts } from "../../support/index.js";
-import { inFiles } from "../in-files.js";
+import { runInProcess } from "../in-files.js";
 import { runOwnEtcdctl } from "../own-etcdctl.js";
 import { programEnv, runProgram } from "../pair.js";
-import { programPath, ToolRig } from "./rig.js";
+import { programPath, ToolHarness } from "./rig.js";
 
-const rig = await ToolRig.start();
-after(() => rig.stop());
+const harness = await ToolHarness.start();
+after(() => harness.stop());
 
 const put = (key: string, value: string): Promise<unknown> =>
-  callAt(rig.member.port, "KV/Put", { key: base64(key), value: base64(value) });
+  callAt(harness.member.port, "KV/Put", { key: base64(key), value: base64(value) });
 
 /** Runs `top` while `key` is being written, until the key's prefix shows. */
 async function topWhileWriting(key: string, endpoints: string): Promise<string> {
@@ -38,10 +38,10 @@ test("top, --tree and diff escape control characters in keys and values", async 
   await put(key, `${hostile}\n`);
   await put(`${key}/binary`, "\0");
   const outputs = [
-    await rig.ctl("get", "--tree"),
-    await rig.ctl("get", "--tree", "-w", "json"),
-    await rig.ctl("diff", "1"),
-    await topWhileWriting(key, rig.endpoint),
+    await harness.ctl("get", "--tree"),
+    await harness.ctl("get", "--tree", "-w", "json"),
+    await harness.ctl("diff", "1"),
+    await topWhileWriting(key, harness.endpoint),
   ];
   for (const output of outputs) {
     assert.match(output, /\\x1b]0;title\\+x07/);
@@ -50,7 +50,7 @@ test("top, --tree and diff escape control characters in keys and values", async 
 });
 
 test("top fits 80 columns with long endpoints and keys", async () => {
-  const longEndpoint = `http://${rig.endpoint}/${"x".repeat(90)}`;
+  const longEndpoint = `http://${harness.endpoint}/${"x".repeat(90)}`;
   const lines = (await topWhileWriting(`/${"k".repeat(200)}`, longEndpoint)).split("\n");
   assert.match(lines[1]!, /^http:\/\/127.*….* leader /);
   assert.equal(Math.max(...lines.map((line) => line.length)), 80);
@@ -65,9 +65,9 @@ test("top fails if it cannot get the status of any endpoint", async () => {
 
 test("--tree honors --limit and -w json, and rejects flags that it cannot honor", async () => {
   for (const key of ["/u/a/", "/u/a/1", "/u/b/", "/u/c/d/e", "/u/f"]) await put(key, "");
-  assert.equal(await rig.ctl("get", "--tree", "/u/", "--limit=2"), "/u/\n  a/\n    1\n");
+  assert.equal(await harness.ctl("get", "--tree", "/u/", "--limit=2"), "/u/\n  a/\n    1\n");
   const json = async (...args: string[]): Promise<unknown> =>
-    JSON.parse(await rig.ctl("get", "--tree", "-w", "json", ...args));
+    JSON.parse(await harness.ctl("get", "--tree", "-w", "json", ...args));
   const a = { name: "a/", key: base64("/u/a/"), children: [{ name: "1", key: base64("/u/a/1") }] };
   const b = { name: "b/", key: base64("/u/b/"), children: [] };
   const c = { name: "c/", children: [{ name: "d/", children: [{ name: "e", key: base64("/u/c/d/e") }] }] };
@@ -76,20 +76,20 @@ test("--tree honors --limit and -w json, and rejects flags that it cannot honor"
   assert.deepEqual(await json("/u/", "--limit=3"), { tree: [{ name: "/u/", children: [a, b] }], more: true });
   assert.deepEqual(await json("/none"), { tree: [], more: false });
   assert.match(
-    (await rig.run(["get", "--tree", "--sort-by=VALUE"])).stderr,
+    (await harness.run(["get", "--tree", "--sort-by=VALUE"])).stderr,
     /--sort-by cannot be combined with --tree/,
   );
 });
 
 test("edit creates a key only if the file was saved, and leaves no temporary file", async () => {
-  const TMPDIR = join(rig.directory, "tmp");
+  const TMPDIR = join(harness.directory, "tmp");
   mkdirSync(TMPDIR);
   const edit = async (EDITOR: string): Promise<string[]> => {
-    const args = [`--endpoints=${rig.endpoint}`, "edit", "/new"];
+    const args = [`--endpoints=${harness.endpoint}`, "edit", "/new"];
     const { stdout, stderr } = await runProgram(programPath("etcdctl"), args, {
       env: { ...programEnv, EDITOR, TMPDIR },
     });
-    return [stdout + stderr, await rig.ctl("get", "/new"), ...readdirSync(TMPDIR)];
+    return [stdout + stderr, await harness.ctl("get", "/new"), ...readdirSync(TMPDIR)];
   };
   assert.deepEqual(await edit("true"), ["not changed\n", ""]);
   assert.deepEqual(await edit("false"), ["Error: the editor failed: false\n", ""]);
@@ -100,13 +100,13 @@ test("edit creates a key only if the file was saved, and leaves no temporary fil
 });
 
 test("quota set warns that an empty prefix limits all keys", async () => {
-  assert.match((await rig.run(["quota", "set", "", "--keys=100000"])).stderr, /this quota limits all keys/);
-  await rig.ctl("quota", "delete", "");
+  assert.match((await harness.run(["quota", "set", "", "--keys=100000"])).stderr, /this quota limits all keys/);
+  await harness.ctl("quota", "delete", "");
 });
 
 test("quota set prints the resulting limits, and warns when it removes one", async () => {
   const set = async (...flags: string[]): Promise<string> => {
-    const { stdout, stderr } = await rig.run(["quota", "set", "/q/", ...flags]);
+    const { stdout, stderr } = await harness.run(["quota", "set", "/q/", ...flags]);
     return stdout + stderr;
   };
   assert.equal(await set("--keys=10"), "Quota of /q/ set: 10 keys, unlimited bytes\n");
@@ -119,7 +119,7 @@ test("quota set prints the resulting limits, and warns when it removes one", asy
     assert.equal(await set(`--bytes=${size}`), `Quota of /q/ set: unlimited keys, ${bytes} bytes\n`);
   for (const size of ["5XB", "-1", "1,5GB", "0.1B"])
     assert.match(await set(`--bytes=${size}`), /^Error: invalid argument/);
-  assert.equal(await rig.ctl("quota", "list"), '"/q/", 0 keys, 0 of 27 bytes\n');
+  assert.equal(await harness.ctl("quota", "list"), '"/q/", 0 keys, 0 of 27 bytes\n');
 });
 
 /** By tool and parent command. */
@@ -137,7 +137,8 @@ const extensions: readonly (readonly [() => Command, string, readonly string[]])
 for (const [tool, parent, names] of extensions) {
   test(`help, completion and suggestions include the extensions of ${tool.name} ${parent}`, async () => {
     const path = parent.split(" ").filter(Boolean);
-    const run = (last: string): ReturnType<typeof inFiles> => inFiles("", () => execute(tool(), [...path, last], {}));
+    const run = (last: string): ReturnType<typeof runInProcess> =>
+      runInProcess("", () => execute(tool(), [...path, last], {}));
     const [, section = ""] = (await run("--help")).stdout.split(/^etcd-ts extension \w+:\n/m);
     assert.deepEqual(section.match(/(?<=^ +)\S+/gm), names);
     for (const name of names) {

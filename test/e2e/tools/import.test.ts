@@ -9,10 +9,14 @@ import { after, test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { base64, until } from "../../support/index.js";
 import { programEnv, runProgram } from "../pair.js";
-import { programPath, ToolRig } from "./rig.js";
+import { programPath, ToolHarness } from "./rig.js";
 
-const rig = await ToolRig.start(() => ["--max-txn-ops=5", "--max-request-bytes=3000000", "--prefix-rates=/slow/=4"]);
-after(() => rig.stop());
+const harness = await ToolHarness.start(() => [
+  "--max-txn-ops=5",
+  "--max-request-bytes=3000000",
+  "--prefix-rates=/slow/=4",
+]);
+after(() => harness.stop());
 
 const record = (key: string, value: string): string =>
   `${JSON.stringify({ key: base64(key), value: base64(value) })}\n`;
@@ -22,50 +26,53 @@ const records = (prefix: string, count: number, value = "v"): string =>
 
 /** The keys and values of a prefix, in the form of `records`. */
 const exported = async (prefix: string): Promise<string> =>
-  (await rig.ctl("export", prefix)).replace(/"(create_revision|mod_revision|version)":\d+,/g, "");
+  (await harness.ctl("export", prefix)).replace(/"(create_revision|mod_revision|version)":\d+,/g, "");
 
 test("imports a gzipped file in transactions that fit --max-txn-ops", async () => {
-  const file = join(rig.directory, "keys.jsonl.gz");
+  const file = join(harness.directory, "keys.jsonl.gz");
   writeFileSync(file, gzipSync(records("/file/", 300)));
-  assert.deepEqual(await rig.run(["import", file]), { stdout: "", stderr: "imported 300 keys\n", code: 0 });
+  assert.deepEqual(await harness.run(["import", file]), { stdout: "", stderr: "imported 300 keys\n", code: 0 });
   assert.equal(await exported("/file/"), records("/file/", 300));
 });
 
 test("the output of export and of get -w json restores binary keys and values", async () => {
   const input = '{"key":"L2Jpbi//AA==","value":"gAD+"}\n';
-  await rig.run(["import", "--encoding=base64"], input);
-  for (const dump of [await rig.ctl("export", "/bin/"), await rig.ctl("get", "/bin/", "--prefix", "-w", "json")]) {
-    assert.equal(await rig.ctl("del", "/bin/", "--prefix"), "1\n");
-    await rig.run(["import", "-"], dump);
+  await harness.run(["import", "--encoding=base64"], input);
+  for (const dump of [
+    await harness.ctl("export", "/bin/"),
+    await harness.ctl("get", "/bin/", "--prefix", "-w", "json"),
+  ]) {
+    assert.equal(await harness.ctl("del", "/bin/", "--prefix"), "1\n");
+    await harness.run(["import", "-"], dump);
     assert.equal(await exported("/bin/"), input);
   }
 });
 
 test("the last of several records for a key wins", async () => {
-  await rig.run(["import"], record("/twice", "first") + record("/twice", "second"));
+  await harness.run(["import"], record("/twice", "first") + record("/twice", "second"));
   assert.equal(await exported("/twice"), record("/twice", "second"));
 });
 
 test("a value may be as large as the server allows", async () => {
   const input = records("/large/", 2, "v".repeat(2_500_000));
-  assert.equal((await rig.run(["import"], input)).code, 0);
+  assert.equal((await harness.run(["import"], input)).code, 0);
   assert.ok((await exported("/large/")) === input);
 });
 
 test("adapts to a small --max-request-bytes", async (t) => {
-  const small = await ToolRig.start(() => ["--max-request-bytes=30000"]);
+  const small = await ToolHarness.start(() => ["--max-request-bytes=30000"]);
   t.after(() => small.stop());
   assert.equal((await small.run(["import"], records("/a/", 20, "v".repeat(20_000)))).stderr, "imported 20 keys\n");
 });
 
 test("waits for a rate limit", async () => {
   // This leaves a debt of more than a second, so that the server rejects the import's first transaction.
-  await rig.ctl("put", "/slow/0000", "v".repeat(170_000));
-  assert.equal((await rig.run(["import"], records("/slow/", 2))).stderr, "imported 2 keys\n");
+  await harness.ctl("put", "/slow/0000", "v".repeat(170_000));
+  assert.equal((await harness.run(["import"], records("/slow/", 2))).stderr, "imported 2 keys\n");
 });
 
 test("an error at the end of the input means that nothing is written", async () => {
-  const { code, stderr } = await rig.run(["import"], `${records("/cut/", 200)}{"key":"L2Ev`);
+  const { code, stderr } = await harness.run(["import"], `${records("/cut/", 200)}{"key":"L2Ev`);
   assert.deepEqual([code, stderr], [3, "Error: line 201: the record is incomplete (no keys were written)\n"]);
   assert.equal(await exported("/cut/"), "");
 });
@@ -75,38 +82,38 @@ test("the output of a failed export cannot be imported", async () => {
     env: { ETCDCTL_DIAL_TIMEOUT: "100ms", ETCDCTL_COMMAND_TIMEOUT: "100ms", PATH: programEnv["PATH"] },
   });
   assert.notEqual(failed.code, 0);
-  assert.match((await rig.run(["import"], failed.stdout)).stderr, /the export that wrote this input failed/);
+  assert.match((await harness.run(["import"], failed.stdout)).stderr, /the export that wrote this input failed/);
 });
 
 test("export keeps the password prompt out of its output, and warns if no key matches", async () => {
-  const { stdout, stderr } = await rig.run(["--user=root", "export", "out.jsonl"], "secret\n");
+  const { stdout, stderr } = await harness.run(["--user=root", "export", "out.jsonl"], "secret\n");
   assert.equal(stdout, "");
   assert.match(stderr, /^Password: [^]*Warning: no keys begin with "out.jsonl"/);
 });
 
 test("warns about empty input", async () => {
-  assert.match((await rig.run(["import"], "")).stderr, /^Warning: the input has no keys/);
+  assert.match((await harness.run(["import"], "")).stderr, /^Warning: the input has no keys/);
 });
 
 test("a failure reports how many keys were written, and --skip resumes there", async () => {
   const input = records("/quota/", 40);
-  await rig.ctl("quota", "set", "/quota/", "--keys=17");
-  const failed = await rig.run(["import"], input);
+  await harness.ctl("quota", "set", "/quota/", "--keys=17");
+  const failed = await harness.run(["import"], input);
   assert.equal(failed.code, 1);
   assert.match(
     failed.stderr,
     /quota.*\n.*key "\/quota\/0017".*--skip=18\.\n17 of 40 keys were written\. To resume, .* with --skip=17\.\n$/,
   );
   assert.equal(await exported("/quota/"), records("/quota/", 17));
-  await rig.ctl("quota", "delete", "/quota/");
-  assert.equal((await rig.run(["import", "--skip=17"], input)).stderr, "imported 23 keys\n");
+  await harness.ctl("quota", "delete", "/quota/");
+  assert.equal((await harness.run(["import", "--skip=17"], input)).stderr, "imported 23 keys\n");
   assert.equal(await exported("/quota/"), input);
-  assert.equal((await rig.run(["import", "--skip=41"], input)).code, 128);
+  assert.equal((await harness.run(["import", "--skip=41"], input)).code, 128);
 });
 
 test("Ctrl-C reports how many keys were written", async () => {
-  await rig.ctl("rate", "set", "/stop/", "20");
-  const child = spawn(programPath("etcdctl"), [`--endpoints=${rig.endpoint}`, "import"], { env: programEnv });
+  await harness.ctl("rate", "set", "/stop/", "20");
+  const child = spawn(programPath("etcdctl"), [`--endpoints=${harness.endpoint}`, "import"], { env: programEnv });
   child.stdin.end(records("/stop/", 9000));
   // A range that starts before the prefix is not rate limited.
   const count = async (): Promise<number> => (await exported("/stop")).split("\n").length - 1;

@@ -1,13 +1,13 @@
 /** A member of ours in a temporary directory, for tests of the command-line tools. */
 import assert from "node:assert/strict";
 import { join } from "node:path";
-import { Member, optionsAlike, ourCommand, packageRoot, temporaryFolder } from "../../support/index.js";
+import { Member, optionsWithFixedIds, ourCommand, packageRoot, temporaryDir } from "../../support/index.js";
 import { runOwnEtcdctl } from "../own-etcdctl.js";
 import type { ProgramResult } from "../pair.js";
 
 export const programPath = (name: "etcd" | "etcdctl" | "etcdutl"): string => join(packageRoot, "dist", "bin", name);
 
-export class ToolRig {
+export class ToolHarness {
   member: Member;
   readonly directory: string;
   readonly #remove: () => Promise<void>;
@@ -19,10 +19,14 @@ export class ToolRig {
   }
 
   /** `flagsIn` receives the temporary directory. */
-  static async start(flagsIn: (directory: string) => readonly string[] = () => []): Promise<ToolRig> {
-    const { path, remove } = await temporaryFolder();
+  static async start(flagsIn: (directory: string) => readonly string[] = () => []): Promise<ToolHarness> {
+    const { path, remove } = await temporaryDir();
     const flags = ["--unsafe-no-fsync", ...flagsIn(path)];
-    return new ToolRig(await Member.start(await optionsAlike(ourCommand(), join(path, "data"), flags)), path, remove);
+    return new ToolHarness(
+      await Member.start(await optionsWithFixedIds(ourCommand(), join(path, "data"), flags)),
+      path,
+      remove,
+    );
   }
 
   get endpoint(): string {

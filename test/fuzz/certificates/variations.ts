@@ -20,7 +20,7 @@ const set =
   (scenario) =>
     void Object.assign(scenario, fields);
 const selfSigned = (one: Draft): Link => [one, one];
-const stranger = (): Draft => draft("stranger", 30, true);
+const unrelatedCa = (): Draft => draft("stranger", 30, true);
 
 /** Adds certificates to a file, after the first `position` of those in it. */
 const insert =
@@ -31,7 +31,7 @@ const insert =
   };
 
 /** Returns a variant of the leaf's issuer, or of the root, as a renewal or rotation leaves behind. */
-const twin =
+const variantOf =
   (index: 1 | -1, fields: Partial<Draft>): Selection =>
   (path) => {
     const [original, issuer] = path.at(index)!;
@@ -66,24 +66,26 @@ const chainChanges: Readonly<Record<string, Change>> = {
   "presents issuers in reverse": set({ presented: (path) => [path[0]!, ...path.slice(1).reverse()] }),
   "presents the leaf last": set({ presented: (path) => path.toReversed() }),
   "presents the leaf twice": insert("presented", 1, (path) => path.slice(0, 1)),
-  "presents an unrelated CA": insert("presented", 1, () => [selfSigned(stranger())]),
-  "presents a key of 8,199 bits": insert("presented", 1, () => [selfSigned({ ...stranger(), publicKey: hugeRsaKey })]),
-  "presents an expired issuer first": insert("presented", 1, twin(1, expired)),
-  "presents the issuer's old key first": insert("presented", 1, twin(1, { owner: "old" })),
-  "presents a cross-signed issuer first": insert("presented", 1, (path) => [[path[1]![0], stranger()]]),
+  "presents an unrelated CA": insert("presented", 1, () => [selfSigned(unrelatedCa())]),
+  "presents a key of 8,199 bits": insert("presented", 1, () => [
+    selfSigned({ ...unrelatedCa(), publicKey: hugeRsaKey }),
+  ]),
+  "presents an expired issuer first": insert("presented", 1, variantOf(1, expired)),
+  "presents the issuer's old key first": insert("presented", 1, variantOf(1, { owner: "old" })),
+  "presents a cross-signed issuer first": insert("presented", 1, (path) => [[path[1]![0], unrelatedCa()]]),
   "presents 16 old keys of the issuer first": insert("presented", 1, (path) =>
-    Array.from({ length: 16 }, (_, i) => twin(1, { owner: `old${i}` })(path)[0]!),
+    Array.from({ length: 16 }, (_, i) => variantOf(1, { owner: `old${i}` })(path)[0]!),
   ),
-  "presents a cross-signed root": insert("presented", 9, (path) => [[path.at(-1)![0], stranger()]]),
+  "presents a cross-signed root": insert("presented", 9, (path) => [[path.at(-1)![0], unrelatedCa()]]),
   "trusts only the leaf": set({ trusted: (path) => path.slice(0, 1) }),
   "trusts only the issuer": set({ trusted: (path) => path.slice(1, 2) }),
   "trusts all issuers": set({ trusted: (path) => path.slice(1) }),
-  "trusts only an unrelated CA": set({ trusted: () => [selfSigned(stranger())] }),
-  "trusts only the root's old key": set({ trusted: twin(-1, { owner: "old" }) }),
-  "trusts only a renewed root": set({ trusted: twin(-1, {}) }),
-  "trusts an unrelated CA too": insert("trusted", 0, () => [selfSigned(stranger())]),
-  "trusts an expired root too": insert("trusted", 0, twin(-1, expired)),
-  "trusts the root's old key too": insert("trusted", 0, twin(-1, { owner: "old" })),
+  "trusts only an unrelated CA": set({ trusted: () => [selfSigned(unrelatedCa())] }),
+  "trusts only the root's old key": set({ trusted: variantOf(-1, { owner: "old" }) }),
+  "trusts only a renewed root": set({ trusted: variantOf(-1, {}) }),
+  "trusts an unrelated CA too": insert("trusted", 0, () => [selfSigned(unrelatedCa())]),
+  "trusts an expired root too": insert("trusted", 0, variantOf(-1, expired)),
+  "trusts the root's old key too": insert("trusted", 0, variantOf(-1, { owner: "old" })),
   "trusted self-signed leaf": (scenario) => {
     const only = [selfSigned(scenario.path[0]!)];
     Object.assign(scenario, { presented: () => only, trusted: () => only });
@@ -138,9 +140,9 @@ const keyEncodings: Readonly<Record<string, Scenario["encodeKey"]>> = {
   "after EC parameters": (key) => pem("EC PARAMETERS", oid("1.2.840.10045.3.1.7")) + traditional(key),
   "encrypted traditionally": (key) => traditional(key, encryption),
   "encrypted PKCS #8": (key) => String(key.export({ type: "pkcs8", format: "pem", ...encryption })),
-  "of another certificate": () => pkcs8(keyOf(stranger()).key),
-  "after another key": (key) => pkcs8(keyOf(stranger()).key) + pkcs8(key),
-  "before another key": (key) => pkcs8(key) + pkcs8(keyOf(stranger()).key),
+  "of another certificate": () => pkcs8(keyOf(unrelatedCa()).key),
+  "after another key": (key) => pkcs8(keyOf(unrelatedCa()).key) + pkcs8(key),
+  "before another key": (key) => pkcs8(key) + pkcs8(keyOf(unrelatedCa()).key),
 };
 
 const body = /(?<=-----\n)[^-]+(?=-----END)/g;
@@ -162,7 +164,7 @@ const fileEdits: Readonly<Record<string, (file: string) => string>> = {
   "wrong first END line": (file) => file.replace("-----END ", "-----END X"),
   "an unfinished block first": (file) => `-----BEGIN CERTIFICATE-----\nAAAA\n${file}`,
   "an invalid certificate last": (file) => `${file}\n${pem("CERTIFICATE", sequence())}`,
-  "a private key last": (file) => `${file}\n${pkcs8(keyOf(stranger()).key)}`,
+  "a private key last": (file) => `${file}\n${pkcs8(keyOf(unrelatedCa()).key)}`,
   "labelled X509 CERTIFICATE": (file) => relabel(file, "X509 CERTIFICATE"),
   "only text": () => "nothing here\n",
 };

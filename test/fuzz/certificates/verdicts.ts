@@ -5,10 +5,16 @@ import { EventEmitter, once } from "node:events";
 import { Socket } from "node:net";
 import { promisify } from "node:util";
 import { loadTlsDialer } from "../../../src/client/index.js";
-import { EdgeRig } from "../../../src/platform/native/edge-rig.test-support.js";
-import { CallKind, MetadataTag, tlsDialConfig, TlsSockets, type TlsRules } from "../../../src/platform/native/index.js";
-import { anonymousDialRules } from "../../../src/platform/tls/index.js";
-import { temporaryFolder } from "../../support/index.js";
+import { EdgeHarness } from "../../../src/platform/native/edge-rig.test-support.js";
+import {
+  CallKind,
+  MetadataTag,
+  tlsDialConfig,
+  TlsSockets,
+  type NativeTlsConfig,
+} from "../../../src/platform/native/index.js";
+import { anonymousDialConfig } from "../../../src/platform/tls/index.js";
+import { temporaryDir } from "../../support/index.js";
 import type { Files } from "./scenario.js";
 
 /** Who verifies the chain: a member's two listeners, and a client such as etcdctl. */
@@ -18,9 +24,9 @@ export const roles = ["clientPort", "peerPort", "client"] as const;
 export type Verdicts = Readonly<Record<(typeof roles)[number], string>>;
 
 const http2Preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
-const base: TlsRules = { ...anonymousDialRules(), trustedCas: null };
+const base: NativeTlsConfig = { ...anonymousDialConfig(), trustedCas: null };
 
-const memberRules = (files: Files): TlsRules => ({
+const memberTlsConfig = (files: Files): NativeTlsConfig => ({
   ...base,
   certificate: files.ownCertificate,
   key: files.ownKey,
@@ -30,7 +36,7 @@ const memberRules = (files: Files): TlsRules => ({
   allowedCommonNames: files.allowedCommonNames,
 });
 
-const presenterRules = ({ certificate, key, isTls12 }: Files): TlsRules => ({
+const presenterTlsConfig = ({ certificate, key, isTls12 }: Files): NativeTlsConfig => ({
   ...base,
   certificate,
   key,
@@ -40,7 +46,7 @@ const presenterRules = ({ certificate, key, isTls12 }: Files): TlsRules => ({
 export class OurVerdicts {
   /** Emits "verdict" whenever a listener has accepted or rejected a connection. */
   readonly #listeners = new EventEmitter();
-  readonly #edge: EdgeRig;
+  readonly #edge: EdgeHarness;
   readonly #sockets: TlsSockets;
   readonly #peerPort: number;
   readonly #serverPort: number;
@@ -48,19 +54,19 @@ export class OurVerdicts {
   /** `files` must be valid. */
   constructor(files: Files) {
     const listeners = [{ address: { host: "127.0.0.1", port: 0 }, grpc: true, tls: "only" } as const];
-    this.#edge = new EdgeRig(
+    this.#edge = new EdgeHarness(
       ({ kind, metadata }) => {
         if (kind === CallKind.Rejected) this.#listeners.emit("verdict", metadata(MetadataTag.Reason));
       },
-      { listeners, tls: memberRules(files) },
+      { listeners, tls: memberTlsConfig(files) },
     );
-    this.#sockets = new TlsSockets(memberRules(files), () => this.#drainEvents());
+    this.#sockets = new TlsSockets(memberTlsConfig(files), () => this.#drainEvents());
     const listen = (checksHosts: boolean): number =>
       Number(this.#sockets.listen("127.0.0.1", 0, checksHosts).split(":")[1]);
     [this.#peerPort, this.#serverPort] = [listen(true), listen(false)];
   }
 
-  async of(files: Files): Promise<Verdicts> {
+  async evaluate(files: Files): Promise<Verdicts> {
     const attempt = (verdict: Promise<string>): Promise<string> => verdict.catch((error: Error) => error.message);
     return {
       clientPort: await attempt(this.#clientPort(files)),
@@ -75,19 +81,19 @@ export class OurVerdicts {
   }
 
   async #clientPort(files: Files): Promise<string> {
-    this.#edge.edge.setTls(memberRules(files));
+    this.#edge.edge.setTls(memberTlsConfig(files));
     return this.#present(files, this.#edge.port);
   }
 
   async #peerPortVerdict(files: Files): Promise<string> {
-    this.#sockets.setTls(memberRules(files));
+    this.#sockets.setTls(memberTlsConfig(files));
     return this.#present(files, this.#peerPort);
   }
 
   /** Returns the listener's verdict. The edge does not report an accepted client, but sends it SETTINGS. */
   async #present(files: Files, port: number): Promise<string> {
     const destination = { host: "127.0.0.1", port, path: null, serverName: "localhost", localAddress: null };
-    const { fd } = this.#sockets.dial(destination, tlsDialConfig(presenterRules(files), ["h2"]));
+    const { fd } = this.#sockets.dial(destination, tlsDialConfig(presenterTlsConfig(files), ["h2"]));
     const socket = new Socket({ fd, readable: true, writable: true }).on("error", () => {});
     socket.once("data", () => this.#listeners.emit("verdict", "")).write(http2Preface);
     const [verdict] = (await once(this.#listeners, "verdict")) as [string];
@@ -96,7 +102,7 @@ export class OurVerdicts {
   }
 
   async #client(files: Files): Promise<string> {
-    this.#sockets.setTls(presenterRules(files));
+    this.#sockets.setTls(presenterTlsConfig(files));
     const dialer = await loadTlsDialer({ ca: files.trusted, serverName: files.serverName });
     const socket = dialer.connect(`https://127.0.0.1:${this.#serverPort}`);
     const served = once(this.#listeners, "verdict");
@@ -111,7 +117,7 @@ export class OurVerdicts {
   }
 
   #drainEvents(): void {
-    const { accepted, rejected } = this.#sockets.take();
+    const { accepted, rejected } = this.#sockets.takeEvents();
     for (const { fd, listener } of accepted) {
       const socket = new Socket({ fd, readable: true, writable: true }).on("error", () => {}).resume();
       if (listener === 1) socket.write("ok");
@@ -128,7 +134,7 @@ export async function etcdVerdicts(oracle: string, scenarios: readonly Files[]):
     const encoded = fields.map(([name, value]) => [name, Buffer.isBuffer(value) ? value.toString("base64") : value]);
     return JSON.stringify(Object.fromEntries(encoded));
   });
-  const directory = await temporaryFolder();
+  const directory = await temporaryDir();
   try {
     const running = promisify(execFile)(oracle, [directory.path], { maxBuffer: 1 << 28 });
     running.child.stdin!.end(lines.join("\n"));

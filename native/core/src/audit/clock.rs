@@ -32,7 +32,7 @@ impl Clock {
         let since = time.duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
         if since.as_secs() != self.second || self.text.is_empty() {
             self.second = since.as_secs();
-            self.text = format!("{}.000000Z", second_text(self.second)).into_bytes();
+            self.text = format!("{}.000000Z", format_seconds(self.second)).into_bytes();
         }
         let mut rest = since.subsec_micros();
         for digit in self.text[MICROSECONDS].iter_mut().rev() {
@@ -44,14 +44,14 @@ impl Clock {
 }
 
 /// "2026-12-20T05-23-46.123", for use in file names.
-pub fn time_in_name(time: SystemTime) -> String {
+pub fn file_name_timestamp(time: SystemTime) -> String {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
-    let second = second_text(since.as_secs()).replace(':', "-");
+    let second = format_seconds(since.as_secs()).replace(':', "-");
     format!("{second}.{:03}", since.subsec_millis())
 }
 
 /// Seconds since 1970 as "2026-12-20T05:23:46".
-fn second_text(seconds: u64) -> String {
+fn format_seconds(seconds: u64) -> String {
     let (days, second) = (seconds / 86_400, seconds % 86_400);
     // Years begin in March here, so that the day that some have more is their last (Hinnant, "chrono-compatible
     // low-level date algorithms").
@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_those_of_the_calendar() {
+    fn formats_calendar_dates_and_times() {
         let text = |seconds: u64, micros: u64| {
             let mut clock = Clock::default();
             clock.set(UNIX_EPOCH + Duration::from_micros(seconds * 1_000_000 + micros));
@@ -87,6 +87,6 @@ mod tests {
         assert_eq!(text(1_797_744_226, 123_456), "2026-12-20T05:23:46.123456Z");
         assert_eq!(text(4_107_542_399, 0), "2100-02-28T23:59:59.000000Z");
         let time = UNIX_EPOCH + Duration::from_millis(1_797_744_226_123);
-        assert_eq!(time_in_name(time), "2026-12-20T05-23-46.123");
+        assert_eq!(file_name_timestamp(time), "2026-12-20T05-23-46.123");
     }
 }

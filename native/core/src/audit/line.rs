@@ -19,7 +19,7 @@ pub struct Call<'a> {
     /// Revision in the response, or 0.
     pub revision: u64,
     /// Duration in microseconds.
-    pub took: u64,
+    pub duration_us: u64,
 }
 
 /// Appends the line of a call of `method`.
@@ -47,7 +47,7 @@ pub fn put_line(method: &str, call: &Call<'_>, clock: &mut Clock, out: &mut Vec<
             put_number::<10>(out, call.revision);
         }
         out.extend_from_slice(b",\"took-us\":");
-        put_number::<10>(out, call.took);
+        put_number::<10>(out, call.duration_us);
     }
     out.extend_from_slice(b"}\n");
 }

@@ -16,7 +16,7 @@ mod users;
 mod writer;
 
 pub use line::Call;
-pub use summary::{Kind, Part, Rules};
+pub use summary::{AuditPolicy, FieldSpec, Kind};
 pub use users::note_user;
 pub use writer::Counts;
 
@@ -33,7 +33,7 @@ const BUFFER_BYTES_MAX: usize = 256 << 10;
 
 /// An open audit log, shared by all threads.
 pub struct Audit {
-    rules: Rules,
+    policy: AuditPolicy,
     writer: Writer,
 }
 
@@ -49,9 +49,9 @@ pub fn current() -> Option<Arc<Audit>> {
 
 impl Audit {
     /// Opens the destination `path`. A regular file is rotated at `bytes_max`.
-    pub fn open(path: PathBuf, bytes_max: u64, rules: Rules) -> io::Result<Arc<Audit>> {
+    pub fn open(path: PathBuf, bytes_max: u64, policy: AuditPolicy) -> io::Result<Arc<Audit>> {
         let writer = Writer::start(Output::open(path, bytes_max)?)?;
-        let audit = Arc::new(Audit { rules, writer });
+        let audit = Arc::new(Audit { policy, writer });
         *CURRENT.write().unwrap_or_else(PoisonError::into_inner) = Some(audit.clone());
         Ok(audit)
     }
@@ -84,13 +84,13 @@ impl Lines {
         }
     }
 
-    pub fn rules(&self) -> &Rules {
-        &self.audit.rules
+    pub fn policy(&self) -> &AuditPolicy {
+        &self.audit.policy
     }
 
     /// Adds the call's line if its method is audited.
     pub fn add(&mut self, call: &Call<'_>) {
-        let Some((method, _)) = self.audit.rules.method(call.method) else {
+        let Some((method, _)) = self.audit.policy.method(call.method) else {
             return;
         };
         line::put_line(method, call, &mut self.clock, &mut self.bytes);

@@ -2,7 +2,7 @@
 //!
 //! Thread: the audit writer's, after `open`. Writes may block.
 
-use super::clock::time_in_name;
+use super::clock::file_name_timestamp;
 use std::fs::{self, File, Metadata, OpenOptions};
 use std::io::{self, ErrorKind, Write};
 use std::os::fd::{AsFd, AsRawFd};
@@ -174,7 +174,7 @@ fn wait_until_writable(file: &File) {
 fn rename_to_backup(path: &Path) -> io::Result<()> {
     let mut name = path.with_extension("").into_os_string();
     name.push("-");
-    name.push(time_in_name(SystemTime::now()));
+    name.push(file_name_timestamp(SystemTime::now()));
     if let Some(extension) = path.extension() {
         name.push(".");
         name.push(extension);

@@ -23,13 +23,13 @@ pub enum Kind {
 
 /// A logged field of a message.
 #[derive(Clone, Debug)]
-pub struct Part {
+pub struct FieldSpec {
     pub number: u64,
     pub name: String,
     pub kind: Kind,
 }
 
-impl Part {
+impl FieldSpec {
     /// The field's occurrences in `message`. As in Go, one with the wrong wire type is an unknown field.
     fn occurrences<'a>(&self, message: &'a [u8]) -> impl Iterator<Item = Field<'a>> {
         let wire_type = match self.kind {
@@ -42,10 +42,11 @@ impl Part {
 }
 
 /// Which requests are audited, and which of their fields are logged.
-pub struct Rules {
+pub struct AuditPolicy {
     /// Name and request shape, by method index. `None` if the method is not audited.
     pub methods: Vec<Option<(String, usize)>>,
-    pub shapes: Vec<Vec<Part>>,
+    /// The logged fields of each message type. A list of fields is called a shape.
+    pub shapes: Vec<Vec<FieldSpec>>,
     /// If not empty, a request with keys is audited only if it touches one of these prefixes.
     pub prefixes: Vec<Vec<u8>>,
 }
@@ -60,7 +61,7 @@ const BYTES: u64 = 2;
 const START_GROUP: u64 = 3;
 const END_GROUP: u64 = 4;
 
-impl Rules {
+impl AuditPolicy {
     /// The method's name and request shape, if it is audited.
     pub fn method(&self, method: u16) -> Option<&(String, usize)> {
         self.methods.get(usize::from(method))?.as_ref()
@@ -73,7 +74,7 @@ impl Rules {
         };
         let start = out.len();
         let mut summary = Summary {
-            rules: self,
+            policy: self,
             out,
             has_keys: false,
             matches: self.prefixes.is_empty(),
@@ -88,7 +89,7 @@ impl Rules {
 }
 
 struct Summary<'a> {
-    rules: &'a Rules,
+    policy: &'a AuditPolicy,
     out: &'a mut Vec<u8>,
     has_keys: bool,
     matches: bool,
@@ -111,18 +112,18 @@ impl Summary<'_> {
 
     /// Returns false if the message is malformed.
     fn put_fields(&mut self, message: &[u8], shape: usize, depth: usize) -> bool {
-        let rules = self.rules;
+        let policy = self.policy;
         let mut fields = FieldsOutsideGroups(message);
         // One bit per field number. Numbers above 63 share bits, which only costs a search.
         let present = fields
             .by_ref()
             .fold(0, |bits, field| bits | 1_u64 << (field.number() & 63));
         let (mut key, mut range_end) = (None, &[][..]);
-        for part in &rules.shapes[shape] {
-            if present & 1 << (part.number & 63) == 0 {
+        for spec in &policy.shapes[shape] {
+            if present & 1 << (spec.number & 63) == 0 {
                 continue;
             }
-            match (self.put_part(part, message, depth), part.name.as_str()) {
+            match (self.put_field(spec, message, depth), spec.name.as_str()) {
                 (Some(text), KEY) => key = Some(text),
                 (Some(text), RANGE_END) => range_end = text,
                 _ => {}
@@ -131,42 +132,47 @@ impl Summary<'_> {
         if key.is_some() || !range_end.is_empty() {
             let key = key.unwrap_or_default();
             self.has_keys = true;
-            self.matches |= rules
+            self.matches |= policy
                 .prefixes
                 .iter()
-                .any(|prefix| touches(key, range_end, prefix));
+                .any(|prefix| overlaps_prefix(key, range_end, prefix));
         }
         fields.0.is_empty()
     }
 
     /// Returns the field's value if it is a single string.
-    fn put_part<'m>(&mut self, part: &Part, message: &'m [u8], depth: usize) -> Option<&'m [u8]> {
+    fn put_field<'m>(
+        &mut self,
+        spec: &FieldSpec,
+        message: &'m [u8],
+        depth: usize,
+    ) -> Option<&'m [u8]> {
         // The last occurrence of a scalar field wins.
-        let last = || part.occurrences(message).last();
-        match part.kind {
+        let last = || spec.occurrences(message).last();
+        match spec.kind {
             Kind::Text => {
                 let text = last()?.bytes;
-                put_text(self.out, &part.name, text);
+                put_text(self.out, &spec.name, text);
                 return Some(text);
             }
-            Kind::Id => put_id(self.out, &part.name, last()?.value),
-            Kind::Number => put_signed(self.out, &part.name, last()?.value as i64),
+            Kind::Id => put_id(self.out, &spec.name, last()?.value),
+            Kind::Number => put_signed(self.out, &spec.name, last()?.value as i64),
             Kind::Texts | Kind::Message(_) | Kind::Messages(_) => {
-                self.put_array(part, message, depth)
+                self.put_array(spec, message, depth)
             }
         }
         None
     }
 
-    fn put_array(&mut self, part: &Part, message: &[u8], depth: usize) {
+    fn put_array(&mut self, spec: &FieldSpec, message: &[u8], depth: usize) {
         let mut count = 0;
-        for field in part.occurrences(message) {
+        for field in spec.occurrences(message) {
             if count == 0 {
-                put_name(self.out, &part.name);
+                put_name(self.out, &spec.name);
             }
             self.out.push(if count == 0 { b'[' } else { b',' });
             count += 1;
-            match part.kind {
+            match spec.kind {
                 Kind::Message(shape) | Kind::Messages(shape) => {
                     self.put_message(field.bytes, shape, depth + 1)
                 }
@@ -177,7 +183,7 @@ impl Summary<'_> {
             self.out.push(b']');
         }
         // Protobuf merges the occurrences of a singular message, so a key and its range end can be in different ones.
-        self.matches |= count > 1 && matches!(part.kind, Kind::Message(_));
+        self.matches |= count > 1 && matches!(spec.kind, Kind::Message(_));
     }
 }
 
@@ -197,7 +203,7 @@ fn put_signed(out: &mut Vec<u8>, name: &str, value: i64) {
 }
 
 /// Whether the etcd range from `key` to `range_end` can contain a key that starts with `prefix`.
-fn touches(key: &[u8], range_end: &[u8], prefix: &[u8]) -> bool {
+fn overlaps_prefix(key: &[u8], range_end: &[u8], prefix: &[u8]) -> bool {
     if key.starts_with(prefix) {
         return true;
     }
@@ -238,16 +244,16 @@ impl<'a> Iterator for FieldsOutsideGroups<'a> {
 mod tests {
     use super::*;
 
-    fn part(number: u64, name: &str, kind: Kind) -> Part {
-        Part {
+    fn spec(number: u64, name: &str, kind: Kind) -> FieldSpec {
+        FieldSpec {
             number,
             name: name.into(),
             kind,
         }
     }
 
-    fn rules(prefixes: &[&str]) -> Rules {
-        Rules {
+    fn policy(prefixes: &[&str]) -> AuditPolicy {
+        AuditPolicy {
             methods: vec![
                 Some(("KV/Put".into(), 0)),
                 None,
@@ -255,19 +261,19 @@ mod tests {
                 Some(("Cluster/MemberAdd".into(), 4)),
             ],
             shapes: vec![
-                vec![part(1, "key", Kind::Text), part(3, "lease", Kind::Id)],
-                vec![part(2, "success", Kind::Messages(2))],
+                vec![spec(1, "key", Kind::Text), spec(3, "lease", Kind::Id)],
+                vec![spec(2, "success", Kind::Messages(2))],
                 vec![
-                    part(2, "request_put", Kind::Message(0)),
-                    part(4, "request_txn", Kind::Message(1)),
-                    part(5, "request_range", Kind::Message(3)),
+                    spec(2, "request_put", Kind::Message(0)),
+                    spec(4, "request_txn", Kind::Message(1)),
+                    spec(5, "request_range", Kind::Message(3)),
                 ],
                 vec![
-                    part(1, "key", Kind::Text),
-                    part(2, "range_end", Kind::Text),
-                    part(4, "revision", Kind::Number),
+                    spec(1, "key", Kind::Text),
+                    spec(2, "range_end", Kind::Text),
+                    spec(4, "revision", Kind::Number),
                 ],
-                vec![part(1, "peerURLs", Kind::Texts)],
+                vec![spec(1, "peerURLs", Kind::Texts)],
             ],
             prefixes: prefixes
                 .iter()
@@ -279,7 +285,7 @@ mod tests {
     /// Empty if the request is not audited.
     fn summary(prefixes: &[&str], method: u16, request: &[u8]) -> String {
         let mut out = b"before".to_vec();
-        let is_audited = rules(prefixes).summarize(method, request, &mut out);
+        let is_audited = policy(prefixes).summarize(method, request, &mut out);
         let text = String::from_utf8(out.split_off(6)).expect("UTF-8");
         assert_eq!(is_audited, !text.is_empty());
         text
@@ -292,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn a_put_has_no_value_and_the_last_of_repeated_keys() {
+    fn put_summary_omits_the_value_and_uses_the_last_duplicate_key() {
         let put = b"\x0a\x01a\x12\x06secret\x0a\x03b\"\n\x18\xff\x01";
         assert_eq!(summary(&[], 0, put), r#"{"key":"b\"\u000a","lease":"ff"}"#);
         assert_eq!(

@@ -12,7 +12,7 @@ type Names = HashMap<Box<[u8]>, Arc<str>>;
 struct Users {
     recent: Names,
     /// Those not used since `recent` was begun.
-    former: Names,
+    previous: Names,
 }
 
 static USERS: LazyLock<Mutex<Users>> = LazyLock::new(Mutex::default);
@@ -24,7 +24,7 @@ fn users() -> MutexGuard<'static, Users> {
 impl Users {
     fn note(&mut self, token: &[u8], name: Arc<str>) {
         if self.recent.len() >= TOKENS_MIN {
-            self.former = std::mem::take(&mut self.recent);
+            self.previous = std::mem::take(&mut self.recent);
         }
         self.recent.insert(token.into(), name);
     }
@@ -33,7 +33,7 @@ impl Users {
         if let Some(name) = self.recent.get(token) {
             return Some(name.clone());
         }
-        let name = self.former.remove(token)?;
+        let name = self.previous.remove(token)?;
         self.note(token, name.clone());
         Some(name)
     }
@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_used_stays_known_and_the_rest_is_bounded() {
+    fn keeps_recently_used_tokens_and_evicts_the_rest() {
         let mut users = Users::default();
         users.note(b"used", "alice".into());
         users.note(b"unused", "bob".into());
@@ -64,6 +64,6 @@ mod tests {
             }
         }
         assert_eq!(users.find(b"unused"), None);
-        assert!(users.recent.len() + users.former.len() <= 2 * TOKENS_MIN);
+        assert!(users.recent.len() + users.previous.len() <= 2 * TOKENS_MIN);
     }
 }

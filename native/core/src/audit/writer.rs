@@ -196,7 +196,7 @@ mod tests {
     use std::fs;
     use std::path::{Path, PathBuf};
 
-    const HANG: Duration = Duration::from_secs(300);
+    const TIMEOUT: Duration = Duration::from_secs(300);
 
     fn directory(name: &str) -> PathBuf {
         let path = std::env::temp_dir().join(format!("audit-{name}-{}", std::process::id()));
@@ -213,7 +213,7 @@ mod tests {
         writer.submit(format!("{text}\n").as_bytes(), 1);
         let start = Instant::now();
         while writer.shared.lock().pending > 0 {
-            assert!(start.elapsed() < HANG);
+            assert!(start.elapsed() < TIMEOUT);
             std::thread::sleep(Duration::from_millis(1));
         }
     }
@@ -230,7 +230,7 @@ mod tests {
         for i in 0..8 {
             write_line(&writer, &format!("line {i:02}"));
         }
-        writer.close(HANG);
+        writer.close(TIMEOUT);
         writer.submit(b"late\n", 1);
         assert_eq!(writer.counts(), counts(8, 1));
         let files = fs::read_dir(&directory).expect("read");
@@ -289,7 +289,7 @@ mod tests {
         }
         let writer = start(Path::new("/dev/full"), 1 << 20);
         writer.submit(b"{}\n{}\n", 2);
-        writer.close(HANG);
+        writer.close(TIMEOUT);
         assert_eq!(writer.counts(), counts(0, 2));
     }
 }

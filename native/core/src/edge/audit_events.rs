@@ -10,9 +10,9 @@ use super::call_table::Call;
 use super::connection::Connection;
 use super::context::Context;
 use super::grpc::code;
-use super::request_headers::TokenFrom;
+use super::request_headers::TokenSource;
 use super::server::Server;
-use super::socket_io::Peer;
+use super::socket_io::ClientState;
 use crate::audit;
 
 /// Maximum total size of the summaries of calls in flight. Beyond it, lines are written without a summary.
@@ -22,7 +22,7 @@ const STREAM_SUMMARY_BYTES_MAX: usize = 4096;
 
 impl Server {
     /// Loads the data for these replies' lines into the CPU cache. In one loop the cache misses overlap.
-    pub(super) fn fetch_audited(&mut self, mut replies: &[u8]) {
+    pub(super) fn prefetch_audit_data(&mut self, mut replies: &[u8]) {
         if self.context.audit.is_none() {
             return;
         }
@@ -34,7 +34,7 @@ impl Server {
             };
             sum ^= call.audit_summaries.first().unwrap_or(&0) ^ call.metadata.first().unwrap_or(&0);
             if let Some(client) = &self.clients[call.connection as usize]
-                && let Peer::Http2(connection) = &client.peer
+                && let ClientState::Http2(connection) = &client.state
             {
                 sum ^= connection.remote.as_bytes().first().unwrap_or(&0);
             }
@@ -52,7 +52,7 @@ impl Connection {
         let call = context.calls.at(id);
         let before = call.audit_summaries.len();
         let is_audited = lines
-            .rules()
+            .policy()
             .summarize(call.method, message, &mut call.audit_summaries);
         let is_stream = call.kind.client_streams();
         if !is_stream {
@@ -82,7 +82,7 @@ impl Connection {
             return;
         }
         for summary in call.audit_summaries.split_inclusive(|&byte| byte == b'\n') {
-            lines.add(&self.audited(call, summary.trim_ascii_end()));
+            lines.add(&self.audit_entry(call, summary.trim_ascii_end()));
         }
         context.audit_summary_bytes -= call.audit_summaries.len();
         call.audit_summaries.clear();
@@ -99,18 +99,20 @@ impl Connection {
         let is_normal_end_of_stream =
             call.kind.client_streams() && matches!(code, code::OK | code::CANCELED);
         if std::mem::replace(&mut call.is_audit_done, true)
-            || call.is_plain
+            || call.is_http
             || is_normal_end_of_stream
         {
             return;
         }
         // The header of a long response was in its first part.
-        let [.., revision] = call.part_facts;
+        let [.., revision] = call.part_stats;
         lines.add(&audit::Call {
             code: Some(code),
             revision: revision.max(revision_of(response)),
-            took: context.now.saturating_sub(call.received.max(call.began)),
-            ..self.audited(call, &call.audit_summaries)
+            duration_us: context
+                .now
+                .saturating_sub(call.received.max(call.started_at)),
+            ..self.audit_entry(call, &call.audit_summaries)
         });
         context.audit_summary_bytes -= call.audit_summaries.len();
         call.audit_summaries.clear();
@@ -126,7 +128,7 @@ impl Connection {
             method: head.method,
             remote: &self.remote,
             certificate: &self.common_name,
-            token: if head.token_from == TokenFrom::Nothing {
+            token: if head.token_source == TokenSource::Nothing {
                 &[]
             } else {
                 &head.token
@@ -134,11 +136,11 @@ impl Connection {
             summary: &[],
             code: Some(code),
             revision: 0,
-            took: 0,
+            duration_us: 0,
         });
     }
 
-    fn audited<'a>(&'a self, call: &'a Call, summary: &'a [u8]) -> audit::Call<'a> {
+    fn audit_entry<'a>(&'a self, call: &'a Call, summary: &'a [u8]) -> audit::Call<'a> {
         audit::Call {
             method: call.method,
             remote: &self.remote,
@@ -147,7 +149,7 @@ impl Connection {
             summary,
             code: None,
             revision: 0,
-            took: 0,
+            duration_us: 0,
         }
     }
 }
@@ -167,30 +169,30 @@ fn token_of(metadata: &[u8]) -> &[u8] {
 
 #[cfg(test)]
 mod tests {
-    use crate::audit::{Audit, Lines, Rules};
+    use crate::audit::{Audit, AuditPolicy, Lines};
     use crate::edge::batch::reply_kind;
-    use crate::edge::tests::Rig;
+    use crate::edge::tests::Harness;
 
     #[test]
-    fn a_long_answer_has_its_revision() {
+    fn logs_the_revision_of_a_multipart_response() {
         let path = std::env::temp_dir().join(format!("audited-{}", std::process::id()));
-        let rules = Rules {
+        let rules = AuditPolicy {
             methods: vec![Some(("KV/Range".into(), 0))],
             shapes: vec![vec![]],
             prefixes: vec![],
         };
         let audit = Audit::open(path.clone(), 1 << 20, rules).expect("open");
-        let mut rig = Rig::new(|_| {});
-        rig.context.audit = Some(Lines::new(audit.clone()));
-        rig.unary(1, b"");
-        let id = rig.calls()[0];
+        let mut harness = Harness::new(|_| {});
+        harness.context.audit = Some(Lines::new(audit.clone()));
+        harness.unary(1, b"");
+        let id = harness.calls()[0];
         let (header, record) = ([0x0a, 2, 0x18, 7], [0x12, 2, 0x18, 1]);
-        rig.reply(id, reply_kind::PART, 0, &[header, record].concat(), b"");
-        rig.reply(id, reply_kind::LAST_PART, 0, &record, b"");
-        rig.reply(id, reply_kind::END, 0, b"", b"");
-        rig.context.audit = None;
+        harness.reply(id, reply_kind::PART, 0, &[header, record].concat(), b"");
+        harness.reply(id, reply_kind::LAST_PART, 0, &record, b"");
+        harness.reply(id, reply_kind::END, 0, b"", b"");
+        harness.context.audit = None;
         audit.close(std::time::Duration::from_secs(300));
-        assert_eq!(rig.context.audit_summary_bytes, 0);
+        assert_eq!(harness.context.audit_summary_bytes, 0);
         let text = std::fs::read_to_string(&path).expect("read");
         std::fs::remove_file(&path).expect("remove");
         assert!(

@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_as_go_takes_them() {
+    fn accepts_and_rejects_the_same_values_as_go() {
         for good in ["", "AAAA", "AAA", "AA", "AA==", "AAA=", "AAAAAAA", "+/+/"] {
             assert_eq!(check(good.as_bytes()), Ok(()), "{good}");
         }

@@ -113,7 +113,7 @@ pub struct ReplyRecord<'a> {
 
 impl ReplyRecord<'_> {
     /// More follows, at once or when the client has taken this.
-    pub fn goes_on(&self) -> bool {
+    pub fn expects_more(&self) -> bool {
         match self.kind {
             reply_kind::PART => self.code == 0,
             reply_kind::MESSAGE | reply_kind::LAST_PART => self.code == 1,
@@ -168,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_call_record_is_laid_out_as_described() {
+    fn call_record_has_the_documented_layout() {
         let mut metadata = Vec::new();
         put_metadata(&mut metadata, tag::TOKEN, b"abc");
         let mut out = Vec::new();
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reply_is_sealed_behind_another() {
+    fn seals_a_reply_that_follows_another_record() {
         let mut bytes = reply(7, reply_kind::MESSAGE, 0, b"first", b"");
         let start = bytes.len();
         bytes.resize(start + REPLY_HEADER_BYTES, 1);
@@ -239,13 +239,13 @@ mod tests {
     }
 
     #[test]
-    fn reply_records_cut_short_are_refused() {
+    fn rejects_truncated_reply_records() {
         let whole = reply(7, reply_kind::END, 3, b"abc", b"status");
         for length in 0..whole.len() {
             assert_eq!(ReplyRecord::read(&whole[..length]), None);
         }
-        let mut lying = whole.clone();
-        lying[12..16].copy_from_slice(&u32::MAX.to_le_bytes());
-        assert_eq!(ReplyRecord::read(&lying), None);
+        let mut bad_length = whole.clone();
+        bad_length[12..16].copy_from_slice(&u32::MAX.to_le_bytes());
+        assert_eq!(ReplyRecord::read(&bad_length), None);
     }
 }

@@ -11,12 +11,12 @@ const REQUEST_BYTES_KEPT: usize = 16 << 10;
 const KEPT_BYTES_TOTAL_MAX: usize = 16 << 20;
 
 /// Where the request begins in the record's payload.
-const FACTS_END: usize = 64;
+const STATS_BYTES: usize = 64;
 
 /// Keeps what the log may have to show of a call's whole message.
-pub fn keep_request(id: u32, message: &[u8], context: &mut Context) {
+pub fn record_request(id: u32, message: &[u8], context: &mut Context) {
     let now = context.now;
-    let budget = KEPT_BYTES_TOTAL_MAX - context.shown_bytes;
+    let budget = KEPT_BYTES_TOTAL_MAX - context.request_prefix_bytes;
     let is_logged = context.limits.slow_after != u64::MAX;
     let call = context.calls.at(id);
     call.received = now;
@@ -24,10 +24,10 @@ pub fn keep_request(id: u32, message: &[u8], context: &mut Context) {
     if !is_logged || call.kind != MethodKind::Unary {
         return;
     }
-    let shown = message.len().min(REQUEST_BYTES_KEPT);
-    if shown <= budget {
-        call.shown.extend_from_slice(&message[..shown]);
-        context.shown_bytes += shown;
+    let length = message.len().min(REQUEST_BYTES_KEPT);
+    if length <= budget {
+        call.request_prefix.extend_from_slice(&message[..length]);
+        context.request_prefix_bytes += length;
     }
 }
 
@@ -44,39 +44,39 @@ pub fn slow_record(
     let is_traced = call.flags & call_flag::TRACED != 0;
     if (took < slow_after && !is_traced)
         || !call.started
-        || call.told
+        || call.is_reported
         || call.kind != MethodKind::Unary
     {
         return None;
     }
-    call.told = true;
+    call.is_reported = true;
     let length = call.parts.len() + response.len();
-    add_facts(&mut call.part_facts, response);
-    let mut payload = Vec::with_capacity(FACTS_END + call.shown.len());
+    add_response_stats(&mut call.part_stats, response);
+    let mut payload = Vec::with_capacity(STATS_BYTES + call.request_prefix.len());
     payload.extend_from_slice(&took.to_le_bytes());
     payload.extend_from_slice(&call.request_bytes.to_le_bytes());
     payload.extend_from_slice(&(length as u32).to_le_bytes());
-    for value in call.part_facts {
+    for value in call.part_stats {
         payload.extend_from_slice(&value.to_le_bytes());
     }
     payload.extend_from_slice(&u64::from(code).to_le_bytes());
-    payload.extend_from_slice(&call.shown);
+    payload.extend_from_slice(&call.request_prefix);
     Some(payload)
 }
 
 /// What an answer of KV says, all found by the numbers of its fields: fields 2 and 4 where they are varints (a count, or
 /// whether the Txn succeeded), how often 2 and 3 are there as messages, and the revision in the header.
-pub type Facts = [u64; 5];
+pub type ResponseStats = [u64; 5];
 
 /// Reads on in an answer: its next fields.
-pub fn add_facts(facts: &mut Facts, fields: &[u8]) {
+pub fn add_response_stats(stats: &mut ResponseStats, fields: &[u8]) {
     for field in Fields(fields) {
         match field.tag {
-            0x10 => facts[0] = field.value,
-            0x20 => facts[1] = field.value,
-            0x12 => facts[2] += 1,
-            0x1a => facts[3] += 1,
-            0x0a => facts[4] = revision_in(field.bytes),
+            0x10 => stats[0] = field.value,
+            0x20 => stats[1] = field.value,
+            0x12 => stats[2] += 1,
+            0x1a => stats[3] += 1,
+            0x0a => stats[4] = header_revision(field.bytes),
             _ => {}
         }
     }
@@ -87,12 +87,12 @@ pub fn revision_of(message: &[u8]) -> u64 {
     match Fields(message).next() {
         Some(Field {
             tag: 0x0a, bytes, ..
-        }) => revision_in(bytes),
+        }) => header_revision(bytes),
         _ => 0,
     }
 }
 
-fn revision_in(header: &[u8]) -> u64 {
+fn header_revision(header: &[u8]) -> u64 {
     Fields(header)
         .find(|field| field.tag == 0x18)
         .map_or(0, |field| field.value)
@@ -103,51 +103,51 @@ mod tests {
     use super::*;
 
     #[test]
-    fn counts_are_found_among_other_fields() {
-        let answer_facts = |message: &[u8]| {
-            let mut facts = Facts::default();
-            add_facts(&mut facts, message);
-            facts
+    fn extracts_response_stats_among_other_fields() {
+        let stats_of = |message: &[u8]| {
+            let mut stats = ResponseStats::default();
+            add_response_stats(&mut stats, message);
+            stats
         };
         let range = [
             0x0a, 2, 0x18, 7, 0x12, 3, 0x10, 9, 0x20, 0x12, 0, 0x20, 0xac, 2,
         ];
-        assert_eq!(answer_facts(&range), [0, 300, 2, 0, 7]);
-        let (mut facts, (start, rest)) = (Facts::default(), range.split_at(9));
-        add_facts(&mut facts, start);
-        add_facts(&mut facts, rest);
-        assert_eq!(facts, answer_facts(&range), "in parts");
+        assert_eq!(stats_of(&range), [0, 300, 2, 0, 7]);
+        let (mut stats, (start, rest)) = (ResponseStats::default(), range.split_at(9));
+        add_response_stats(&mut stats, start);
+        add_response_stats(&mut stats, rest);
+        assert_eq!(stats, stats_of(&range), "in parts");
         let txn = [0x0a, 0, 0x10, 1, 0x1a, 1, 0, 0x1a, 0];
-        assert_eq!(answer_facts(&txn), [1, 0, 0, 2, 0]);
-        assert_eq!(answer_facts(&[0x10, 1, 0x0a, 200, 1]), [1, 0, 0, 0, 0]);
-        assert_eq!(answer_facts(&[0x20, 0xff]), [0; 5]);
-        assert_eq!(answer_facts(&[0x0b, 0x10, 1]), [0; 5]);
+        assert_eq!(stats_of(&txn), [1, 0, 0, 2, 0]);
+        assert_eq!(stats_of(&[0x10, 1, 0x0a, 200, 1]), [1, 0, 0, 0, 0]);
+        assert_eq!(stats_of(&[0x20, 0xff]), [0; 5]);
+        assert_eq!(stats_of(&[0x0b, 0x10, 1]), [0; 5]);
         assert_eq!((revision_of(&range), revision_of(&txn)), (7, 0));
         assert_eq!((revision_of(&[]), revision_of(&[0x0a, 9, 0x18])), (0, 0));
     }
 
     #[test]
-    fn a_call_is_told_of_once_and_only_when_it_was_slow() {
+    fn reports_a_call_once_and_only_if_it_is_slow_or_traced() {
         let mut call = Call {
             started: true,
             received: 10,
             request_bytes: 3,
-            shown: b"abc".to_vec(),
+            request_prefix: b"abc".to_vec(),
             ..Call::default()
         };
         assert_eq!(slow_record(&mut call, (&[], 0), 14, 5), None);
         let payload = slow_record(&mut call, (&[0x10, 1], 9), 15, 5).expect("slow");
-        assert_eq!(payload[FACTS_END - 8], 9);
+        assert_eq!(payload[STATS_BYTES - 8], 9);
         assert_eq!(payload[..8], 5_u64.to_le_bytes());
         assert_eq!(payload[8..17], [3, 0, 0, 0, 2, 0, 0, 0, 1]);
-        assert_eq!(payload[FACTS_END..], *b"abc");
+        assert_eq!(payload[STATS_BYTES..], *b"abc");
         assert_eq!(slow_record(&mut call, (&[], 0), 20, 5), None);
-        call.told = false;
+        call.is_reported = false;
         assert!(
             slow_record(&mut call, (&[], 0), 10, 1).is_some(),
-            "no call takes no time"
+            "a call lasts at least 1 microsecond"
         );
-        (call.told, call.flags) = (false, call_flag::TRACED);
+        (call.is_reported, call.flags) = (false, call_flag::TRACED);
         assert!(slow_record(&mut call, (&[], 0), 11, 5).is_some(), "traced");
     }
 }

@@ -4,8 +4,8 @@
 //! after two million calls, and those whose calls may still be answered rest longer: a late reply to a call that is gone
 //! meets no other call.
 
-use super::call_stats::Facts;
-use super::send_buffer::Outgoing;
+use super::call_stats::ResponseStats;
+use super::send_buffer::SendBuffer;
 use std::collections::VecDeque;
 
 const INDEX_BITS: u32 = 20;
@@ -14,10 +14,10 @@ const GENERATION_MAX: u32 = (1 << (31 - INDEX_BITS)) - 1;
 /// Calls under way at once, of all connections.
 pub const CALLS_MAX: usize = 1 << INDEX_BITS;
 /// So many slots rest before one is used again.
-const RESTING_MIN: usize = 1024;
+const FREE_SLOTS_MIN: usize = 1024;
 /// Slots rest longer, until there are more than so many of them, if their calls went before JavaScript had answered: it may
 /// do so after minutes.
-const UNANSWERED_MAX: usize = 16 << 10;
+const QUARANTINED_MAX: usize = 16 << 10;
 /// A call's buffers keep this much memory when its slot is freed, in the first `WARM_SLOTS` slots.
 const BUFFER_BYTES_KEPT: usize = 1024;
 /// A burst of calls leaves no more memory behind than their slots.
@@ -26,7 +26,7 @@ const WARM_SLOTS: u32 = 16 << 10;
 const CALL_BYTES: usize = 512;
 
 /// A long answer counts for so much: its client may go on with short calls while it takes it.
-pub const LONG_ANSWER_BYTES: usize = 1 << 20;
+pub const LARGE_RESPONSE_BYTES: usize = 1 << 20;
 
 /// How many messages go each way.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -47,7 +47,7 @@ impl MethodKind {
 
 /// Where a call with reply bytes waits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Sending {
+pub enum SendState {
     /// It has nothing that waits.
     #[default]
     Idle,
@@ -59,7 +59,7 @@ pub enum Sending {
 
 /// How a call ends.
 #[derive(Debug, PartialEq, Eq)]
-pub struct End {
+pub struct CallStatus {
     pub code: u8,
     pub text: Vec<u8>,
 }
@@ -78,17 +78,17 @@ pub struct Call {
     /// When that message was whole, in microseconds of the edge's clock.
     pub received: u64,
     /// JavaScript was told that it is slow.
-    pub told: bool,
+    pub is_reported: bool,
     /// Its audit line has been written, or it needs none.
     pub is_audit_done: bool,
     /// The summary of its request for the audit log. For a client's stream, one line per message not yet logged.
     pub audit_summaries: Vec<u8>,
     /// What of its message the log may show.
-    pub shown: Vec<u8>,
+    pub request_prefix: Vec<u8>,
     /// When its header fields came, in microseconds of the edge's clock.
-    pub began: u64,
+    pub started_at: u64,
     /// It is a request of plain HTTP, see `http1/relay.rs`.
-    pub is_plain: bool,
+    pub is_http: bool,
     /// The client has ended its side.
     pub remote_closed: bool,
     /// JavaScript knows of it, and is told when it is gone; not of a unary call that it has answered.
@@ -100,9 +100,9 @@ pub struct Call {
     /// Metrics count it as started, so they must count its end.
     pub started: bool,
     pub headers_sent: bool,
-    pub sending: Sending,
+    pub send_state: SendState,
     /// JavaScript wants a Writable record once little is left to send.
-    pub notify: bool,
+    pub wants_writable: bool,
     /// Bytes that the client may still send.
     pub receive_window: i64,
     /// Bytes to give back to `receive_window`.
@@ -118,17 +118,18 @@ pub struct Call {
     /// The client compresses its messages with gzip.
     pub gzip: bool,
     /// A whole message that waits until the call may be dispatched.
-    pub kept: Vec<u8>,
+    pub deferred_message: Vec<u8>,
     /// Bytes of a message received so far, gRPC prefix included.
     pub assembly: Vec<u8>,
     /// Encoded for the call record.
     pub metadata: Vec<u8>,
     /// Reply bytes with their gRPC prefixes that are not yet sent.
-    pub pending: Outgoing,
+    pub pending: SendBuffer,
     /// A message that comes in parts, as far as it has come, and what they say.
-    pub parts: Outgoing,
-    pub part_facts: Facts,
-    pub end: Option<End>,
+    pub parts: SendBuffer,
+    pub part_stats: ResponseStats,
+    /// The final status, to be sent once `pending` has drained.
+    pub end: Option<CallStatus>,
     /// What follows "application/grpc+" in the content type and is sent back; usually nothing.
     pub subtype: Option<Box<[u8]>>,
 }
@@ -140,25 +141,25 @@ impl Call {
     }
 
     /// What `pending` bytes of it count for among the answers that its client has not taken.
-    pub fn answer_bytes(&self, pending: usize) -> usize {
-        if self.kind == MethodKind::Unary && !self.is_plain {
-            pending.min(LONG_ANSWER_BYTES)
+    pub fn response_bytes(&self, pending: usize) -> usize {
+        if self.kind == MethodKind::Unary && !self.is_http {
+            pending.min(LARGE_RESPONSE_BYTES)
         } else {
             0
         }
     }
 
     /// What it holds beside messages; does not change once it has begun.
-    pub fn held_bytes(&self) -> usize {
+    pub fn overhead_bytes(&self) -> usize {
         CALL_BYTES + self.metadata.len() + self.subtype.as_ref().map_or(0, |subtype| subtype.len())
     }
 
     fn clear(&mut self, bytes_kept: usize) {
         let mut buffers = [
             &mut self.assembly,
-            &mut self.kept,
+            &mut self.deferred_message,
             &mut self.metadata,
-            &mut self.shown,
+            &mut self.request_prefix,
             &mut self.audit_summaries,
         ]
         .map(std::mem::take);
@@ -168,15 +169,21 @@ impl Call {
                 *buffer = Vec::new();
             }
         }
-        let [assembly, kept, metadata, shown, audit_summaries] = buffers;
+        let [
+            assembly,
+            deferred_message,
+            metadata,
+            request_prefix,
+            audit_summaries,
+        ] = buffers;
         let mut pending = std::mem::take(&mut self.pending);
         pending.reset(bytes_kept);
         *self = Call {
             assembly,
-            kept,
+            deferred_message,
             metadata,
             pending,
-            shown,
+            request_prefix,
             audit_summaries,
             ..Call::default()
         };
@@ -193,8 +200,8 @@ struct Slot {
 #[derive(Default)]
 pub struct CallTable {
     slots: Vec<Slot>,
-    resting: VecDeque<u32>,
-    unanswered: VecDeque<u32>,
+    free: VecDeque<u32>,
+    quarantined: VecDeque<u32>,
     live: usize,
 }
 
@@ -206,7 +213,7 @@ impl CallTable {
 
     /// A slot for a new call, with empty buffers, and its ID, which is never 0; `None` when all are taken.
     pub fn insert(&mut self) -> Option<(u32, &mut Call)> {
-        let index = if self.resting.len() < RESTING_MIN && self.slots.len() < CALLS_MAX {
+        let index = if self.free.len() < FREE_SLOTS_MIN && self.slots.len() < CALLS_MAX {
             self.slots.push(Slot {
                 generation: 1,
                 used: false,
@@ -214,8 +221,8 @@ impl CallTable {
             });
             self.slots.len() - 1
         } else {
-            let rested = self.resting.pop_front();
-            rested.or_else(|| self.unanswered.pop_front())? as usize
+            let oldest_free = self.free.pop_front();
+            oldest_free.or_else(|| self.quarantined.pop_front())? as usize
         };
         let slot = &mut self.slots[index];
         slot.used = true;
@@ -232,7 +239,7 @@ impl CallTable {
     /// The call named `id`, which the caller knows to be there.
     pub fn at(&mut self, id: u32) -> &mut Call {
         self.get(id)
-            .expect("a connection's streams name calls under way")
+            .expect("every stream of a connection refers to a live call")
     }
 
     /// Frees the call's slot.
@@ -241,20 +248,20 @@ impl CallTable {
         let slot = &mut self.slots[index as usize];
         assert!(
             slot.used && slot.generation == id >> INDEX_BITS,
-            "a call is freed once"
+            "call was already freed"
         );
         slot.used = false;
         slot.generation = slot.generation % GENERATION_MAX + 1;
-        let is_unanswered = slot.call.dispatched && slot.call.kind == MethodKind::Unary;
+        let may_get_late_reply = slot.call.dispatched && slot.call.kind == MethodKind::Unary;
         let is_warm = index < WARM_SLOTS;
         slot.call.clear(if is_warm { BUFFER_BYTES_KEPT } else { 0 });
         self.live -= 1;
-        if !is_unanswered {
-            return self.resting.push_back(index);
+        if !may_get_late_reply {
+            return self.free.push_back(index);
         }
-        self.unanswered.push_back(index);
-        if self.unanswered.len() > UNANSWERED_MAX {
-            self.resting.extend(self.unanswered.pop_front());
+        self.quarantined.push_back(index);
+        if self.quarantined.len() > QUARANTINED_MAX {
+            self.free.extend(self.quarantined.pop_front());
         }
     }
 }
@@ -264,9 +271,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_names_one_call_only() {
+    fn does_not_reuse_an_id_within_a_million_calls() {
         let mut table = CallTable::default();
-        let (first, call) = table.insert().expect("room");
+        let (first, call) = table.insert().expect("capacity");
         call.stream = 1;
         assert_ne!(first, 0);
         assert_eq!(first >> 31, 0);
@@ -274,42 +281,42 @@ mod tests {
         assert!(table.get(first).is_none());
         let mut seen = std::collections::HashSet::from([first]);
         for _ in 0..1_000_000 {
-            let (id, _) = table.insert().expect("room");
-            assert!(seen.insert(id), "an ID came back too soon");
+            let (id, _) = table.insert().expect("capacity");
+            assert!(seen.insert(id), "an ID was reused too soon");
             table.remove(id);
         }
-        assert!(table.slots.len() <= RESTING_MIN + 1);
+        assert!(table.slots.len() <= FREE_SLOTS_MIN + 1);
         assert_eq!(table.live(), 0);
     }
 
     #[test]
-    fn the_slot_of_a_call_that_may_still_be_answered_is_not_used_while_others_are() {
+    fn quarantines_the_slot_of_a_call_that_may_get_a_late_reply() {
         let mut table = CallTable::default();
-        let mut give_up = || {
-            let (id, call) = table.insert().expect("room");
+        let mut cancel_call = || {
+            let (id, call) = table.insert().expect("capacity");
             call.dispatched = true;
             table.remove(id);
             id & INDEX_MASK
         };
-        let first = give_up();
-        assert!((0..UNANSWERED_MAX).all(|_| give_up() != first));
+        let first = cancel_call();
+        assert!((0..QUARANTINED_MAX).all(|_| cancel_call() != first));
         assert!(
-            (0..=RESTING_MIN).any(|_| give_up() == first),
-            "it is not lost"
+            (0..=FREE_SLOTS_MIN).any(|_| cancel_call() == first),
+            "the slot is eventually reused"
         );
     }
 
     #[test]
-    fn a_freed_call_leaves_nothing_behind() {
+    fn resets_all_state_of_a_freed_call() {
         let mut table = CallTable::default();
-        let (id, call) = table.insert().expect("room");
+        let (id, call) = table.insert().expect("capacity");
         call.pending.extend(&[1; 4096]);
         call.parts.extend(&[1; 4096]);
         call.metadata.extend_from_slice(b"token");
         (call.kind, call.dispatched) = (MethodKind::Bidi, true);
         table.remove(id);
-        for _ in 0..=RESTING_MIN {
-            let (id, call) = table.insert().expect("room");
+        for _ in 0..=FREE_SLOTS_MIN {
+            let (id, call) = table.insert().expect("capacity");
             assert!(call.pending.is_empty() && call.metadata.is_empty() && !call.dispatched);
             assert!(call.parts.is_empty());
             assert!(call.pending.capacity() <= BUFFER_BYTES_KEPT);
@@ -318,11 +325,11 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_of_calls_leaves_no_buffers_behind() {
+    fn releases_buffers_after_a_burst_of_calls() {
         let mut table = CallTable::default();
         let ids: Vec<u32> = (0..4 * WARM_SLOTS)
             .map(|_| {
-                let (id, call) = table.insert().expect("room");
+                let (id, call) = table.insert().expect("capacity");
                 call.metadata.extend_from_slice(&[1; 900]);
                 id
             })

@@ -11,7 +11,7 @@ use super::frame::{
 use super::grpc;
 use super::header_field::Field;
 use super::hpack::{Decoder, Sink};
-use super::send::{Block, put_data};
+use super::send::{HeaderBlock, put_data};
 use std::io::{BufReader, Error, ErrorKind, Read, Result, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
@@ -23,7 +23,7 @@ const INPUT_BYTES: usize = 64 << 10;
 
 /// What a server has answered.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Answer {
+pub struct Response {
     /// gRPC's; none if the stream or the connection ended before it came.
     pub status: Option<String>,
     pub status_text: String,
@@ -31,7 +31,7 @@ pub struct Answer {
     pub messages: Vec<u8>,
 }
 
-impl Sink for Answer {
+impl Sink for Response {
     fn classify(&self, _: &[u8], _: &[u8]) -> Field {
         Field::Other
     }
@@ -50,40 +50,40 @@ impl Sink for Answer {
 /// this, or no server has spoken within `patience`, and the call was not sent. The deadline's passing is a status.
 pub fn call(
     address: &str,
-    head: &[String],
+    headers: &[String],
     message: &[u8],
-    patience: Duration,
+    connect_timeout: Duration,
     deadline: Option<Instant>,
-) -> Option<Answer> {
+) -> Option<Response> {
     if message.len() > MESSAGE_BYTES_MAX {
         return None;
     }
     let stream = address
         .to_socket_addrs()
         .ok()?
-        .find_map(|one| TcpStream::connect_timeout(&one, patience).ok())?;
-    let spoken_by = Instant::now() + patience;
-    let mut conversation = Conversation {
+        .find_map(|candidate| TcpStream::connect_timeout(&candidate, connect_timeout).ok())?;
+    let handshake_deadline = Instant::now() + connect_timeout;
+    let mut session = Session {
         connection: BufReader::with_capacity(INPUT_BYTES, stream),
-        deadline: Some(spoken_by.min(deadline.unwrap_or(spoken_by))),
+        deadline: Some(handshake_deadline.min(deadline.unwrap_or(handshake_deadline))),
         payload: Vec::new(),
         block: Vec::new(),
         decoder: Decoder::new(),
-        answer: Answer::default(),
+        response: Response::default(),
     };
     // A process that hangs, or a balancer with nobody behind it, takes connections, too.
-    conversation.begin().ok()?;
-    conversation.deadline = deadline;
-    if let Err(error) = conversation.run(&request(head, message))
+    session.handshake().ok()?;
+    session.deadline = deadline;
+    if let Err(error) = session.run(&request(headers, message))
         && error.kind() == ErrorKind::WouldBlock
     {
-        conversation.answer.status = Some(grpc::code::DEADLINE_EXCEEDED.to_string());
+        session.response.status = Some(grpc::code::DEADLINE_EXCEEDED.to_string());
     }
-    Some(conversation.answer)
+    Some(session.response)
 }
 
 /// What a client says first.
-fn greeting() -> Vec<u8> {
+fn client_preface() -> Vec<u8> {
     let mut out = PREFACE.to_vec();
     let window = i32::MAX as u32;
     let settings = [
@@ -96,10 +96,10 @@ fn greeting() -> Vec<u8> {
 }
 
 /// The whole call.
-fn request(head: &[String], message: &[u8]) -> Vec<u8> {
+fn request(headers: &[String], message: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
-    let mut block = Block::default();
-    for field in head.chunks_exact(2) {
+    let mut block = HeaderBlock::default();
+    for field in headers.chunks_exact(2) {
         block.named(0, field[0].as_bytes(), field[1].as_bytes());
     }
     block.frame(&mut out, STREAM, flag::END_HEADERS);
@@ -108,7 +108,7 @@ fn request(head: &[String], message: &[u8]) -> Vec<u8> {
     out
 }
 
-struct Conversation {
+struct Session {
     connection: BufReader<TcpStream>,
     deadline: Option<Instant>,
     /// Of the frame at hand.
@@ -116,19 +116,19 @@ struct Conversation {
     /// The beginning of a header block that goes on in the next frame.
     block: Vec<u8>,
     decoder: Decoder,
-    answer: Answer,
+    response: Response,
 }
 
-impl Conversation {
+impl Session {
     /// Fails unless a server of HTTP/2 answers.
-    fn begin(&mut self) -> Result<()> {
+    fn handshake(&mut self) -> Result<()> {
         self.connection.get_ref().set_nodelay(true)?;
-        self.write(&greeting())?;
+        self.write(&client_preface())?;
         let header = self.read()?;
         if header.kind != kind::SETTINGS {
             return Err(invalid());
         }
-        self.take(header)?;
+        self.handle_frame(header)?;
         Ok(())
     }
 
@@ -138,20 +138,20 @@ impl Conversation {
         let mut has_ended = false;
         while !has_ended || !self.block.is_empty() {
             let header = self.read()?;
-            has_ended |= self.take(header)?;
+            has_ended |= self.handle_frame(header)?;
         }
         Ok(())
     }
 
     /// Whether this is the last frame, but for the rest of its header block.
-    fn take(&mut self, header: Header) -> Result<bool> {
+    fn handle_frame(&mut self, header: Header) -> Result<bool> {
         let content = unpadded(header, &self.payload).map_err(|_| invalid())?;
         match header.kind {
-            kind::DATA => self.answer.messages.extend_from_slice(content),
+            kind::DATA => self.response.messages.extend_from_slice(content),
             kind::HEADERS | kind::CONTINUATION => {
                 self.block.extend_from_slice(content);
                 if header.has(flag::END_HEADERS) {
-                    let decoded = self.decoder.decode(&self.block, &mut self.answer);
+                    let decoded = self.decoder.decode(&self.block, &mut self.response);
                     decoded.map_err(|_| invalid())?;
                     self.block.clear();
                 }
@@ -215,19 +215,19 @@ mod tests {
     use std::net::{Shutdown, TcpListener};
     use std::thread;
 
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const TIMEOUT: Duration = Duration::from_secs(60);
 
     /// What a client gets from a server that writes `frames` and, unless it `stays`, closes.
-    fn answer_to(frames: Vec<u8>, stays: bool, wait: Duration) -> Option<Answer> {
+    fn call_mock_server(frames: Vec<u8>, stays_open: bool, wait: Duration) -> Option<Response> {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let address = listener.local_addr().expect("its number").to_string();
+        let address = listener.local_addr().expect("local address").to_string();
         let server = thread::spawn(move || {
             let (mut stream, _) = listener.accept().expect("a client");
-            let mut said = [0; PREFACE.len()];
-            stream.read_exact(&mut said).expect("the preface");
-            assert_eq!(&said, PREFACE);
-            stream.write_all(&frames).expect("it reads");
-            if !stays {
+            let mut received = [0; PREFACE.len()];
+            stream.read_exact(&mut received).expect("the preface");
+            assert_eq!(&received, PREFACE);
+            stream.write_all(&frames).expect("write frames");
+            if !stays_open {
                 stream.shutdown(Shutdown::Write).expect("a connection");
             }
             // Until the client has gone.
@@ -235,9 +235,9 @@ mod tests {
         });
         let deadline = Some(Instant::now() + wait);
         let head = [":path", "/a"].map(String::from);
-        let answer = call(&address, &head, b"question", PATIENCE, deadline);
-        server.join().expect("the server has not failed");
-        answer
+        let response = call(&address, &head, b"request", TIMEOUT, deadline);
+        server.join().expect("server thread");
+        response
     }
 
     fn put(out: &mut Vec<u8>, kind: u8, flags: u8, payload: &[u8]) {
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_comes_in_pieces_between_other_frames() {
+    fn reads_a_fragmented_response_interleaved_with_other_frames() {
         let mut frames = settings();
         put(&mut frames, kind::HEADERS, flag::END_HEADERS, &[0x88]);
         frame::put_ping(&mut frames, false, b"12345678");
@@ -264,12 +264,12 @@ mod tests {
             flag::END_HEADERS,
             &trailers[9..],
         );
-        let expected = Answer {
+        let expected = Response {
             status: Some("5".into()),
             status_text: "no%20such".into(),
             messages: message,
         };
-        assert_eq!(answer_to(frames, true, PATIENCE), Some(expected));
+        assert_eq!(call_mock_server(frames, true, TIMEOUT), Some(expected));
     }
 
     /// What a server says first.
@@ -280,40 +280,49 @@ mod tests {
     }
 
     #[test]
-    fn an_end_before_the_answer_has_no_status() {
+    fn returns_no_status_if_the_stream_ends_before_the_response() {
         let mut reset = settings();
         frame::put_reset(&mut reset, STREAM, frame::Reason::RefusedStream);
-        for (frames, stays) in [(settings(), false), (reset, true)] {
-            assert_eq!(answer_to(frames, stays, PATIENCE), Some(Answer::default()));
+        for (frames, stays_open) in [(settings(), false), (reset, true)] {
+            assert_eq!(
+                call_mock_server(frames, stays_open, TIMEOUT),
+                Some(Response::default())
+            );
         }
     }
 
     #[test]
-    fn who_takes_connections_but_speaks_no_http2_is_not_called() {
-        let refusal = b"HTTP/1.1 400 Bad Request\r\n\r\n".to_vec();
-        assert_eq!(answer_to(Vec::new(), false, PATIENCE), None);
-        assert_eq!(answer_to(refusal, true, PATIENCE), None);
-        let moment = Duration::from_millis(10);
-        assert_eq!(answer_to(Vec::new(), true, moment), None);
+    fn does_not_send_the_request_to_a_server_without_http2() {
+        let http1_error = b"HTTP/1.1 400 Bad Request\r\n\r\n".to_vec();
+        assert_eq!(call_mock_server(Vec::new(), false, TIMEOUT), None);
+        assert_eq!(call_mock_server(http1_error, true, TIMEOUT), None);
+        let short_wait = Duration::from_millis(10);
+        assert_eq!(call_mock_server(Vec::new(), true, short_wait), None);
     }
 
     #[test]
-    fn the_deadline_ends_a_call_that_nobody_answers() {
+    fn returns_deadline_exceeded_if_the_server_never_responds() {
         // On a slow machine the server may speak only after the first ones.
         let waits = (0..).map(|doubled| Duration::from_millis(10 << doubled));
-        let answer = waits
-            .filter_map(|wait| answer_to(settings(), true, wait))
+        let response = waits
+            .filter_map(|wait| call_mock_server(settings(), true, wait))
             .next();
-        assert_eq!(answer.expect("endless").status.as_deref(), Some("4"));
+        assert_eq!(
+            response
+                .expect("the iterator is infinite")
+                .status
+                .as_deref(),
+            Some("4")
+        );
     }
 
     #[test]
-    fn what_cannot_be_sent_this_way_is_not_begun() {
+    fn returns_none_for_an_oversized_message_or_a_closed_port() {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let address = listener.local_addr().expect("its number").to_string();
+        let address = listener.local_addr().expect("local address").to_string();
         let long = vec![0; MESSAGE_BYTES_MAX + 1];
-        assert_eq!(call(&address, &[], &long, PATIENCE, None), None);
+        assert_eq!(call(&address, &[], &long, TIMEOUT, None), None);
         drop(listener);
-        assert_eq!(call(&address, &[], b"", PATIENCE, None), None);
+        assert_eq!(call(&address, &[], b"", TIMEOUT, None), None);
     }
 }

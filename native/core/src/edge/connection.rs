@@ -18,8 +18,8 @@ use super::counters::Counters;
 use super::frame::{self, Fatal, HEADER_BYTES, Header, Reason, flag, kind, setting};
 use super::grpc::code;
 use super::hpack::Decoder;
-use super::http1::relay::Spoken;
-use super::keepalive::Health;
+use super::http1::relay::ServedProtocols;
+use super::keepalive::Keepalive;
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasherDefault, Hasher};
 
@@ -55,22 +55,22 @@ type StreamMap = HashMap<u32, u32, BuildHasherDefault<StreamHasher>>;
 
 /// Bytes on their way to the socket.
 #[derive(Default)]
-pub struct Out {
+pub struct OutBuffer {
     pub bytes: Vec<u8>,
     /// Up to here the socket has taken them.
     pub start: usize,
 }
 
-impl Out {
+impl OutBuffer {
     /// Bytes that the socket has not taken.
-    pub fn waiting(&self) -> usize {
+    pub fn remaining(&self) -> usize {
         self.bytes.len() - self.start
     }
 
     /// The socket has taken `count` bytes.
-    pub fn taken(&mut self, count: usize) {
+    pub fn consume(&mut self, count: usize) {
         self.start += count;
-        if self.start < self.waiting() {
+        if self.start < self.remaining() {
             return;
         }
         // A slow network may never take all that waits: what it has taken must not pile up.
@@ -91,7 +91,7 @@ impl Out {
 
 /// What `receive` has done with the bytes that it was given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Taken {
+pub struct Consumed {
     pub bytes: usize,
     /// It has stopped before the last whole frame: more of them would make too much of little. What is left is to be
     /// given again once others have had their turn and `out` has been written.
@@ -107,8 +107,8 @@ pub struct Connection {
     /// "ip:port", and whom its certificate names, for the audit log.
     pub remote: String,
     pub common_name: String,
-    pub spoken: Spoken,
-    pub out: Out,
+    pub protocols: ServedProtocols,
+    pub out: OutBuffer,
     /// Call IDs by stream.
     pub streams: StreamMap,
     pub last_stream: u32,
@@ -130,11 +130,11 @@ pub struct Connection {
     /// Bytes of messages not yet whole.
     pub(super) assembly_bytes: usize,
     /// Whole messages of server streams whose client has not ended its side.
-    pub(super) opening_bytes: usize,
+    pub(super) awaiting_half_close_bytes: usize,
     /// Whole messages of the calls in `deferred`.
     pub(super) deferred_bytes: usize,
     /// What calls hold by being there: their slots, metadata and content types.
-    pub(super) held_bytes: usize,
+    pub(super) overhead_bytes: usize,
     pub(super) granted_bytes: usize,
     /// Here, too, calls that have ended stay listed.
     pub(super) awaiting_grant: VecDeque<u32>,
@@ -148,18 +148,18 @@ pub struct Connection {
     /// Calls whose own window is used up.
     pub(super) window_blocked: Vec<u32>,
     /// See `Limits::pending_bytes_max`.
-    pub(super) answer_bytes: usize,
+    pub(super) response_bytes: usize,
     pub(super) pending_bytes: usize,
     /// Of those, what the client has taken since `taken_since`.
-    pub(super) taken_bytes: usize,
-    taken_since: u64,
+    pub(super) progress_bytes: usize,
+    progress_since: u64,
     /// Calls under way that count, and those that are gone and still count.
     pub(super) in_flight: usize,
     /// The latter, by when they count no more; also such as count no more already.
     orphans: VecDeque<(u64, u32)>,
     /// Whole unary calls that wait until the client takes its replies.
     pub(super) deferred: VecDeque<u32>,
-    pub(super) health: Health,
+    pub(super) keepalive: Keepalive,
 }
 
 /// What the client's HPACK table holds of our header fields.
@@ -181,7 +181,7 @@ impl Connection {
     /// A connection whose preface has been read.
     pub fn new(slot: u32, id: u32, context: &Context) -> Connection {
         let limits = &context.limits;
-        let mut out = Out::default();
+        let mut out = OutBuffer::default();
         let mut settings = vec![(setting::INITIAL_WINDOW_SIZE, limits.stream_window)];
         if limits.concurrent_streams_max != u32::MAX {
             settings.push((
@@ -199,7 +199,7 @@ impl Connection {
             id,
             remote: String::new(),
             common_name: String::new(),
-            spoken: Spoken::Grpc,
+            protocols: ServedProtocols::Grpc,
             out,
             streams: StreamMap::default(),
             last_stream: 0,
@@ -215,9 +215,9 @@ impl Connection {
             receive_window: i64::from(limits.connection_window.max(frame::WINDOW_DEFAULT)),
             receive_credit: 0,
             assembly_bytes: 0,
-            opening_bytes: 0,
+            awaiting_half_close_bytes: 0,
             deferred_bytes: 0,
-            held_bytes: 0,
+            overhead_bytes: 0,
             granted_bytes: 0,
             awaiting_grant: VecDeque::new(),
             send_window: i64::from(frame::WINDOW_DEFAULT),
@@ -226,20 +226,20 @@ impl Connection {
             sending: VecDeque::new(),
             window_blocked: Vec::new(),
             pending_bytes: 0,
-            answer_bytes: 0,
-            taken_bytes: 0,
-            taken_since: context.now,
+            response_bytes: 0,
+            progress_bytes: 0,
+            progress_since: context.now,
             in_flight: 0,
             orphans: VecDeque::new(),
             deferred: VecDeque::new(),
-            health: Health::new(context.now),
+            keepalive: Keepalive::new(context.now),
         }
     }
 
     /// Takes the whole frames of `bytes`, at least one if there is one. After `Fatal`, a GOAWAY is in `out`, no call is
     /// left, and only `out` matters.
-    pub fn receive(&mut self, bytes: &[u8], context: &mut Context) -> Result<Taken, Fatal> {
-        self.health.received(context.now);
+    pub fn receive(&mut self, bytes: &[u8], context: &mut Context) -> Result<Consumed, Fatal> {
+        self.keepalive.received(context.now);
         self.work_bytes = 0;
         let mut at = 0;
         while let Some(head) = bytes.get(at..at + HEADER_BYTES) {
@@ -251,31 +251,31 @@ impl Connection {
             else {
                 break;
             };
-            if let Err(fatal) = self.frame(header, payload, context) {
+            if let Err(fatal) = self.handle_frame(header, payload, context) {
                 return Err(self.fatal(fatal, context));
             }
             at += HEADER_BYTES + header.length;
-            if self.has_done_enough(context) {
-                return Ok(Taken {
+            if self.should_yield(context) {
+                return Ok(Consumed {
                     bytes: at,
                     paused: true,
                 });
             }
         }
-        Ok(Taken {
+        Ok(Consumed {
             bytes: at,
             paused: false,
         })
     }
 
     /// Whether little has made much: answers and calls that wait to be handed over, or work.
-    fn has_done_enough(&self, context: &Context) -> bool {
-        self.out.waiting() >= context.limits.out_bytes_max
+    fn should_yield(&self, context: &Context) -> bool {
+        self.out.remaining() >= context.limits.out_bytes_max
             || context.records.len() >= RECORDS_BYTES_MAX
             || self.work_bytes >= WORK_BYTES_MAX
     }
 
-    fn frame(
+    fn handle_frame(
         &mut self,
         header: Header,
         payload: &[u8],
@@ -293,14 +293,14 @@ impl Connection {
             ));
         }
         match header.kind {
-            kind::DATA => self.data(header, payload, context),
-            kind::HEADERS => self.headers(header, payload, context),
-            kind::CONTINUATION => self.continuation(header, payload, context),
-            kind::RST_STREAM => self.reset_by_client(header, payload, context),
-            kind::SETTINGS => self.settings(header, payload, context),
-            kind::PING => self.ping(header, payload, context),
-            kind::WINDOW_UPDATE => self.window_update(header, payload, context),
-            kind::PRIORITY => self.priority(header, payload, context),
+            kind::DATA => self.handle_data(header, payload, context),
+            kind::HEADERS => self.handle_headers(header, payload, context),
+            kind::CONTINUATION => self.handle_continuation(header, payload, context),
+            kind::RST_STREAM => self.handle_rst_stream(header, payload, context),
+            kind::SETTINGS => self.handle_settings(header, payload, context),
+            kind::PING => self.handle_ping(header, payload, context),
+            kind::WINDOW_UPDATE => self.handle_window_update(header, payload, context),
+            kind::PRIORITY => self.handle_priority(header, payload, context),
             kind::PUSH_PROMISE => Err(Fatal::new(Reason::Protocol, "PUSH_PROMISE from a client")),
             kind::GOAWAY if header.stream != 0 => {
                 Err(Fatal::new(Reason::Protocol, "GOAWAY on a stream"))
@@ -309,7 +309,7 @@ impl Connection {
         }
     }
 
-    fn headers(
+    fn handle_headers(
         &mut self,
         header: Header,
         payload: &[u8],
@@ -330,7 +330,7 @@ impl Connection {
         }
         let ends_stream = header.has(flag::END_STREAM);
         if header.has(flag::END_HEADERS) {
-            return self.request(header.stream, ends_stream, fragment, context);
+            return self.handle_header_block(header.stream, ends_stream, fragment, context);
         }
         self.block_stream = header.stream;
         self.block_ends_stream = ends_stream;
@@ -338,7 +338,7 @@ impl Connection {
         Ok(())
     }
 
-    fn continuation(
+    fn handle_continuation(
         &mut self,
         header: Header,
         payload: &[u8],
@@ -361,17 +361,20 @@ impl Connection {
         }
         let block = std::mem::take(&mut self.block);
         let stream = std::mem::take(&mut self.block_stream);
-        self.request(stream, self.block_ends_stream, &block, context)
+        self.handle_header_block(stream, self.block_ends_stream, &block, context)
     }
 
-    fn reset_by_client(
+    fn handle_rst_stream(
         &mut self,
         header: Header,
         payload: &[u8],
         context: &mut Context,
     ) -> Result<(), Fatal> {
         if payload.len() != 4 {
-            return Err(Fatal::new(Reason::FrameSize, "RST_STREAM of a wrong size"));
+            return Err(Fatal::new(
+                Reason::FrameSize,
+                "invalid RST_STREAM frame size",
+            ));
         }
         if header.stream == 0 || header.stream > self.last_stream {
             return Err(Fatal::new(Reason::Protocol, "RST_STREAM on an idle stream"));
@@ -382,7 +385,7 @@ impl Connection {
         Ok(())
     }
 
-    fn priority(
+    fn handle_priority(
         &mut self,
         header: Header,
         payload: &[u8],
@@ -408,7 +411,7 @@ impl Connection {
     }
 
     /// Tells JavaScript that a call is gone. What is under way for it goes on counting.
-    fn withdraw(&mut self, id: u32, context: &mut Context) {
+    fn notify_canceled(&mut self, id: u32, context: &mut Context) {
         if !context.calls.at(id).dispatched {
             return;
         }
@@ -427,37 +430,43 @@ impl Connection {
     }
 
     /// Frees all that a call holds, whoever has ended it. `ended_as` is its gRPC status for metrics.
-    pub(super) fn release(&mut self, id: u32, ended_as: u8, context: &mut Context) {
-        self.withdraw(id, context);
+    pub(super) fn release(&mut self, id: u32, status: u8, context: &mut Context) {
+        self.notify_canceled(id, context);
         // What lists it still name it; it is passed over there.
         let call = context.calls.at(id);
         if call.started {
-            count_end(call, ended_as, context.now, &context.counters);
+            count_end(call, status, context.now, &context.counters);
         }
-        self.answered(id, &[], ended_as, context);
+        self.report_completion(id, &[], status, context);
         let call = context.calls.at(id);
         self.streams.remove(&call.stream);
         self.assembly_bytes -= call.assembly.len();
-        self.held_bytes -= call.held_bytes();
-        *self.kept_bytes(call.kind) -= call.kept.len();
+        self.overhead_bytes -= call.overhead_bytes();
+        *self.deferred_bytes_counter(call.kind) -= call.deferred_message.len();
         let pending = call.pending_bytes();
-        self.answer_bytes -= call.answer_bytes(pending);
+        self.response_bytes -= call.response_bytes(pending);
         self.in_flight -= usize::from(call.in_flight);
         let granted = std::mem::take(&mut call.granted);
-        let shown_bytes = call.shown.len();
-        if call.is_plain {
+        let prefix_bytes = call.request_prefix.len();
+        if call.is_http {
             context.relayed.push(id);
         }
-        context.shown_bytes -= shown_bytes;
+        context.request_prefix_bytes -= prefix_bytes;
         context.calls.remove(id);
         self.pending_bytes -= pending;
         context.pending_bytes -= pending;
-        self.ungrant(granted, context);
+        self.release_grant(granted, context);
         self.dispatch_deferred(context);
     }
 
     /// Tells JavaScript of a unary call that took long, with its answer if it has one, and the audit log of any call.
-    pub(super) fn answered(&self, id: u32, response: &[u8], code: u8, context: &mut Context) {
+    pub(super) fn report_completion(
+        &self,
+        id: u32,
+        response: &[u8],
+        code: u8,
+        context: &mut Context,
+    ) {
         self.audit_end(id, response, code, context);
         let (now, slow_after) = (context.now, context.limits.slow_after);
         let call = context.calls.at(id);
@@ -467,7 +476,7 @@ impl Connection {
     }
 
     /// Ends all calls without an answer: the client is gone.
-    pub fn abandon(&mut self, context: &mut Context) {
+    pub fn cancel_all_calls(&mut self, context: &mut Context) {
         self.deferred.clear();
         self.sending.clear();
         self.window_blocked.clear();
@@ -476,10 +485,10 @@ impl Connection {
             context.orphans.remove(&id);
         }
         context.pending_bytes -= std::mem::take(&mut self.pending_bytes);
-        self.answer_bytes = 0;
+        self.response_bytes = 0;
         for id in std::mem::take(&mut self.streams).into_values() {
             let call = context.calls.at(id);
-            let is_plain = call.is_plain;
+            let is_http = call.is_http;
             if call.started {
                 count_end(call, code::CANCELED, context.now, &context.counters);
             }
@@ -487,17 +496,17 @@ impl Connection {
                 context.put_record(id, self.id, call_kind::CANCEL, &[]);
             }
             self.audit_end(id, &[], code::CANCELED, context);
-            if is_plain {
+            if is_http {
                 context.relayed.push(id);
             }
-            context.shown_bytes -= context.calls.at(id).shown.len();
+            context.request_prefix_bytes -= context.calls.at(id).request_prefix.len();
             context.calls.remove(id);
         }
     }
 
     /// Says why and leaves no call behind.
     pub(super) fn fatal(&mut self, fatal: Fatal, context: &mut Context) -> Fatal {
-        self.abandon(context);
+        self.cancel_all_calls(context);
         frame::put_goaway(
             &mut self.out.bytes,
             self.last_stream,
@@ -510,24 +519,24 @@ impl Connection {
     /// Whether the client leaves lying what others could use the memory for.
     pub fn is_stalled(&mut self, context: &Context) -> bool {
         let limits = &context.limits;
-        let is_pressed = context.pending_bytes >= limits.pending_bytes_total_max;
-        if !is_pressed
+        let is_under_pressure = context.pending_bytes >= limits.pending_bytes_total_max;
+        if !is_under_pressure
             || self.pending_bytes < limits.stall_bytes_min
-            || self.taken_bytes >= limits.stall_bytes_min
+            || self.progress_bytes >= limits.stall_bytes_min
         {
-            self.taken_since = context.now;
-            self.taken_bytes = 0;
+            self.progress_since = context.now;
+            self.progress_bytes = 0;
         }
-        context.now - self.taken_since >= limits.stall_time
+        context.now - self.progress_since >= limits.stall_time
     }
 
     /// Of replies, those that wait for a window among them.
     pub fn unsent_bytes(&self) -> usize {
-        self.out.waiting() + self.pending_bytes
+        self.out.remaining() + self.pending_bytes
     }
 
     /// A second has passed.
-    pub fn second_passed(&mut self, context: &mut Context) {
+    pub fn on_second_tick(&mut self, context: &mut Context) {
         self.settings_count = 0;
         self.out.shrink();
         while let Some(&(until, id)) = self.orphans.front()
@@ -543,11 +552,11 @@ impl Connection {
 
 /// What metrics are told of a call's end; one that still waits for a message gets the error as one, as in Go's
 /// middleware.
-fn count_end(call: &Call, ended_as: u8, now: u64, counters: &Counters) {
+fn count_end(call: &Call, status: u8, now: u64, counters: &Counters) {
     if call.kind.client_streams() && !call.remote_closed {
         counters.received(call.method, 0);
     }
-    counters.ended(call.method, ended_as, now - call.began);
+    counters.ended(call.method, status, now - call.started_at);
 }
 
 /// The payload without its padding.

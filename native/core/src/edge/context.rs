@@ -5,7 +5,7 @@ use super::call_table::{Call, CallTable, MethodKind};
 use super::counters::Counters;
 use super::deadlines::Deadlines;
 use super::header_field::Paths;
-use super::request_headers::Head;
+use super::request_headers::RequestHead;
 use crate::audit::Lines;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -42,7 +42,7 @@ pub struct Limits {
     /// Bytes of whole unary messages that wait until the client takes its replies; beyond, its window stays closed.
     pub deferred_bytes_max: usize,
     /// What a connection's calls may hold beside messages; beyond, streams are refused.
-    pub held_bytes_max: usize,
+    pub overhead_bytes_max: usize,
     /// Unary calls of a connection that wait for their reply; further ones wait in the edge. A call that its client has
     /// reset, or whose deadline has passed, counts until its reply comes all the same, or for `orphan_time`: it is
     /// worked for, and a client that resets what it asks for would otherwise have no bound.
@@ -89,19 +89,19 @@ pub struct Context {
     /// The audit lines of this turn.
     pub audit: Option<Lines>,
     /// The number given last to a token.
-    pub newest_token: u32,
+    pub last_token_number: u32,
     /// Decides which calls are traced.
-    pub chance: u64,
+    pub prng: u64,
     /// Call records made in this turn.
     pub records: Vec<u8>,
     /// Requests of plain HTTP for which there is something to do, see `http1/relay.rs`.
     pub relayed: Vec<u32>,
     /// The head of the request being read.
-    pub head: Head,
+    pub head: RequestHead,
     /// Reply bytes that wait for their clients, of all connections.
     pub pending_bytes: usize,
     /// Bytes of requests that are kept for the log.
-    pub shown_bytes: usize,
+    pub request_prefix_bytes: usize,
     /// Total size of all calls' `audit_summaries`.
     pub audit_summary_bytes: usize,
     /// Microseconds since the process started, as of this turn.
@@ -119,14 +119,14 @@ impl Context {
             orphans: HashMap::new(),
             counters,
             audit: None,
-            newest_token: 0,
-            chance: seed(),
+            last_token_number: 0,
+            prng: seed(),
             records: Vec::new(),
             relayed: Vec::new(),
             pending_bytes: 0,
-            shown_bytes: 0,
+            request_prefix_bytes: 0,
             audit_summary_bytes: 0,
-            head: Head::new(),
+            head: RequestHead::new(),
             now: 0,
         }
     }
@@ -154,7 +154,7 @@ impl Context {
     }
 
     /// Tells JavaScript again that a call is gone, of which the method is not known any more.
-    pub fn put_gone_record(&mut self, id: u32) {
+    pub fn put_late_cancel_record(&mut self, id: u32) {
         let record = CallRecord {
             call_id: id,
             kind: call_kind::CANCEL,

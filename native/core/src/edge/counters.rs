@@ -75,16 +75,16 @@ impl Counters {
     }
 
     /// `took`: microseconds since the call's header fields came.
-    pub fn ended(&self, method: u16, code: u8, took: u64) {
+    pub fn ended(&self, method: u16, code: u8, duration_us: u64) {
         self.add(method, ENDED + usize::from(code.min(16)));
         let bounds = HANDLING_BOUNDS.iter();
         self.add(
             method,
-            HANDLING + bounds.take_while(|&&bound| took > bound).count(),
+            HANDLING + bounds.take_while(|&&bound| duration_us > bound).count(),
         );
         add(
             &self.methods[usize::from(method) * PER_METHOD + HANDLING_SUM],
-            took,
+            duration_us,
         );
     }
 
@@ -111,9 +111,9 @@ impl Counters {
     }
 
     /// One more call of a client with this version. The list is short and its order is kept by use.
-    pub fn version(&self, version: &str, unary: bool) {
+    pub fn count_version(&self, version: &str, unary: bool) {
         let mut versions = self.versions.lock().unwrap_or_else(PoisonError::into_inner);
-        let place = versions
+        let index = versions
             .iter()
             .position(|known| known.version == version)
             .unwrap_or_else(|| {
@@ -131,7 +131,7 @@ impl Counters {
                         versions.len() - 1
                     })
             });
-        let count = &mut versions[place];
+        let count = &mut versions[index];
         if unary {
             count.unary += 1
         } else {
@@ -160,8 +160,8 @@ impl Counters {
         }
     }
 
-    fn add(&self, method: u16, what: usize) {
-        add(&self.methods[usize::from(method) * PER_METHOD + what], 1);
+    fn add(&self, method: u16, counter: usize) {
+        add(&self.methods[usize::from(method) * PER_METHOD + counter], 1);
     }
 }
 
@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_laid_out_by_method() {
+    fn counters_are_laid_out_by_method() {
         let counters = Counters::new(2);
         counters.started(1);
         counters.received(1, 300);
@@ -199,9 +199,9 @@ mod tests {
     fn versions_are_bounded() {
         let counters = Counters::new(1);
         for version in 0..100 {
-            counters.version(&format!("3.{version}"), true);
+            counters.count_version(&format!("3.{version}"), true);
         }
-        counters.version("3.0", false);
+        counters.count_version("3.0", false);
         let versions = counters.versions();
         assert_eq!(versions.len(), VERSIONS_MAX + 1);
         assert_eq!(

@@ -46,9 +46,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn calls_come_due_in_order_and_ended_ones_are_skipped() {
+    fn expires_calls_in_order_and_skips_ended_ones() {
         let mut calls = CallTable::default();
-        let ids = [30, 10, 20].map(|at| (at, calls.insert().expect("room").0));
+        let ids = [30, 10, 20].map(|at| (at, calls.insert().expect("capacity").0));
         let mut deadlines = Deadlines::default();
         for (at, id) in ids {
             deadlines.add(at, id, &mut calls);
@@ -68,7 +68,7 @@ mod tests {
         let mut calls = CallTable::default();
         let mut deadlines = Deadlines::default();
         for at in 0..100_000 {
-            let id = calls.insert().expect("room").0;
+            let id = calls.insert().expect("capacity").0;
             deadlines.add(3_600_000_000 + at, id, &mut calls);
             calls.remove(id);
         }

@@ -26,7 +26,7 @@ pub fn prefix(length: usize) -> [u8; PREFIX_BYTES] {
 
 /// Why `grpc-timeout` is malformed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TimeoutFault {
+pub enum TimeoutError {
     Short,
     Long,
     Unit,
@@ -34,12 +34,12 @@ pub enum TimeoutFault {
 }
 
 /// Nanoseconds of a `grpc-timeout`.
-pub fn parse_timeout(text: &[u8]) -> Result<u64, TimeoutFault> {
+pub fn parse_timeout(text: &[u8]) -> Result<u64, TimeoutError> {
     if text.len() < 2 {
-        return Err(TimeoutFault::Short);
+        return Err(TimeoutError::Short);
     }
     if text.len() > 9 {
-        return Err(TimeoutFault::Long);
+        return Err(TimeoutError::Long);
     }
     let (digits, unit) = text.split_at(text.len() - 1);
     let unit: u64 = match unit[0] {
@@ -49,10 +49,10 @@ pub fn parse_timeout(text: &[u8]) -> Result<u64, TimeoutFault> {
         b'm' => 1_000_000,
         b'u' => 1_000,
         b'n' => 1,
-        _ => return Err(TimeoutFault::Unit),
+        _ => return Err(TimeoutError::Unit),
     };
     if !digits.iter().all(u8::is_ascii_digit) {
-        return Err(TimeoutFault::Digits);
+        return Err(TimeoutError::Digits);
     }
     let count = digits
         .iter()
@@ -61,25 +61,25 @@ pub fn parse_timeout(text: &[u8]) -> Result<u64, TimeoutFault> {
 }
 
 /// The status message for a malformed `grpc-timeout`.
-pub fn timeout_fault_text(fault: TimeoutFault, text: &[u8]) -> String {
-    let why = match fault {
-        TimeoutFault::Short => format!(
+pub fn timeout_error_text(error: TimeoutError, text: &[u8]) -> String {
+    let reason = match error {
+        TimeoutError::Short => format!(
             "transport: timeout string is too short: {}",
             go_quoted(text)
         ),
-        TimeoutFault::Long => format!("transport: timeout string is too long: {}", go_quoted(text)),
-        TimeoutFault::Unit => format!(
+        TimeoutError::Long => format!("transport: timeout string is too long: {}", go_quoted(text)),
+        TimeoutError::Unit => format!(
             "transport: timeout unit is not recognized: {}",
             go_quoted(text)
         ),
-        TimeoutFault::Digits => {
+        TimeoutError::Digits => {
             format!(
                 "strconv.ParseUint: parsing {}: invalid syntax",
                 go_quoted(&text[..text.len() - 1])
             )
         }
     };
-    format!("malformed grpc-timeout: {why}")
+    format!("malformed grpc-timeout: {reason}")
 }
 
 /// What follows "application/grpc" and its separator; `None` when it is another content type.
@@ -147,24 +147,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn timeouts() {
+    fn parses_timeouts() {
         assert_eq!(parse_timeout(b"1S"), Ok(1_000_000_000));
         assert_eq!(parse_timeout(b"99999999n"), Ok(99_999_999));
         assert_eq!(parse_timeout(b"250m"), Ok(250_000_000));
         assert_eq!(parse_timeout(b"0u"), Ok(0));
         assert_eq!(parse_timeout(b"99999999H"), Ok(u64::MAX), "saturates");
-        assert_eq!(parse_timeout(b"S"), Err(TimeoutFault::Short));
-        assert_eq!(parse_timeout(b"123456789S"), Err(TimeoutFault::Long));
-        assert_eq!(parse_timeout(b"10s"), Err(TimeoutFault::Unit));
-        assert_eq!(parse_timeout(b"-1S"), Err(TimeoutFault::Digits));
+        assert_eq!(parse_timeout(b"S"), Err(TimeoutError::Short));
+        assert_eq!(parse_timeout(b"123456789S"), Err(TimeoutError::Long));
+        assert_eq!(parse_timeout(b"10s"), Err(TimeoutError::Unit));
+        assert_eq!(parse_timeout(b"-1S"), Err(TimeoutError::Digits));
         assert_eq!(
-            timeout_fault_text(TimeoutFault::Digits, b"-1S"),
+            timeout_error_text(TimeoutError::Digits, b"-1S"),
             "malformed grpc-timeout: strconv.ParseUint: parsing \"-1\": invalid syntax"
         );
     }
 
     #[test]
-    fn percent_encoding() {
+    fn percent_encodes_status_messages() {
         let encoded = |message: &[u8]| {
             let mut into = Vec::new();
             percent_encode(message, &mut into);
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn content_types() {
+    fn extracts_the_content_subtype() {
         assert_eq!(content_subtype(b"application/grpc"), Some(&b""[..]));
         assert_eq!(
             content_subtype(b"application/grpc+proto"),
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn quoting_as_go() {
+    fn quotes_strings_as_go_does() {
         assert_eq!(
             go_quoted(b"a\"b\\c\n\x01\xffd"),
             "\"a\\\"b\\\\c\\n\\x01\\xffd\""

@@ -1,7 +1,7 @@
 //! What each header field means to the edge.
 
 use super::base64;
-use super::grpc::{self, TimeoutFault};
+use super::grpc::{self, TimeoutError};
 use std::collections::HashMap;
 
 /// What one header field means. Small, so that HPACK's table can keep it with each entry.
@@ -23,7 +23,7 @@ pub enum Field {
         plain: bool,
     },
     /// Nanoseconds.
-    Timeout(Result<u64, TimeoutFault>),
+    Timeout(Result<u64, TimeoutError>),
     Encoding(Coding),
     /// `connection`, which makes a request malformed.
     Connection,
@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_that_are_not_served() {
+    fn describes_unknown_services_and_methods() {
         let paths = Paths::new(["/etcdserverpb.KV/Range"].into_iter());
         let text = |path: &str| paths.unknown_text(path.as_bytes());
         assert_eq!(

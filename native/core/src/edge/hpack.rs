@@ -26,7 +26,7 @@ const LITERAL_BYTES_MAX: usize = 256 << 10;
 
 /// Why a block cannot be decoded; the connection cannot go on.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Fault {
+pub enum DecodeError {
     /// It is not valid HPACK.
     Invalid,
     /// It spells out more than `LITERAL_BYTES_MAX`.
@@ -62,7 +62,7 @@ pub struct Decoder {
 #[derive(PartialEq, Eq)]
 enum Indexing {
     Add,
-    Leave,
+    Skip,
 }
 
 impl Decoder {
@@ -83,7 +83,7 @@ impl Decoder {
     }
 
     /// Decodes one whole header block.
-    pub fn decode(&mut self, block: &[u8], sink: &mut impl Sink) -> Result<(), Fault> {
+    pub fn decode(&mut self, block: &[u8], sink: &mut impl Sink) -> Result<(), DecodeError> {
         let mut rest = block;
         let mut updates_allowed = true;
         self.literal_bytes = 0;
@@ -94,7 +94,7 @@ impl Decoder {
             } else if first & 0xe0 == 0x20 {
                 let size = integer(&mut rest, 5)?;
                 if !updates_allowed || size > TABLE_BYTES_MAX {
-                    return Err(Fault::Invalid);
+                    return Err(DecodeError::Invalid);
                 }
                 self.table_bytes_max = size;
                 self.evict(0);
@@ -104,16 +104,16 @@ impl Decoder {
                 self.literal(index, &mut rest, Indexing::Add, sink)?;
             } else {
                 let index = integer(&mut rest, 4)?;
-                self.literal(index, &mut rest, Indexing::Leave, sink)?;
+                self.literal(index, &mut rest, Indexing::Skip, sink)?;
             }
             updates_allowed = false;
         }
         Ok(())
     }
 
-    fn indexed(&self, index: usize, sink: &mut impl Sink) -> Result<(), Fault> {
+    fn indexed(&self, index: usize, sink: &mut impl Sink) -> Result<(), DecodeError> {
         if index == 0 {
-            return Err(Fault::Invalid);
+            return Err(DecodeError::Invalid);
         }
         if let Some(&(name, value)) = STATIC.get(index - 1) {
             sink.field(sink.classify(name, value), name, value);
@@ -122,7 +122,7 @@ impl Decoder {
         let entry = self
             .table
             .get(index - 1 - STATIC.len())
-            .ok_or(Fault::Invalid)?;
+            .ok_or(DecodeError::Invalid)?;
         let (name, value) = entry.text.split_at(entry.name_length);
         sink.field(entry.field, name, value);
         Ok(())
@@ -134,7 +134,7 @@ impl Decoder {
         rest: &mut &[u8],
         indexing: Indexing,
         sink: &mut impl Sink,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), DecodeError> {
         self.name.clear();
         self.value.clear();
         if index == 0 {
@@ -145,14 +145,14 @@ impl Decoder {
             let entry = self
                 .table
                 .get(index - 1 - STATIC.len())
-                .ok_or(Fault::Invalid)?;
+                .ok_or(DecodeError::Invalid)?;
             self.name
                 .extend_from_slice(&entry.text[..entry.name_length]);
         }
         string(rest, &mut self.value)?;
         self.literal_bytes += self.name.len() + self.value.len();
         if self.literal_bytes > LITERAL_BYTES_MAX {
-            return Err(Fault::TooLarge);
+            return Err(DecodeError::TooLarge);
         }
         let field = sink.classify(&self.name, &self.value);
         sink.field(field, &self.name, &self.value);
@@ -192,17 +192,17 @@ impl Decoder {
 }
 
 /// A number with a prefix of `bits` bits (RFC 7541 §5.1).
-fn integer(rest: &mut &[u8], bits: u32) -> Result<usize, Fault> {
-    let (&first, mut tail) = rest.split_first().ok_or(Fault::Invalid)?;
+fn integer(rest: &mut &[u8], bits: u32) -> Result<usize, DecodeError> {
+    let (&first, mut tail) = rest.split_first().ok_or(DecodeError::Invalid)?;
     let mask = (1u8 << bits) - 1;
     let mut number = usize::from(first & mask);
     if first & mask == mask {
         let mut shift = 0;
         loop {
-            let (&byte, after) = tail.split_first().ok_or(Fault::Invalid)?;
+            let (&byte, after) = tail.split_first().ok_or(DecodeError::Invalid)?;
             tail = after;
             if shift > 21 {
-                return Err(Fault::Invalid);
+                return Err(DecodeError::Invalid);
             }
             number += usize::from(byte & 0x7f) << shift;
             shift += 7;
@@ -216,15 +216,15 @@ fn integer(rest: &mut &[u8], bits: u32) -> Result<usize, Fault> {
 }
 
 /// A string literal (RFC 7541 §5.2), appended to `into`.
-fn string(rest: &mut &[u8], into: &mut Vec<u8>) -> Result<(), Fault> {
-    let coded = rest.first().ok_or(Fault::Invalid)? & 0x80 != 0;
+fn string(rest: &mut &[u8], into: &mut Vec<u8>) -> Result<(), DecodeError> {
+    let coded = rest.first().ok_or(DecodeError::Invalid)? & 0x80 != 0;
     let length = integer(rest, 7)?;
-    let (text, tail) = rest.split_at_checked(length).ok_or(Fault::Invalid)?;
+    let (text, tail) = rest.split_at_checked(length).ok_or(DecodeError::Invalid)?;
     *rest = tail;
     if !coded {
         into.extend_from_slice(text);
     } else if !huffman::decode(text, into) {
-        return Err(Fault::Invalid);
+        return Err(DecodeError::Invalid);
     }
     Ok(())
 }
@@ -277,7 +277,7 @@ mod tests {
             .collect()
     }
 
-    fn decode(decoder: &mut Decoder, text: &str) -> Result<Vec<String>, Fault> {
+    fn decode(decoder: &mut Decoder, text: &str) -> Result<Vec<String>, DecodeError> {
         let mut list = List::default();
         decoder.decode(&hex(text), &mut list).map(|()| list.0)
     }
@@ -331,26 +331,26 @@ mod tests {
     }
 
     #[test]
-    fn broken_blocks_are_refused() {
+    fn rejects_invalid_blocks() {
         for (block, why) in [
             ("80", "index 0"),
             ("be", "an index beyond the tables"),
             ("0f2f", "a name beyond the tables"),
-            ("4005 6162", "a string cut short"),
+            ("4005 6162", "a truncated string"),
             ("ff80 8080 8080 01", "a number too long"),
             ("3fe2 1f", "a table larger than allowed"),
             ("8220", "a size update after a field"),
         ] {
             assert_eq!(
                 decode(&mut Decoder::new(), block),
-                Err(Fault::Invalid),
+                Err(DecodeError::Invalid),
                 "{why}"
             );
         }
     }
 
     #[test]
-    fn a_long_name_that_is_spelled_out_by_its_index_again_and_again_is_refused() {
+    fn rejects_a_block_that_repeats_a_long_indexed_name_too_often() {
         let mut block = vec![0x40, 127, 0x81, 0x1e];
         block.extend_from_slice(&[b'a'; 127 + 1 + 30 * 128]);
         block.push(0);
@@ -366,7 +366,7 @@ mod tests {
         assert_eq!(
             Decoder::new().decode(&indexed, &mut List::default()),
             Ok(()),
-            "whole fields of the table cost nothing"
+            "fully indexed fields do not count toward the limit"
         );
     }
 

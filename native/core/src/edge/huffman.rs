@@ -47,18 +47,18 @@ fn build() -> Tables {
         symbols,
     };
     let mut code = 0u64;
-    let mut place = 0;
+    let mut index = 0;
     for length in 1..=LENGTH_MAX {
         code <<= 1;
-        tables.offset[length] = place as i64 - code as i64;
-        while place < 256 && LENGTHS[symbols[place] as usize] as usize == length {
+        tables.offset[length] = index as i64 - code as i64;
+        while index < 256 && LENGTHS[symbols[index] as usize] as usize == length {
             if length as u32 <= FAST_BITS {
                 let first = (code as usize) << (FAST_BITS as usize - length);
                 let count = 1 << (FAST_BITS as usize - length);
-                tables.fast[first..first + count].fill((symbols[place], length as u8));
+                tables.fast[first..first + count].fill((symbols[index], length as u8));
             }
             code += 1;
-            place += 1;
+            index += 1;
         }
         tables.limit[length] = code << (32 - length);
     }
@@ -104,8 +104,8 @@ pub fn decode(coded: &[u8], into: &mut Vec<u8>) -> bool {
 fn long_code(tables: &Tables, next: u64) -> Option<(u8, u8)> {
     let length =
         (FAST_BITS as usize + 1..=LENGTH_MAX).find(|&length| next < tables.limit[length])?;
-    let place = (next >> (32 - length)) as i64 + tables.offset[length];
-    Some((tables.symbols[place as usize], length as u8))
+    let index = (next >> (32 - length)) as i64 + tables.offset[length];
+    Some((tables.symbols[index as usize], length as u8))
 }
 
 /// What is left after the last symbol must be fewer than 8 bits, all ones.
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_padding_and_the_end_of_string_are_refused() {
+    fn rejects_bad_padding_and_the_end_of_string_symbol() {
         assert_eq!(decoded("ff"), None, "eight bits of padding");
         assert_eq!(decoded("a8eb10649cb0"), None, "padding with zeros");
         assert_eq!(decoded("ffffffff"), None, "the end-of-string symbol");

@@ -10,7 +10,7 @@ const MEMBERS_MAX: usize = 64;
 
 /// Why a message cannot be decompressed: the text of grpc-go's status.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Fault {
+pub enum InflateError {
     /// Its status is ResourceExhausted.
     TooLarge(String),
     /// Its status is Internal.
@@ -18,25 +18,25 @@ pub enum Fault {
 }
 
 /// Decompresses one message; the result has at most `max` bytes.
-pub fn gunzip(coded: &[u8], max: usize) -> Result<Vec<u8>, Fault> {
+pub fn gunzip(coded: &[u8], max: usize) -> Result<Vec<u8>, InflateError> {
     check_header(coded)?;
     let mut message = Vec::new();
     let mut rest = coded;
     for _ in 0..MEMBERS_MAX {
         let mut member = GzDecoder::new(rest);
-        let room = (max - message.len()) as u64;
+        let remaining = (max - message.len()) as u64;
         if member
             .by_ref()
-            .take(room + 1)
+            .take(remaining + 1)
             .read_to_end(&mut message)
             .is_err()
         {
             let text = "grpc: failed to read decompressed data: unexpected EOF";
-            return Err(Fault::Corrupt(text.into()));
+            return Err(InflateError::Corrupt(text.into()));
         }
         if message.len() > max {
             let text = format!("grpc: received message after decompression larger than max {max}");
-            return Err(Fault::TooLarge(text));
+            return Err(InflateError::TooLarge(text));
         }
         rest = member.into_inner();
         if rest.is_empty() {
@@ -44,18 +44,18 @@ pub fn gunzip(coded: &[u8], max: usize) -> Result<Vec<u8>, Fault> {
         }
     }
     let text = "grpc: failed to read decompressed data: too many gzip members";
-    Err(Fault::Corrupt(text.into()))
+    Err(InflateError::Corrupt(text.into()))
 }
 
-fn check_header(coded: &[u8]) -> Result<(), Fault> {
-    let why = match coded {
+fn check_header(coded: &[u8]) -> Result<(), InflateError> {
+    let reason = match coded {
         [] => "EOF",
         [0x1f, 0x8b, 8, ..] if coded.len() >= 10 => return Ok(()),
         _ if coded.len() < 10 => "unexpected EOF",
         _ => "gzip: invalid header",
     };
-    Err(Fault::Corrupt(format!(
-        "grpc: failed to decompress the message: {why}"
+    Err(InflateError::Corrupt(format!(
+        "grpc: failed to decompress the message: {reason}"
     )))
 }
 
@@ -73,34 +73,43 @@ mod tests {
     }
 
     #[test]
-    fn a_message_comes_back() {
+    fn decompresses_a_message() {
         assert_eq!(gunzip(&gzip(b"hello"), 5), Ok(b"hello".to_vec()));
         assert_eq!(gunzip(&gzip(b""), 0), Ok(Vec::new()));
     }
 
     #[test]
-    fn members_are_joined_up_to_a_number() {
+    fn concatenates_gzip_members_up_to_the_limit() {
         let some = [gzip(b"a"), gzip(b""), gzip(b"bc")].concat();
         assert_eq!(gunzip(&some, 3), Ok(b"abc".to_vec()));
-        assert!(matches!(gunzip(&some, 2), Err(Fault::TooLarge(_))));
+        assert!(matches!(gunzip(&some, 2), Err(InflateError::TooLarge(_))));
         let many = gzip(b"").repeat(100_000);
         let text = "grpc: failed to read decompressed data: too many gzip members";
-        assert_eq!(gunzip(&many, 2 << 20), Err(Fault::Corrupt(text.into())));
+        assert_eq!(
+            gunzip(&many, 2 << 20),
+            Err(InflateError::Corrupt(text.into()))
+        );
         let rubbish = [gzip(b"a"), b"not gzip at all".to_vec()].concat();
-        assert!(matches!(gunzip(&rubbish, 99), Err(Fault::Corrupt(_))));
+        assert!(matches!(
+            gunzip(&rubbish, 99),
+            Err(InflateError::Corrupt(_))
+        ));
     }
 
     #[test]
-    fn a_bomb_is_not_unpacked() {
+    fn rejects_a_decompression_bomb() {
         let bomb = gzip(&vec![0; 16 << 20]);
         let text = "grpc: received message after decompression larger than max 1000";
-        assert_eq!(gunzip(&bomb, 1000), Err(Fault::TooLarge(text.into())));
+        assert_eq!(
+            gunzip(&bomb, 1000),
+            Err(InflateError::TooLarge(text.into()))
+        );
     }
 
     #[test]
-    fn corrupt_messages_are_refused() {
+    fn rejects_corrupt_messages() {
         let text = |coded: &[u8]| match gunzip(coded, 100) {
-            Err(Fault::Corrupt(text)) => text,
+            Err(InflateError::Corrupt(text)) => text,
             other => panic!("{other:?}"),
         };
         let header = "grpc: failed to decompress the message: ";

@@ -18,21 +18,21 @@ const SECOND_GOAWAY_AFTER: u64 = 5_000_000;
 enum Stage {
     Open,
     /// The first GOAWAY has gone; new streams are still served, for they may have crossed it.
-    Announced(u64),
+    GoawaySent(u64),
     /// The second has gone: new streams are ignored, and the end comes with the last call's.
     Draining,
 }
 
 /// What `tick` wants done.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum TickAction {
     Keep,
     /// The client is gone.
     Close,
 }
 
 /// See the module.
-pub struct Health {
+pub struct Keepalive {
     last_received: u64,
     probe_sent: Option<u64>,
     last_ping: Option<u64>,
@@ -44,9 +44,9 @@ pub struct Health {
     stage: Stage,
 }
 
-impl Health {
-    pub fn new(now: u64) -> Health {
-        Health {
+impl Keepalive {
+    pub fn new(now: u64) -> Keepalive {
+        Keepalive {
             last_received: now,
             probe_sent: None,
             last_ping: None,
@@ -68,7 +68,7 @@ impl Health {
         self.waiting = true;
     }
 
-    pub fn refuses_streams(&self) -> bool {
+    pub fn is_draining(&self) -> bool {
         self.stage == Stage::Draining
     }
 
@@ -92,21 +92,21 @@ impl Health {
     }
 
     /// What to do for a client that may be gone; `probe` is set when it must be asked.
-    fn probe(&mut self, now: u64, limits: &Limits) -> (Verdict, bool) {
+    fn probe(&mut self, now: u64, limits: &Limits) -> (TickAction, bool) {
         match self.probe_sent {
-            Some(sent) if now >= sent + limits.probe_timeout => (Verdict::Close, false),
+            Some(sent) if now >= sent + limits.probe_timeout => (TickAction::Close, false),
             None if now >= self.last_received + limits.probe_after => {
                 self.probe_sent = Some(now);
-                (Verdict::Keep, true)
+                (TickAction::Keep, true)
             }
-            _ => (Verdict::Keep, false),
+            _ => (TickAction::Keep, false),
         }
     }
 }
 
 impl Connection {
     /// A PING frame.
-    pub(super) fn ping(
+    pub(super) fn handle_ping(
         &mut self,
         header: Header,
         payload: &[u8],
@@ -116,17 +116,17 @@ impl Connection {
             return Err(Fatal::new(Reason::Protocol, "PING on a stream"));
         }
         let Ok(data) = <&[u8; 8]>::try_from(payload) else {
-            return Err(Fatal::new(Reason::FrameSize, "PING of a wrong size"));
+            return Err(Fatal::new(Reason::FrameSize, "invalid PING frame size"));
         };
         if header.has(flag::ACK) {
-            if *data == GOAWAY_PING && matches!(self.health.stage, Stage::Announced(_)) {
+            if *data == GOAWAY_PING && matches!(self.keepalive.stage, Stage::GoawaySent(_)) {
                 self.drain();
             }
             return Ok(());
         }
         frame::put_ping(&mut self.out.bytes, true, data);
         if self
-            .health
+            .keepalive
             .ping_allowed(context.now, self.streams.len(), &context.limits)
         {
             Ok(())
@@ -136,41 +136,41 @@ impl Connection {
     }
 
     /// Looks after a connection from time to time.
-    pub fn tick(&mut self, context: &mut Context) -> Verdict {
-        if let Stage::Announced(at) = self.health.stage
+    pub fn tick(&mut self, context: &mut Context) -> TickAction {
+        if let Stage::GoawaySent(at) = self.keepalive.stage
             && context.now >= at + SECOND_GOAWAY_AFTER
         {
             self.drain();
         }
-        let (verdict, probe) = self.health.probe(context.now, &context.limits);
+        let (action, probe) = self.keepalive.probe(context.now, &context.limits);
         if probe {
             frame::put_ping(&mut self.out.bytes, false, &PROBE_PING);
         }
-        verdict
+        action
     }
 
     /// The socket has taken some of what waited; as long as data is among it the client has reason to ping.
-    pub fn written(&mut self) {
-        self.health.sent |= self.health.waiting;
-        self.health.waiting &= self.out.waiting() > 0;
+    pub fn on_written(&mut self) {
+        self.keepalive.sent |= self.keepalive.waiting;
+        self.keepalive.waiting &= self.out.remaining() > 0;
     }
 
     /// Asks the client to go elsewhere; its calls are finished.
-    pub fn announce_end(&mut self, context: &Context) {
-        if self.health.stage == Stage::Open {
+    pub fn start_shutdown(&mut self, context: &Context) {
+        if self.keepalive.stage == Stage::Open {
             frame::put_goaway(&mut self.out.bytes, 0x7fff_ffff, Reason::NoError, "");
             frame::put_ping(&mut self.out.bytes, false, &GOAWAY_PING);
-            self.health.stage = Stage::Announced(context.now);
+            self.keepalive.stage = Stage::GoawaySent(context.now);
         }
     }
 
     fn drain(&mut self) {
         frame::put_goaway(&mut self.out.bytes, self.last_stream, Reason::NoError, "");
-        self.health.stage = Stage::Draining;
+        self.keepalive.stage = Stage::Draining;
     }
 
     /// The client has been sent away and its last call has ended.
-    pub fn drained(&self) -> bool {
-        self.health.stage == Stage::Draining && self.streams.is_empty()
+    pub fn is_drained(&self) -> bool {
+        self.keepalive.stage == Stage::Draining && self.streams.is_empty()
     }
 }

@@ -47,7 +47,7 @@ mod socket_io;
 mod tests;
 mod trace_sampling;
 
-pub use crate::tls::Settings as TlsSettings;
+pub use crate::tls::TlsSettings;
 pub use batch::{REPLY_HEADER_BYTES, reply_kind, seal_reply};
 pub use call_table::MethodKind;
 pub use context::{Limits, Method};
@@ -59,7 +59,7 @@ pub use socket::{Address, ListenError};
 
 use crate::audit::{Audit, Lines};
 use crate::queue::byte_queue::BufferTooSmall;
-use crate::tls::{Handshakes, Rules, RulesDoor};
+use crate::tls::{HandshakePool, TlsConfig, TlsConfigHandle};
 use context::Context;
 use mio::{Poll, Token, Waker};
 use server::{Server, WAKER_TOKEN};
@@ -76,11 +76,11 @@ const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 
 /// How an edge is started.
 pub struct Options {
-    pub doors: Vec<Door>,
+    pub listeners: Vec<ListenerConfig>,
     /// There are some if a door has TLS.
     pub tls: Option<TlsSettings>,
     /// Paths of HTTP/1.1 whose calls may wait for ever: they end as soon as their client ends its side.
-    pub endless_paths: Vec<String>,
+    pub long_running_paths: Vec<String>,
     pub methods: Vec<Method>,
     pub limits: Limits,
     /// Who is told of calls, if anybody.
@@ -90,7 +90,7 @@ pub struct Options {
 }
 
 /// Where clients come in.
-pub struct Door {
+pub struct ListenerConfig {
     pub address: Address,
     /// Other processes may listen there, too (SO_REUSEPORT).
     pub shared: bool,
@@ -108,15 +108,15 @@ pub struct Door {
 pub enum Tls {
     None,
     /// As each client likes.
-    Both,
-    Only,
+    Optional,
+    Required,
 }
 
 /// A running edge.
 pub struct Edge {
     shared: Arc<Shared>,
     /// There is one if some door has TLS.
-    rules: Option<RulesDoor>,
+    tls_config: Option<TlsConfigHandle>,
     addresses: Vec<String>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
@@ -136,7 +136,7 @@ impl Limits {
                 + granted_bytes_max
                 + receive_bytes_max,
             deferred_bytes_max: 16 << 20,
-            held_bytes_max: 64 << 20,
+            overhead_bytes_max: 64 << 20,
             in_flight_max,
             orphan_time: 1_000_000,
             pending_bytes_max: 4 << 20,
@@ -159,18 +159,18 @@ impl Limits {
 impl Edge {
     /// Opens the listeners and starts the thread. `wake` is called when calls wait and none did before.
     pub fn start(options: Options, wake: Box<dyn Fn() + Send>) -> Result<Edge, ListenError> {
-        let system = |cause: io::Error| ListenError {
+        let start_error = |cause: io::Error| ListenError {
             what: "start the edge".into(),
             cause,
         };
-        let poll = Poll::new().map_err(system)?;
-        let waker = Waker::new(poll.registry(), WAKER_TOKEN).map_err(system)?;
+        let poll = Poll::new().map_err(start_error)?;
+        let waker = Waker::new(poll.registry(), WAKER_TOKEN).map_err(start_error)?;
         let mut listeners = Vec::new();
-        for (index, door) in options.doors.iter().enumerate() {
-            let mut listener = Listener::open(&door.address, door.shared)?;
+        for (index, listener_config) in options.listeners.iter().enumerate() {
+            let mut listener = Listener::open(&listener_config.address, listener_config.shared)?;
             listener
                 .register(poll.registry(), Token(1 + index))
-                .map_err(system)?;
+                .map_err(start_error)?;
             listeners.push(listener);
         }
         let addresses = listeners.iter().map(Listener::local_address).collect();
@@ -182,22 +182,22 @@ impl Edge {
         let handshakes = match &options.tls {
             None => None,
             Some(settings) => {
-                let rules = Rules::new(settings, &PROTOCOLS)
-                    .map_err(|why| system(io::Error::other(why)))?;
+                let config = TlsConfig::new(settings, &PROTOCOLS)
+                    .map_err(|error| start_error(io::Error::other(error)))?;
                 let waking = shared.clone();
                 let wake = Box::new(move || waking.wake());
-                let started = Handshakes::start(rules, HANDSHAKE_THREADS_MAX, wake);
-                Some(started.map_err(system)?)
+                let started = HandshakePool::start(config, HANDSHAKE_THREADS_MAX, wake);
+                Some(started.map_err(start_error)?)
             }
         };
-        let rules = handshakes.as_ref().map(Handshakes::rules);
+        let tls_config = handshakes.as_ref().map(HandshakePool::config_handle);
         let mut context = Context::new(options.limits, options.methods, counters);
         context.audit = options.audit.map(Lines::new);
         let mut server = Server::new(
             poll,
             listeners,
-            options.doors,
-            options.endless_paths,
+            options.listeners,
+            options.long_running_paths,
             context,
             shared.clone(),
             options.clock_offset,
@@ -206,10 +206,10 @@ impl Edge {
         let thread = std::thread::Builder::new()
             .name("edge".into())
             .spawn(move || server.run())
-            .map_err(system)?;
+            .map_err(start_error)?;
         Ok(Edge {
             shared,
-            rules,
+            tls_config,
             addresses,
             thread: Mutex::new(Some(thread)),
         })
@@ -223,7 +223,7 @@ impl Edge {
     /// Copies whole call records into `into`; 0 when none is left, and then the next one wakes.
     pub fn drain(&self, into: &mut [u8]) -> Result<usize, BufferTooSmall> {
         let filled = self.shared.calls.receive(into)?;
-        self.shared.drained();
+        self.shared.on_calls_drained();
         Ok(filled)
     }
 
@@ -234,9 +234,9 @@ impl Edge {
 
     /// What handshakes go by from now on. Where an error is returned, all stays as it was.
     pub fn set_tls(&self, settings: &TlsSettings) -> Result<(), String> {
-        let rules = Rules::new(settings, &PROTOCOLS)?;
-        if let Some(door) = &self.rules {
-            door.set(rules);
+        let config = TlsConfig::new(settings, &PROTOCOLS)?;
+        if let Some(handle) = &self.tls_config {
+            handle.set(config);
         }
         Ok(())
     }

@@ -15,14 +15,14 @@ use super::inflate::{self, gunzip};
 /// A call keeps so much of the memory in which its last message was assembled.
 const ASSEMBLY_BYTES_KEPT: usize = 4096;
 
-const TOO_MUCH_TEXT: &str = "grpc: too much data of incomplete messages";
+const ASSEMBLY_LIMIT_MESSAGE: &str = "grpc: too much data buffered in incomplete messages";
 
 /// What is wrong with a call's messages: gRPC status and text.
-struct Fault(u8, String);
+struct MessageError(u8, String);
 
 impl Connection {
     /// A DATA frame.
-    pub(super) fn data(
+    pub(super) fn handle_data(
         &mut self,
         header: Header,
         payload: &[u8],
@@ -39,7 +39,7 @@ impl Connection {
             ));
         }
         self.receive_credit += payload.len() as u32;
-        self.give_back_window(context);
+        self.replenish_window(context);
         let data = unpadded(header, payload)?;
         let Some(&id) = self.streams.get(&header.stream) else {
             return Ok(());
@@ -55,20 +55,20 @@ impl Connection {
             return Ok(());
         }
         call.receive_credit += (payload.len() - data.len()) as u32;
-        if call.is_plain {
-            self.plain_data(id, data, context);
-        } else if let Err(Fault(code, text)) = self.message_bytes(id, data, context) {
+        if call.is_http {
+            self.handle_http_data(id, data, context);
+        } else if let Err(MessageError(code, text)) = self.split_messages(id, data, context) {
             self.fail(id, code, &text, context);
             return Ok(());
         }
         if header.has(flag::END_STREAM) && self.streams.contains_key(&header.stream) {
-            self.end_of_stream(id, context);
+            self.handle_end_of_stream(id, context);
         }
         Ok(())
     }
 
     /// Lets the client send as much as it has sent, unless what it has sent waits for it to take its replies.
-    fn give_back_window(&mut self, context: &Context) {
+    fn replenish_window(&mut self, context: &Context) {
         let limits = &context.limits;
         if self.receive_credit >= limits.connection_window / 4
             && self.deferred_bytes < limits.deferred_bytes_max
@@ -80,12 +80,12 @@ impl Connection {
     }
 
     /// Cuts message bytes into messages.
-    fn message_bytes(
+    fn split_messages(
         &mut self,
         id: u32,
         mut data: &[u8],
         context: &mut Context,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), MessageError> {
         while !data.is_empty() {
             let call = context.calls.at(id);
             if call.message_complete && call.kind == MethodKind::Unary {
@@ -95,7 +95,7 @@ impl Connection {
             if call.assembly.is_empty() && data.len() >= PREFIX_BYTES {
                 let length = message_length(data, &context.limits)?;
                 if let Some(message) = data.get(PREFIX_BYTES..PREFIX_BYTES + length) {
-                    self.message(id, data[0], message, context)?;
+                    self.handle_message(id, data[0], message, context)?;
                     data = &data[PREFIX_BYTES + length..];
                     continue;
                 }
@@ -111,7 +111,7 @@ impl Connection {
         id: u32,
         data: &'a [u8],
         context: &mut Context,
-    ) -> Result<&'a [u8], Fault> {
+    ) -> Result<&'a [u8], MessageError> {
         let call = context.calls.at(id);
         let prefix_missing = PREFIX_BYTES.saturating_sub(call.assembly.len());
         let (prefix, rest) = data.split_at(prefix_missing.min(data.len()));
@@ -126,25 +126,28 @@ impl Connection {
         call.assembly.extend_from_slice(more);
         self.assembly_bytes += more.len();
         if more.len() == missing {
-            self.assembled(id, context)?;
-        } else if self.assembles_too_much(context) {
-            return Err(Fault(code::RESOURCE_EXHAUSTED, TOO_MUCH_TEXT.into()));
+            self.finish_assembly(id, context)?;
+        } else if self.exceeds_assembly_limit(context) {
+            return Err(MessageError(
+                code::RESOURCE_EXHAUSTED,
+                ASSEMBLY_LIMIT_MESSAGE.into(),
+            ));
         } else {
-            self.ask_grant(id, (missing - more.len()) as i64, context);
+            self.request_grant(id, (missing - more.len()) as i64, context);
         }
         Ok(rest)
     }
 
     /// See `Limits::assembly_bytes_max`.
-    pub(super) fn assembles_too_much(&self, context: &Context) -> bool {
-        self.assembly_bytes + self.opening_bytes > context.limits.assembly_bytes_max
+    pub(super) fn exceeds_assembly_limit(&self, context: &Context) -> bool {
+        self.assembly_bytes + self.awaiting_half_close_bytes > context.limits.assembly_bytes_max
     }
 
     /// The message in a call's `assembly` is whole.
-    fn assembled(&mut self, id: u32, context: &mut Context) -> Result<(), Fault> {
+    fn finish_assembly(&mut self, id: u32, context: &mut Context) -> Result<(), MessageError> {
         let mut whole = std::mem::take(&mut context.calls.at(id).assembly);
         self.assembly_bytes -= whole.len();
-        self.message(id, whole[0], &whole[PREFIX_BYTES..], context)?;
+        self.handle_message(id, whole[0], &whole[PREFIX_BYTES..], context)?;
         whole.clear();
         whole.shrink_to(ASSEMBLY_BYTES_KEPT);
         context.calls.at(id).assembly = whole;
@@ -152,60 +155,63 @@ impl Connection {
     }
 
     /// One whole message has come; `flag` tells whether it is compressed.
-    fn message(
+    fn handle_message(
         &mut self,
         id: u32,
         flag: u8,
         message: &[u8],
         context: &mut Context,
-    ) -> Result<(), Fault> {
-        self.credit(id, PREFIX_BYTES + message.len(), context);
+    ) -> Result<(), MessageError> {
+        self.return_window_credit(id, PREFIX_BYTES + message.len(), context);
         match flag {
-            0 => self.plain_message(id, message, context),
+            0 => self.handle_decoded_message(id, message, context),
             1 if context.calls.at(id).gzip => {
                 let max = context.limits.receive_bytes_max;
                 let message = gunzip(message, max);
                 self.work_bytes += message.as_ref().map_or(max, Vec::len);
-                self.plain_message(id, &message?, context)
+                self.handle_decoded_message(id, &message?, context)
             }
             1 => {
                 let text = "grpc: compressed flag set with identity or empty encoding";
-                Err(Fault(code::INTERNAL, text.into()))
+                Err(MessageError(code::INTERNAL, text.into()))
             }
             other => {
                 let text = format!("grpc: received unexpected payload format {other}");
-                Err(Fault(code::INTERNAL, text))
+                Err(MessageError(code::INTERNAL, text))
             }
         }
     }
 
     /// One whole message, not compressed any more.
-    fn plain_message(
+    fn handle_decoded_message(
         &mut self,
         id: u32,
         message: &[u8],
         context: &mut Context,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), MessageError> {
         let call = context.calls.at(id);
         if call.message_complete {
             let text = "cardinality violation: received multiple request messages for non-client-streaming RPC";
-            return Err(Fault(code::INTERNAL, text.into()));
+            return Err(MessageError(code::INTERNAL, text.into()));
         }
         context.counters.received(call.method, message.len());
         call.message_complete = !call.kind.client_streams();
         let kind = call.kind;
-        call_stats::keep_request(id, message, context);
+        call_stats::record_request(id, message, context);
         self.audit_message(id, message, context);
         match kind {
             MethodKind::Unary => {
-                self.start(id, context);
+                self.count_started(id, context);
                 self.dispatch_or_defer(id, message, context);
             }
             MethodKind::ServerStream => {
-                self.start(id, context);
-                self.keep(id, message, context);
-                if self.assembles_too_much(context) {
-                    return Err(Fault(code::RESOURCE_EXHAUSTED, TOO_MUCH_TEXT.into()));
+                self.count_started(id, context);
+                self.defer_message(id, message, context);
+                if self.exceeds_assembly_limit(context) {
+                    return Err(MessageError(
+                        code::RESOURCE_EXHAUSTED,
+                        ASSEMBLY_LIMIT_MESSAGE.into(),
+                    ));
                 }
             }
             MethodKind::ClientStream | MethodKind::Bidi => {
@@ -216,7 +222,7 @@ impl Connection {
     }
 
     /// Gives back to a stream's window what a message has taken, and to the connection what it was granted.
-    fn credit(&mut self, id: u32, bytes: usize, context: &mut Context) {
+    fn return_window_credit(&mut self, id: u32, bytes: usize, context: &mut Context) {
         let call = context.calls.at(id);
         let granted = std::mem::take(&mut call.granted);
         if call.kind.client_streams() {
@@ -228,22 +234,22 @@ impl Connection {
                 frame::put_window_update(&mut self.out.bytes, call.stream, credit);
             }
         }
-        self.ungrant(granted, context);
+        self.release_grant(granted, context);
     }
 
     /// Keeps a whole message until the call may be dispatched.
-    fn keep(&mut self, id: u32, message: &[u8], context: &mut Context) {
+    fn defer_message(&mut self, id: u32, message: &[u8], context: &mut Context) {
         let call = context.calls.at(id);
-        call.kept.extend_from_slice(message);
-        *self.kept_bytes(call.kind) += message.len();
+        call.deferred_message.extend_from_slice(message);
+        *self.deferred_bytes_counter(call.kind) += message.len();
     }
 
     /// The sum of what calls of this kind keep.
-    pub(super) fn kept_bytes(&mut self, kind: MethodKind) -> &mut usize {
+    pub(super) fn deferred_bytes_counter(&mut self, kind: MethodKind) -> &mut usize {
         if kind == MethodKind::Unary {
             &mut self.deferred_bytes
         } else {
-            &mut self.opening_bytes
+            &mut self.awaiting_half_close_bytes
         }
     }
 
@@ -253,7 +259,7 @@ impl Connection {
             self.count_in_flight(id, context);
             self.dispatch(id, message, context);
         } else {
-            self.keep(id, message, context);
+            self.defer_message(id, message, context);
             if self.deferred.len() > self.list_max() {
                 self.deferred
                     .retain(|&waiting| context.calls.get(waiting).is_some());
@@ -264,13 +270,13 @@ impl Connection {
 
     fn may_dispatch(&self, context: &Context) -> bool {
         let limits = &context.limits;
-        let is_pressed = context.pending_bytes >= limits.pending_bytes_total_max;
-        let pending_max = if is_pressed {
+        let is_under_pressure = context.pending_bytes >= limits.pending_bytes_total_max;
+        let pending_max = if is_under_pressure {
             limits.writable_bytes
         } else {
             limits.pending_bytes_max
         };
-        self.in_flight < limits.in_flight_max && self.answer_bytes < pending_max
+        self.in_flight < limits.in_flight_max && self.response_bytes < pending_max
     }
 
     fn count_in_flight(&mut self, id: u32, context: &mut Context) {
@@ -288,24 +294,24 @@ impl Connection {
             // It may have been cancelled while it waited.
             if context.calls.get(id).is_some() {
                 self.count_in_flight(id, context);
-                self.dispatch_kept(id, context);
+                self.dispatch_deferred_message(id, context);
             }
         }
-        self.give_back_window(context);
+        self.replenish_window(context);
     }
 
-    fn dispatch_kept(&mut self, id: u32, context: &mut Context) {
+    fn dispatch_deferred_message(&mut self, id: u32, context: &mut Context) {
         let call = context.calls.at(id);
-        let message = std::mem::take(&mut call.kept);
-        *self.kept_bytes(call.kind) -= message.len();
+        let message = std::mem::take(&mut call.deferred_message);
+        *self.deferred_bytes_counter(call.kind) -= message.len();
         self.dispatch(id, &message, context);
     }
 
     /// The client has ended its side of the stream.
-    pub(super) fn end_of_stream(&mut self, id: u32, context: &mut Context) {
+    pub(super) fn handle_end_of_stream(&mut self, id: u32, context: &mut Context) {
         let call = context.calls.at(id);
         call.remote_closed = true;
-        if call.is_plain {
+        if call.is_http {
             return context.relayed.push(id);
         }
         // A prefix cut short counts as none, as in grpc-go.
@@ -317,9 +323,11 @@ impl Connection {
                 self.fail(id, code::UNKNOWN, text, context);
             }
             _ if partial => self.fail(id, code::INTERNAL, "unexpected EOF", context),
-            MethodKind::ServerStream if call.message_complete => self.dispatch_kept(id, context),
+            MethodKind::ServerStream if call.message_complete => {
+                self.dispatch_deferred_message(id, context)
+            }
             MethodKind::ServerStream => {
-                self.start(id, context);
+                self.count_started(id, context);
                 let text = "cardinality violation: received no request message from non-client-streaming RPC";
                 self.fail(id, code::INTERNAL, text, context);
             }
@@ -332,7 +340,7 @@ impl Connection {
     }
 
     /// Makes sure that `missing` more bytes of a message may come.
-    fn ask_grant(&mut self, id: u32, missing: i64, context: &mut Context) {
+    fn request_grant(&mut self, id: u32, missing: i64, context: &mut Context) {
         let call = context.calls.at(id);
         if missing <= call.receive_window || call.awaits_grant {
             return;
@@ -347,7 +355,7 @@ impl Connection {
     }
 
     /// Takes back what a message was granted and passes it on.
-    pub(super) fn ungrant(&mut self, granted: u32, context: &mut Context) {
+    pub(super) fn release_grant(&mut self, granted: u32, context: &mut Context) {
         if granted > 0 {
             self.granted_bytes -= granted as usize;
             self.grant_next(context);
@@ -381,12 +389,12 @@ impl Connection {
 }
 
 /// The length of the message whose prefix is at the start of `data`, if such a message may come.
-fn message_length(data: &[u8], limits: &Limits) -> Result<usize, Fault> {
+fn message_length(data: &[u8], limits: &Limits) -> Result<usize, MessageError> {
     let length = length_in_prefix(data);
     let max = limits.receive_bytes_max;
     if length > max {
         let text = format!("grpc: received message larger than max ({length} vs. {max})");
-        return Err(Fault(code::RESOURCE_EXHAUSTED, text));
+        return Err(MessageError(code::RESOURCE_EXHAUSTED, text));
     }
     Ok(length)
 }
@@ -395,11 +403,11 @@ fn length_in_prefix(prefix: &[u8]) -> usize {
     frame::read_u32(&prefix[1..]) as usize
 }
 
-impl From<inflate::Fault> for Fault {
-    fn from(fault: inflate::Fault) -> Fault {
-        match fault {
-            inflate::Fault::TooLarge(text) => Fault(code::RESOURCE_EXHAUSTED, text),
-            inflate::Fault::Corrupt(text) => Fault(code::INTERNAL, text),
+impl From<inflate::InflateError> for MessageError {
+    fn from(error: inflate::InflateError) -> MessageError {
+        match error {
+            inflate::InflateError::TooLarge(text) => MessageError(code::RESOURCE_EXHAUSTED, text),
+            inflate::InflateError::Corrupt(text) => MessageError(code::INTERNAL, text),
         }
     }
 }

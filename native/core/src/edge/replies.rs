@@ -2,9 +2,9 @@
 //! what may be much.
 
 use super::batch::{REPLY_HEADER_BYTES, ReplyRecord, reply_kind};
-use super::call_stats::add_facts;
+use super::call_stats::add_response_stats;
 use super::server::{Server, mark};
-use super::socket_io::{LIVE, Peer};
+use super::socket_io::{ClientState, LIVE};
 
 /// Of the bulk of replies one turn takes so many bytes, and as many as make so many clients dirty (each is a system
 /// call): about 2 ms, so that prompt replies and requests do not wait longer for it.
@@ -15,13 +15,13 @@ const REPLY_BYTES_KEPT: usize = 4 << 20;
 
 impl Server {
     /// Gives the replies that have come to their connections: the prompt ones, then a piece of the bulk.
-    pub(super) fn take_replies(&mut self) {
+    pub(super) fn deliver_replies(&mut self) {
         let mut replies = std::mem::take(&mut self.replies);
         self.shared.take_replies(&mut replies);
-        self.fetch_audited(&replies);
-        let taken = self.reply_all(&replies, usize::MAX, usize::MAX);
-        assert!(taken == replies.len(), "a reply batch is cut short");
-        self.take_bulk();
+        self.prefetch_audit_data(&replies);
+        let consumed = self.deliver_records(&replies, usize::MAX, usize::MAX);
+        assert!(consumed == replies.len(), "truncated reply batch");
+        self.deliver_bulk();
         replies.clear();
         if replies.capacity() > REPLY_BYTES_KEPT {
             replies = Vec::new();
@@ -29,35 +29,35 @@ impl Server {
         self.replies = replies;
     }
 
-    fn take_bulk(&mut self) {
+    fn deliver_bulk(&mut self) {
         let dirty_max = self.dirty.len() + BULK_CONNECTIONS_MAX;
-        let mut room = BULK_BYTES_MAX;
+        let mut budget = BULK_BYTES_MAX;
         loop {
             // What is left at the end of the turn must be seen here, or the thread would sleep over it.
             if self.bulk_start == self.bulk.len() {
                 (self.bulk, self.bulk_start) = (self.shared.take_bulk().unwrap_or_default(), 0);
             }
-            if self.bulk.is_empty() || room == 0 || self.dirty.len() >= dirty_max {
+            if self.bulk.is_empty() || budget == 0 || self.dirty.len() >= dirty_max {
                 return;
             }
             let mut bulk = std::mem::take(&mut self.bulk);
             if self.bulk_start == 0
-                && let Some(taken) = self.keep_part(&mut bulk)
+                && let Some(consumed) = self.adopt_part(&mut bulk)
             {
-                room = room.saturating_sub(taken);
+                budget = budget.saturating_sub(consumed);
                 continue;
             }
-            let taken = self.reply_all(&bulk[self.bulk_start..], room, dirty_max);
-            assert!(taken > 0, "a reply batch is cut short");
+            let consumed = self.deliver_records(&bulk[self.bulk_start..], budget, dirty_max);
+            assert!(consumed > 0, "truncated reply batch");
             self.bulk = bulk;
-            self.bulk_start += taken;
-            room = room.saturating_sub(taken);
+            self.bulk_start += consumed;
+            budget = budget.saturating_sub(consumed);
         }
     }
 
     /// Lets a call have a batch that is nothing but a part of its message, so that long ones are not copied here. Returns
     /// its length, and takes it.
-    fn keep_part(&mut self, batch: &mut Vec<u8>) -> Option<usize> {
+    fn adopt_part(&mut self, batch: &mut Vec<u8>) -> Option<usize> {
         let ReplyRecord {
             call_id,
             kind: reply_kind::PART,
@@ -76,14 +76,14 @@ impl Server {
         if length < batch.len() || !is_full || call.end.is_some() {
             return None;
         }
-        add_facts(&mut call.part_facts, message);
+        add_response_stats(&mut call.part_stats, message);
         batch.truncate(end);
         call.parts.push(std::mem::take(batch), REPLY_HEADER_BYTES);
         Some(length)
     }
 
     /// Gives records to their connections until so many bytes are taken or so many clients are dirty; the bytes taken.
-    fn reply_all(&mut self, records: &[u8], bytes_max: usize, dirty_max: usize) -> usize {
+    fn deliver_records(&mut self, records: &[u8], bytes_max: usize, dirty_max: usize) -> usize {
         let mut rest = records;
         while records.len() - rest.len() < bytes_max && self.dirty.len() < dirty_max {
             let Some(record) = ReplyRecord::read(rest) else {
@@ -91,12 +91,12 @@ impl Server {
             };
             rest = &rest[record.length..];
             let Some(call) = self.context.calls.get(record.call_id) else {
-                self.late_reply(&record);
+                self.handle_late_reply(&record);
                 continue;
             };
             let slot = call.connection;
             let client = self.clients[slot as usize].as_mut().expect(LIVE);
-            let Peer::Http2(connection) = &mut client.peer else {
+            let ClientState::Http2(connection) = &mut client.state else {
                 continue;
             };
             connection.reply(record.call_id, &record, &mut self.context);
@@ -107,15 +107,15 @@ impl Server {
 
     /// A reply to a call that is gone makes room for another one of its client. Who would go on answering hears that it is
     /// gone: word of that may have come before the call itself, which had to wait.
-    fn late_reply(&mut self, record: &ReplyRecord<'_>) {
-        if record.goes_on() {
-            self.context.put_gone_record(record.call_id);
+    fn handle_late_reply(&mut self, record: &ReplyRecord<'_>) {
+        if record.expects_more() {
+            self.context.put_late_cancel_record(record.call_id);
         }
         let Some(slot) = self.context.orphans.remove(&record.call_id) else {
             return;
         };
         let client = self.clients[slot as usize].as_mut().expect(LIVE);
-        if let Peer::Http2(connection) = &mut client.peer {
+        if let ClientState::Http2(connection) = &mut client.state {
             connection.orphan_ended(&mut self.context);
         }
     }
@@ -138,9 +138,9 @@ mod tests {
     }
 
     #[test]
-    fn who_goes_on_answering_a_call_that_is_gone_is_told_so() {
+    fn repeats_the_cancel_if_more_replies_would_follow_for_an_ended_call() {
         let mut server = server().0;
-        for (kind, code, is_told) in [
+        for (kind, code, is_notified) in [
             (reply_kind::MESSAGE, 0, false),
             (reply_kind::MESSAGE, 1, true),
             (reply_kind::PART, 0, true),
@@ -150,30 +150,30 @@ mod tests {
         ] {
             let mut record = records(1);
             record[8..10].copy_from_slice(&[kind, code]);
-            server.reply_all(&record, usize::MAX, usize::MAX);
-            let told = std::mem::take(&mut server.context.records);
-            assert_eq!(peek(&told).map(|(_, id)| id), is_told.then_some(7));
-            assert!(!is_told || told[8] == call_kind::CANCEL);
+            server.deliver_records(&record, usize::MAX, usize::MAX);
+            let emitted = std::mem::take(&mut server.context.records);
+            assert_eq!(peek(&emitted).map(|(_, id)| id), is_notified.then_some(7));
+            assert!(!is_notified || emitted[8] == call_kind::CANCEL);
         }
     }
 
     #[test]
-    fn a_turn_takes_a_piece_of_the_bulk_and_the_thread_does_not_sleep_over_the_rest() {
+    fn delivers_bulk_replies_in_chunks_and_stays_busy_until_done() {
         let (mut server, shared) = server();
-        let piece = BULK_BYTES_MAX / 256;
+        let chunk = BULK_BYTES_MAX / 256;
         // One batch ends within a piece, one with it.
-        for count in [piece / 2, 2 * piece, piece / 2, piece, 1] {
+        for count in [chunk / 2, 2 * chunk, chunk / 2, chunk, 1] {
             shared.push_replies(&records(count), true);
         }
-        let mut turns = 0;
+        let mut iterations = 0;
         loop {
-            server.take_replies();
-            turns += 1;
+            server.deliver_replies();
+            iterations += 1;
             if !server.is_busy() {
                 break;
             }
         }
-        assert_eq!(turns, 5);
+        assert_eq!(iterations, 5);
         assert_eq!(shared.take_bulk(), None);
     }
 }

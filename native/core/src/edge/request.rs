@@ -8,16 +8,16 @@ use super::context::Context;
 use super::frame::{self, Fatal, Reason};
 use super::grpc::{self, code};
 use super::header_field::{Coding, UNKNOWN_METHOD};
-use super::hpack::Fault;
-use super::http1::relay::Spoken;
-use super::request_headers::{Head, HeadSink, TokenFrom};
+use super::hpack::DecodeError;
+use super::http1::relay::ServedProtocols;
+use super::request_headers::{HeadSink, RequestHead, TokenSource};
 use super::trace_sampling::is_traced;
 
 /// Why a request does not become a call.
-enum Refusal {
+enum Rejection {
     Reset(Reason),
     /// An answer without a call: HTTP status, gRPC status and text.
-    Answer {
+    Response {
         http: u16,
         code: u8,
         text: String,
@@ -26,7 +26,7 @@ enum Refusal {
 
 impl Connection {
     /// A whole header block has come on `stream`.
-    pub(super) fn request(
+    pub(super) fn handle_header_block(
         &mut self,
         stream: u32,
         ends_stream: bool,
@@ -34,7 +34,7 @@ impl Connection {
         context: &mut Context,
     ) -> Result<(), Fatal> {
         context.head.clear();
-        context.head.keeps_plain = self.spoken != Spoken::Grpc;
+        context.head.collects_http_fields = self.protocols != ServedProtocols::Grpc;
         let mut sink = HeadSink {
             head: &mut context.head,
             paths: &context.paths,
@@ -43,10 +43,10 @@ impl Connection {
         self.work_bytes += self.decoder.literal_bytes();
         match decoded {
             Ok(()) => {}
-            Err(Fault::Invalid) => {
+            Err(DecodeError::Invalid) => {
                 return Err(Fatal::new(Reason::Compression, "bad header block"));
             }
-            Err(Fault::TooLarge) => {
+            Err(DecodeError::TooLarge) => {
                 return Err(Fatal::new(
                     Reason::EnhanceYourCalm,
                     "header block too large",
@@ -54,7 +54,7 @@ impl Connection {
             }
         }
         if let Some(&id) = self.streams.get(&stream) {
-            return self.trailers(id, stream, ends_stream, context);
+            return self.handle_trailers(id, stream, ends_stream, context);
         }
         if stream.is_multiple_of(2) || stream <= self.last_stream {
             return Err(Fatal::new(
@@ -63,17 +63,17 @@ impl Connection {
             ));
         }
         self.last_stream = stream;
-        if self.health.refuses_streams() {
+        if self.keepalive.is_draining() {
             return Ok(());
         }
-        if self.is_plain(&context.head) {
-            self.open_plain(stream, ends_stream, context);
+        if self.is_http_request(&context.head) {
+            self.open_http_request(stream, ends_stream, context);
             return Ok(());
         }
-        match self.check(context) {
-            Ok(timeout) => self.open(stream, ends_stream, timeout, context),
-            Err(Refusal::Reset(reason)) => self.reject(stream, reason, context),
-            Err(Refusal::Answer { http, code, text }) => {
+        match self.validate_headers(context) {
+            Ok(timeout) => self.open_call(stream, ends_stream, timeout, context),
+            Err(Rejection::Reset(reason)) => self.reject(stream, reason, context),
+            Err(Rejection::Response { http, code, text }) => {
                 self.audit_rejection(code, context);
                 let subtype = subtype(&context.head);
                 self.put_trailers_only(stream, http, subtype, code, text.as_bytes());
@@ -97,7 +97,7 @@ impl Connection {
     }
 
     /// Header fields after a request's messages: gRPC has none, so only their end counts.
-    fn trailers(
+    fn handle_trailers(
         &mut self,
         id: u32,
         stream: u32,
@@ -109,63 +109,63 @@ impl Connection {
         } else if context.calls.at(id).remote_closed {
             self.reset(stream, Reason::StreamClosed, context);
         } else {
-            self.end_of_stream(id, context);
+            self.handle_end_of_stream(id, context);
         }
         Ok(())
     }
 
     /// The call's timeout in nanoseconds if it may begin.
-    fn check(&self, context: &Context) -> Result<Option<u64>, Refusal> {
+    fn validate_headers(&self, context: &Context) -> Result<Option<u64>, Rejection> {
         let head = &context.head;
-        let answer = |http, code, text| Err(Refusal::Answer { http, code, text });
+        let respond = |http, code, text| Err(Rejection::Response { http, code, text });
         if head.malformed {
-            return Err(Refusal::Reset(Reason::Protocol));
+            return Err(Rejection::Reset(Reason::Protocol));
         }
         if head.too_large() {
-            return Err(Refusal::Reset(Reason::FrameSize));
+            return Err(Rejection::Reset(Reason::FrameSize));
         }
         if head.authorities > 1 || head.hosts > 1 {
             let text = format!(
                 "num values of :authority: {}, num values of host: {}, both must only have 1 value as per HTTP/2 spec",
                 head.authorities, head.hosts
             );
-            return answer(400, code::INTERNAL, text);
+            return respond(400, code::INTERNAL, text);
         }
         if head.connection_header {
-            return Err(Refusal::Reset(Reason::Protocol));
+            return Err(Rejection::Reset(Reason::Protocol));
         }
         if !head.grpc {
             let quoted = grpc::go_quoted(&head.content_type);
             let text = format!("invalid gRPC request content-type {quoted}");
-            return answer(415, code::INVALID_ARGUMENT, text);
+            return respond(415, code::INVALID_ARGUMENT, text);
         }
-        if let Some(Err(fault)) = head.timeout {
-            let text = grpc::timeout_fault_text(fault, &head.timeout_text);
-            return answer(400, code::INTERNAL, text);
+        if let Some(Err(error)) = head.timeout {
+            let text = grpc::timeout_error_text(error, &head.timeout_text);
+            return respond(400, code::INTERNAL, text);
         }
         if !head.bad_binary_name.is_empty() {
-            return answer(400, code::INTERNAL, bad_binary_text(head));
+            return respond(400, code::INTERNAL, bad_binary_text(head));
         }
         if self.streams.len() >= context.limits.concurrent_streams_max as usize {
-            return Err(Refusal::Reset(Reason::RefusedStream));
+            return Err(Rejection::Reset(Reason::RefusedStream));
         }
         if !head.post {
             let quoted = grpc::go_quoted(&head.http_method);
             let text =
                 format!("Received a HEADERS frame with :method {quoted} which should be POST");
-            return answer(405, code::INTERNAL, text);
+            return respond(405, code::INTERNAL, text);
         }
         let timeout = head.timeout.and_then(Result::ok);
         // What is shorter than the clock's step has passed by now.
         if timeout.is_some_and(|nanoseconds| nanoseconds < 1000) {
-            return answer(
+            return respond(
                 200,
                 code::DEADLINE_EXCEEDED,
                 "context deadline exceeded".into(),
             );
         }
         if head.method == UNKNOWN_METHOD {
-            return answer(
+            return respond(
                 200,
                 code::UNIMPLEMENTED,
                 context.paths.unknown_text(&head.path),
@@ -174,19 +174,19 @@ impl Connection {
         if head.coding == Coding::Unknown {
             let quoted = grpc::go_quoted(&head.encoding);
             let text = format!("grpc: Decompressor is not installed for grpc-encoding {quoted}");
-            return answer(200, code::UNIMPLEMENTED, text);
+            return respond(200, code::UNIMPLEMENTED, text);
         }
         Ok(timeout)
     }
 
-    fn open(
+    fn open_call(
         &mut self,
         stream: u32,
         ends_stream: bool,
         timeout: Option<u64>,
         context: &mut Context,
     ) {
-        if self.held_bytes >= context.limits.held_bytes_max {
+        if self.overhead_bytes >= context.limits.overhead_bytes_max {
             return self.reject(stream, Reason::RefusedStream, context);
         }
         let Some((id, call)) = context.calls.insert() else {
@@ -198,17 +198,17 @@ impl Connection {
         call.method = head.method;
         call.kind = context.methods[usize::from(head.method)].kind;
         call.arrival = context.now as u32;
-        call.began = context.now;
+        call.started_at = context.now;
         call.receive_window = i64::from(context.limits.stream_window);
         call.subtype = subtype(head).map(Into::into);
         call.flags = flags(head);
         call.gzip = head.coding == Coding::Gzip;
-        if head.token_from != TokenFrom::Nothing {
+        if head.token_source != TokenSource::Nothing {
             if self.token_number == 0 || self.token != head.token {
                 self.token.clone_from(&head.token);
                 // Once all are used up there is none: a number that came again would stand for another's token.
-                let next = context.newest_token.checked_add(1);
-                context.newest_token = next.unwrap_or(u32::MAX);
+                let next = context.last_token_number.checked_add(1);
+                context.last_token_number = next.unwrap_or(u32::MAX);
                 self.token_number = next.unwrap_or(0);
             }
             let number = self.token_number.to_le_bytes();
@@ -224,13 +224,13 @@ impl Connection {
         }
         if let Some(per_million) = context.limits.traced_per_million
             && call.kind == MethodKind::Unary
-            && is_traced(&head.trace_parent, per_million, &mut context.chance)
+            && is_traced(&head.trace_parent, per_million, &mut context.prng)
         {
             call.flags |= call_flag::TRACED;
             put_metadata(&mut call.metadata, tag::TRACE_PARENT, &head.trace_parent);
         }
         let kind = call.kind;
-        self.held_bytes += call.held_bytes();
+        self.overhead_bytes += call.overhead_bytes();
         self.streams.insert(stream, id);
         count_version(context, kind);
         if let Some(timeout) = timeout {
@@ -238,16 +238,16 @@ impl Connection {
             context.deadlines.add(at, id, &mut context.calls);
         }
         if kind.client_streams() {
-            self.start(id, context);
+            self.count_started(id, context);
             self.dispatch(id, &[], context);
         }
         if ends_stream {
-            self.end_of_stream(id, context);
+            self.handle_end_of_stream(id, context);
         }
     }
 
     /// Metrics count the call from here on.
-    pub(super) fn start(&mut self, id: u32, context: &mut Context) {
+    pub(super) fn count_started(&mut self, id: u32, context: &mut Context) {
         let call = context.calls.at(id);
         call.started = true;
         context.counters.started(call.method);
@@ -260,7 +260,7 @@ impl Connection {
     }
 }
 
-fn bad_binary_text(head: &Head) -> String {
+fn bad_binary_text(head: &RequestHead) -> String {
     let name = grpc::go_quoted(&head.bad_binary_name);
     let value = grpc::go_quoted(&head.bad_binary);
     let at = base64::check(&head.bad_binary).map_or_else(|IllegalAt(at)| at, |()| 0);
@@ -270,14 +270,14 @@ fn bad_binary_text(head: &Head) -> String {
 }
 
 /// What the answer's content type has after "application/grpc+".
-fn subtype(head: &Head) -> Option<&[u8]> {
+fn subtype(head: &RequestHead) -> Option<&[u8]> {
     if head.plain_content_type || !head.grpc {
         return None;
     }
     grpc::content_subtype(&head.content_type).filter(|subtype| !subtype.is_empty())
 }
 
-fn flags(head: &Head) -> u8 {
+fn flags(head: &RequestHead) -> u8 {
     let mut flags = 0;
     if head.require_leader == Some(true) {
         flags |= call_flag::REQUIRE_LEADER;
@@ -299,6 +299,8 @@ fn count_version(context: &Context, kind: MethodKind) {
         Ok("unknown")
     };
     if let Ok(version) = version {
-        context.counters.version(version, kind == MethodKind::Unary);
+        context
+            .counters
+            .count_version(version, kind == MethodKind::Unary);
     }
 }

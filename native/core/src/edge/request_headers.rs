@@ -1,6 +1,6 @@
 //! The sum of a request's header fields.
 
-use super::grpc::TimeoutFault;
+use super::grpc::TimeoutError;
 use super::header_field::{Coding, Field, Paths, UNKNOWN_METHOD, classify};
 use super::hpack::Sink;
 
@@ -11,12 +11,12 @@ const LIST_BYTES_MAX: usize = 64 << 10;
 const FRAMING: [&[u8]; 2] = [b"content-length", b"transfer-encoding"];
 
 /// All that the fields of one request said. One is reused from request to request.
-pub struct Head {
+pub struct RequestHead {
     pub method: u16,
     pub post: bool,
     pub grpc: bool,
     pub plain_content_type: bool,
-    pub timeout: Option<Result<u64, TimeoutFault>>,
+    pub timeout: Option<Result<u64, TimeoutError>>,
     pub coding: Coding,
     pub connection_header: bool,
     pub authorities: u32,
@@ -25,10 +25,10 @@ pub struct Head {
     pub gateway: bool,
     /// The fields break HTTP/2's own rules.
     pub malformed: bool,
-    pub token_from: TokenFrom,
+    pub token_source: TokenSource,
     pub has_client_version: bool,
     /// Plain HTTP is spoken on the connection, and wants the next two.
-    pub keeps_plain: bool,
+    pub collects_http_fields: bool,
     pub authority: Vec<u8>,
     /// Other fields of a request that is none of gRPC's, as HTTP/1.1 writes them.
     pub http_fields: Vec<u8>,
@@ -51,15 +51,15 @@ pub struct Head {
 
 /// Which field gave the token: `token` wins over `authorization`, and of one name the first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum TokenFrom {
+pub enum TokenSource {
     Nothing,
     Authorization,
     Token,
 }
 
-impl Head {
-    pub fn new() -> Head {
-        Head {
+impl RequestHead {
+    pub fn new() -> RequestHead {
+        RequestHead {
             method: UNKNOWN_METHOD,
             post: false,
             grpc: false,
@@ -72,9 +72,9 @@ impl Head {
             require_leader: None,
             gateway: false,
             malformed: false,
-            token_from: TokenFrom::Nothing,
+            token_source: TokenSource::Nothing,
             has_client_version: false,
-            keeps_plain: false,
+            collects_http_fields: false,
             authority: Vec::new(),
             http_fields: Vec::new(),
             path: Vec::new(),
@@ -107,7 +107,7 @@ impl Head {
         self.require_leader = None;
         self.gateway = false;
         self.malformed = false;
-        self.token_from = TokenFrom::Nothing;
+        self.token_source = TokenSource::Nothing;
         self.has_client_version = false;
         self.authority.clear();
         self.http_fields.clear();
@@ -164,8 +164,8 @@ impl Head {
                 self.require_leader.get_or_insert(required);
             }
             Field::Gateway => self.gateway = true,
-            Field::Token => self.token(TokenFrom::Token, value),
-            Field::Authorization => self.token(TokenFrom::Authorization, value),
+            Field::Token => self.token(TokenSource::Token, value),
+            Field::Authorization => self.token(TokenSource::Authorization, value),
             Field::ClientApiVersion if !self.has_client_version => {
                 self.has_client_version = true;
                 set(&mut self.client_version, value);
@@ -181,7 +181,7 @@ impl Head {
     }
 
     /// gRPC's clients send their content type first of these fields: little of their requests is copied.
-    fn keep_plain(&mut self, field: Field, name: &[u8], value: &[u8]) {
+    fn collect_http_field(&mut self, field: Field, name: &[u8], value: &[u8]) {
         match field {
             Field::Authority => set(&mut self.authority, value),
             Field::Host if !self.authority.is_empty() => {}
@@ -204,9 +204,9 @@ impl Head {
         }
     }
 
-    fn token(&mut self, from: TokenFrom, value: &[u8]) {
-        if from > self.token_from {
-            self.token_from = from;
+    fn token(&mut self, from: TokenSource, value: &[u8]) {
+        if from > self.token_source {
+            self.token_source = from;
             set(
                 &mut self.token,
                 value.strip_prefix(b"Bearer ").unwrap_or(value),
@@ -238,7 +238,7 @@ fn set(text: &mut Vec<u8>, value: &[u8]) {
 
 /// Fills a `Head` from the decoder.
 pub struct HeadSink<'a> {
-    pub head: &'a mut Head,
+    pub head: &'a mut RequestHead,
     pub paths: &'a Paths,
 }
 
@@ -253,8 +253,8 @@ impl Sink for HeadSink<'_> {
         head.check_order(field);
         if !head.too_large() {
             head.apply(field, name, value);
-            if head.keeps_plain {
-                head.keep_plain(field, name, value);
+            if head.collects_http_fields {
+                head.collect_http_field(field, name, value);
             }
         }
     }
@@ -264,9 +264,9 @@ impl Sink for HeadSink<'_> {
 mod tests {
     use super::*;
 
-    fn head(fields: &[(&str, &str)]) -> Head {
+    fn head(fields: &[(&str, &str)]) -> RequestHead {
         let paths = Paths::new(["/etcdserverpb.KV/Range", "/etcdserverpb.KV/Put"].into_iter());
-        let mut head = Head::new();
+        let mut head = RequestHead::new();
         let mut sink = HeadSink {
             head: &mut head,
             paths: &paths,
@@ -287,7 +287,7 @@ mod tests {
     ];
 
     #[test]
-    fn an_ordinary_request() {
+    fn parses_an_ordinary_request() {
         let head = head(&PLAIN);
         assert_eq!((head.method, head.post, head.grpc), (1, true, true));
         assert_eq!(head.coding, Coding::Identity);
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn order_and_characters_of_http_2() {
+    fn enforces_http2_rules_for_header_order_and_characters() {
         assert!(head(&[("te", "trailers"), (":method", "POST")]).malformed);
         assert!(head(&[(":method", "POST"), (":method", "POST")]).malformed);
         assert!(head(&[(":status", "200")]).malformed);

@@ -4,13 +4,13 @@
 //! others, `out_bytes_max` at a time, as the socket and the windows allow.
 
 use super::batch::{ReplyRecord, call_kind, reply_kind};
-use super::call_stats::{Facts, add_facts};
-use super::call_table::{Call, End, MethodKind, Sending};
+use super::call_stats::{ResponseStats, add_response_stats};
+use super::call_table::{Call, CallStatus, MethodKind, SendState};
 use super::connection::{Connection, Encoder};
 use super::context::Context;
 use super::frame::{self, PAYLOAD_BYTES_MAX, Reason, flag, kind};
 use super::grpc::{self, PREFIX_BYTES, code};
-use super::send_buffer::Outgoing;
+use super::send_buffer::SendBuffer;
 
 /// A status message is cut so that its header block fits one frame.
 const STATUS_TEXT_BYTES_MAX: usize = 12_000;
@@ -25,7 +25,7 @@ impl Connection {
             return;
         }
         if reply.kind == reply_kind::PART {
-            return keep_part(call, reply);
+            return buffer_part(call, reply);
         }
         let message = if reply.kind == reply_kind::END {
             &[]
@@ -38,7 +38,7 @@ impl Connection {
             } else {
                 code::OK
             };
-            self.answered(id, message, code, context);
+            self.report_completion(id, message, code, context);
         } else {
             self.audit_stream_messages(id, context);
         }
@@ -51,16 +51,16 @@ impl Connection {
         }
         let call = context.calls.at(id);
         if matches!(reply.kind, reply_kind::MESSAGE | reply_kind::LAST_PART) {
-            call.notify |= reply.code == 1;
-            return self.notify(id, context);
+            call.wants_writable |= reply.code == 1;
+            return self.notify_if_writable(id, context);
         }
-        let end = End {
+        let end = CallStatus {
             code: reply.code,
             text: reply.status.to_vec(),
         };
         // Whoever notes something of a stream hears of its end when it is gone, whoever has ended it.
         call.dispatched &= call.kind != MethodKind::Unary;
-        if call.sending == Sending::Idle {
+        if call.send_state == SendState::Idle {
             self.finish(id, &end, context);
         } else {
             call.end = Some(end);
@@ -71,7 +71,7 @@ impl Connection {
     pub(super) fn fail(&mut self, id: u32, code: u8, text: &str, context: &mut Context) {
         self.finish(
             id,
-            &End {
+            &CallStatus {
                 code,
                 text: text.as_bytes().to_vec(),
             },
@@ -93,21 +93,21 @@ impl Connection {
     fn send_message(&mut self, id: u32, message: &[u8], context: &mut Context) {
         let total = (PREFIX_BYTES + message.len()) as i64;
         let out_max = context.limits.out_bytes_max;
-        let room = self.out.waiting() < out_max && total <= out_max as i64;
+        let has_space = self.out.remaining() < out_max && total <= out_max as i64;
         let call = context.calls.at(id);
         let window = self
             .send_window
             .min(self.peer_initial_window + call.send_offset);
         let prefix = grpc::prefix(message.len());
-        if call.sending == Sending::Idle && room && total <= window {
-            self.begin(call);
+        if call.send_state == SendState::Idle && has_space && total <= window {
+            self.ensure_headers_sent(call);
             call.send_offset -= total;
             self.send_window -= total;
             return put_data(&mut self.out.bytes, call.stream, &prefix, message);
         }
         call.pending.extend(&prefix);
         call.pending.extend(message);
-        self.waits(id, total as usize, context);
+        self.add_pending(id, total as usize, context);
     }
 
     /// The message of which `last` is the last part is whole.
@@ -119,17 +119,17 @@ impl Connection {
         call.pending.extend(&grpc::prefix(length));
         call.pending.append(parts);
         call.pending.extend(last);
-        self.waits(id, PREFIX_BYTES + length, context);
+        self.add_pending(id, PREFIX_BYTES + length, context);
     }
 
     /// So many further bytes of the call wait.
-    pub(super) fn waits(&mut self, id: u32, count: usize, context: &mut Context) {
+    pub(super) fn add_pending(&mut self, id: u32, count: usize, context: &mut Context) {
         self.pending_bytes += count;
         context.pending_bytes += count;
         let call = context.calls.at(id);
-        let now = call.pending_bytes();
-        self.answer_bytes += call.answer_bytes(now) - call.answer_bytes(now - count);
-        if call.sending == Sending::Idle {
+        let total = call.pending_bytes();
+        self.response_bytes += call.response_bytes(total) - call.response_bytes(total - count);
+        if call.send_state == SendState::Idle {
             self.queue(id, context);
         }
     }
@@ -139,7 +139,7 @@ impl Connection {
         if self.sending.len() > self.list_max() {
             self.sending.retain(|&id| is_queued(id, context));
         }
-        context.calls.at(id).sending = Sending::Queued;
+        context.calls.at(id).send_state = SendState::Queued;
         self.sending.push_back(id);
     }
 
@@ -157,7 +157,7 @@ impl Connection {
                 continue;
             };
             call.listed_as_blocked = false;
-            if call.sending == Sending::Blocked {
+            if call.send_state == SendState::Blocked {
                 self.queue(id, context);
             }
         }
@@ -165,7 +165,7 @@ impl Connection {
 
     /// Frames waiting bytes, a frame a call in turn, as far as windows and `out` allow.
     pub fn pump(&mut self, context: &mut Context) {
-        while self.send_window > 0 && self.out.waiting() < context.limits.out_bytes_max {
+        while self.send_window > 0 && self.out.remaining() < context.limits.out_bytes_max {
             let Some(id) = self.sending.pop_front() else {
                 return;
             };
@@ -183,7 +183,7 @@ impl Connection {
         if window <= 0 {
             return self.block(id, context);
         }
-        self.begin(call);
+        self.ensure_headers_sent(call);
         let data = call.pending.front(PAYLOAD_BYTES_MAX.min(window as usize));
         let count = data.len();
         put_data(&mut self.out.bytes, call.stream, data, &[]);
@@ -191,25 +191,25 @@ impl Connection {
         self.send_window -= count as i64;
         self.pending_bytes -= count;
         context.pending_bytes -= count;
-        self.taken_bytes += count;
+        self.progress_bytes += count;
         let before = call.pending_bytes();
-        self.answer_bytes -= call.answer_bytes(before) - call.answer_bytes(before - count);
-        call.pending.take(count);
+        self.response_bytes -= call.response_bytes(before) - call.response_bytes(before - count);
+        call.pending.consume(count);
         if call.pending_bytes() > 0 {
             self.sending.push_back(id);
         } else {
-            call.sending = Sending::Idle;
+            call.send_state = SendState::Idle;
             if let Some(end) = call.end.take() {
                 return self.finish(id, &end, context);
             }
         }
-        self.notify(id, context);
+        self.notify_if_writable(id, context);
         self.dispatch_deferred(context);
     }
 
     fn block(&mut self, id: u32, context: &mut Context) {
         let call = context.calls.at(id);
-        call.sending = Sending::Blocked;
+        call.send_state = SendState::Blocked;
         // It may be there from the last time, as a window that is opened alone takes nothing out of the list.
         if std::mem::replace(&mut call.listed_as_blocked, true) {
             return;
@@ -222,12 +222,12 @@ impl Connection {
     }
 
     /// Tells JavaScript that it may send on, if it asked and little is left.
-    fn notify(&mut self, id: u32, context: &mut Context) {
+    fn notify_if_writable(&mut self, id: u32, context: &mut Context) {
         let writable_bytes = context.limits.writable_bytes;
         let call = context.calls.at(id);
-        if call.notify && call.pending_bytes() < writable_bytes {
-            call.notify = false;
-            if call.is_plain {
+        if call.wants_writable && call.pending_bytes() < writable_bytes {
+            call.wants_writable = false;
+            if call.is_http {
                 return context.relayed.push(id);
             }
             context.put_record(id, self.id, call_kind::WRITABLE, &[]);
@@ -235,12 +235,12 @@ impl Connection {
     }
 
     /// Sends the status and frees the call.
-    pub(super) fn finish(&mut self, id: u32, end: &End, context: &mut Context) {
+    pub(super) fn finish(&mut self, id: u32, end: &CallStatus, context: &mut Context) {
         let call = context.calls.at(id);
         let (stream, remote_closed) = (call.stream, call.remote_closed);
-        if call.is_plain {
+        if call.is_http {
             frame::put_header(&mut self.out.bytes, 0, kind::DATA, flag::END_STREAM, stream);
-            self.health.sent();
+            self.keepalive.sent();
         } else if call.headers_sent {
             self.put_trailers(stream, end.code, &end.text);
         } else {
@@ -253,26 +253,26 @@ impl Connection {
     }
 
     /// Sends the response's header fields unless they have been.
-    fn begin(&mut self, call: &mut Call) {
-        self.health.sent();
+    fn ensure_headers_sent(&mut self, call: &mut Call) {
+        self.keepalive.sent();
         if call.headers_sent {
             return;
         }
         call.headers_sent = true;
-        let mut block = Block::default();
+        let mut block = HeaderBlock::default();
         self.put_head(&mut block, 200, call.subtype.as_deref());
         block.frame(&mut self.out.bytes, call.stream, flag::END_HEADERS);
     }
 
     fn put_trailers(&mut self, stream: u32, code: u8, text: &[u8]) {
-        let mut block = Block::default();
+        let mut block = HeaderBlock::default();
         self.put_status(&mut block, code, text);
         block.frame(
             &mut self.out.bytes,
             stream,
             flag::END_HEADERS | flag::END_STREAM,
         );
-        self.health.sent();
+        self.keepalive.sent();
     }
 
     /// An answer without messages: one header block.
@@ -284,7 +284,7 @@ impl Connection {
         code: u8,
         text: &[u8],
     ) {
-        let mut block = Block::default();
+        let mut block = HeaderBlock::default();
         self.put_head(&mut block, http, subtype);
         self.put_status(&mut block, code, text);
         block.frame(
@@ -292,11 +292,11 @@ impl Connection {
             stream,
             flag::END_HEADERS | flag::END_STREAM,
         );
-        self.health.sent();
+        self.keepalive.sent();
     }
 
     /// `:status` and `content-type`.
-    fn put_head(&mut self, block: &mut Block, http: u16, subtype: Option<&[u8]>) {
+    fn put_head(&mut self, block: &mut HeaderBlock, http: u16, subtype: Option<&[u8]>) {
         self.put_table_size(block);
         match http {
             200 => block.byte(0x88),
@@ -319,12 +319,12 @@ impl Connection {
     }
 
     /// `grpc-status` and `grpc-message`.
-    fn put_status(&mut self, block: &mut Block, code: u8, text: &[u8]) {
+    fn put_status(&mut self, block: &mut HeaderBlock, code: u8, text: &[u8]) {
         self.put_table_size(block);
-        let plain = code == code::OK && text.is_empty();
+        let is_ok = code == code::OK && text.is_empty();
         match self.encoder {
-            Encoder::Full if plain => block.bytes(&[0xbf, 0xbe]),
-            Encoder::ContentType if plain => {
+            Encoder::Full if is_ok => block.bytes(&[0xbf, 0xbe]),
+            Encoder::ContentType if is_ok => {
                 block.named(0x40, b"grpc-status", b"0");
                 block.named(0x40, b"grpc-message", b"");
                 self.encoder = Encoder::Full;
@@ -340,7 +340,7 @@ impl Connection {
     }
 
     /// A client that keeps a smaller table than the default is told once that we use none.
-    pub(super) fn put_table_size(&mut self, block: &mut Block) {
+    pub(super) fn put_table_size(&mut self, block: &mut HeaderBlock) {
         if self.encoder == Encoder::Disabling {
             block.byte(0x20);
             self.encoder = Encoder::Disabled;
@@ -353,7 +353,7 @@ fn is_queued(id: u32, context: &mut Context) -> bool {
     context
         .calls
         .get(id)
-        .is_some_and(|call| call.sending == Sending::Queued)
+        .is_some_and(|call| call.send_state == SendState::Queued)
 }
 
 /// Frames `first` and then `second` as DATA.
@@ -373,26 +373,26 @@ pub(super) fn put_data(out: &mut Vec<u8>, stream: u32, first: &[u8], second: &[u
 }
 
 /// A part of a message, or word that the message will not come.
-fn keep_part(call: &mut Call, reply: &ReplyRecord<'_>) {
+fn buffer_part(call: &mut Call, reply: &ReplyRecord<'_>) {
     if reply.code == 1 {
-        call.parts = Outgoing::default();
-        call.part_facts = Facts::default();
+        call.parts = SendBuffer::default();
+        call.part_stats = ResponseStats::default();
     } else {
-        add_facts(&mut call.part_facts, reply.message);
+        add_response_stats(&mut call.part_stats, reply.message);
         call.parts.extend(reply.message);
     }
 }
 
 /// A header block being written; ordinary ones need no memory of their own.
-pub struct Block {
+pub struct HeaderBlock {
     short: [u8; 64],
     length: usize,
     long: Vec<u8>,
 }
 
-impl Default for Block {
-    fn default() -> Block {
-        Block {
+impl Default for HeaderBlock {
+    fn default() -> HeaderBlock {
+        HeaderBlock {
             short: [0; 64],
             length: 0,
             long: Vec::new(),
@@ -400,7 +400,7 @@ impl Default for Block {
     }
 }
 
-impl Block {
+impl HeaderBlock {
     fn byte(&mut self, byte: u8) {
         self.bytes(&[byte]);
     }

@@ -9,7 +9,7 @@ const BUFFER_BYTES_KEPT: usize = 16 << 10;
 
 /// See the module.
 #[derive(Default)]
-pub struct Outgoing {
+pub struct SendBuffer {
     /// None is empty, unless it is the only one.
     chunks: VecDeque<Chunk>,
     length: usize,
@@ -22,7 +22,7 @@ struct Chunk {
     start: usize,
 }
 
-impl Outgoing {
+impl SendBuffer {
     /// Bytes that wait.
     pub fn len(&self) -> usize {
         self.length
@@ -52,14 +52,14 @@ impl Outgoing {
     /// Appends the bytes from `start` on, of which there are some, without copying them.
     pub fn push(&mut self, bytes: Vec<u8>, start: usize) {
         let length = bytes.len() - start;
-        self.append(Outgoing {
+        self.append(SendBuffer {
             chunks: [Chunk { bytes, start }].into(),
             length,
         });
     }
 
     /// Appends all that `other` holds.
-    pub fn append(&mut self, other: Outgoing) {
+    pub fn append(&mut self, other: SendBuffer) {
         self.length += other.length;
         let is_empty = |chunk: &Chunk| chunk.bytes.is_empty();
         let chunks = other.chunks.into_iter().filter(|chunk| !is_empty(chunk));
@@ -79,7 +79,7 @@ impl Outgoing {
     }
 
     /// `count` bytes, of those that `front` has shown, are sent.
-    pub fn take(&mut self, count: usize) {
+    pub fn consume(&mut self, count: usize) {
         self.length -= count;
         let first = &mut self.chunks[0];
         first.start += count;
@@ -124,12 +124,12 @@ mod tests {
     use super::*;
 
     /// Takes all bytes, at most `max` at a time.
-    fn drain(from: &mut Outgoing, max: usize) -> Vec<u8> {
+    fn drain(from: &mut SendBuffer, max: usize) -> Vec<u8> {
         let mut all = Vec::new();
         while !from.is_empty() {
             let part = from.front(max).to_vec();
             assert!(!part.is_empty() && part.len() <= max);
-            from.take(part.len());
+            from.consume(part.len());
             all.extend(part);
         }
         assert_eq!(from.front(max), &[] as &[u8]);
@@ -137,8 +137,8 @@ mod tests {
     }
 
     #[test]
-    fn bytes_come_out_in_the_order_in_which_they_went_in() {
-        let mut out = Outgoing::default();
+    fn preserves_byte_order() {
+        let mut out = SendBuffer::default();
         let mut expected = Vec::new();
         for (round, max) in [1000, 7, 1 << 20].into_iter().enumerate() {
             for length in [3, 70_000, 5, 100, CHUNK_BYTES, 1] {
@@ -146,7 +146,7 @@ mod tests {
                 out.extend(&bytes);
                 expected.extend(bytes);
             }
-            let mut parts = Outgoing::default();
+            let mut parts = SendBuffer::default();
             parts.extend(&[1; 90_000]);
             parts.extend(&[2; 3]);
             parts.push(vec![3; 500], 100);
@@ -161,14 +161,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_appended_goes_behind_an_empty_buffer_too() {
-        let mut out = Outgoing::default();
+    fn appends_to_a_drained_buffer() {
+        let mut out = SendBuffer::default();
         out.extend(b"a");
-        out.take(1);
-        let mut parts = Outgoing::default();
+        out.consume(1);
+        let mut parts = SendBuffer::default();
         parts.extend(b"bc");
         out.append(parts);
-        out.append(Outgoing::default());
+        out.append(SendBuffer::default());
         out.extend(b"d");
         assert_eq!(drain(&mut out, 10), b"bcd");
     }

@@ -4,15 +4,15 @@
 //! take the replies; write each connection's bytes with one system call. Sockets are registered once,
 //! edge-triggered, so a connection is in `readable` until a read has found it empty.
 
-use super::Door;
+use super::ListenerConfig;
 use super::batch::call_kind;
 use super::context::Context;
 use super::http1::splice::Side;
-use super::keepalive::Verdict;
+use super::keepalive::TickAction;
 use super::shared::{self, Shared};
 use super::socket::{Listener, Socket};
-use super::socket_io::{BUFFER_BYTES, Client, Peer};
-use crate::tls::Handshakes;
+use super::socket_io::{BUFFER_BYTES, Client, ClientState};
+use crate::tls::HandshakePool;
 use mio::event::Event;
 use mio::{Events, Poll, Token};
 use std::collections::HashMap;
@@ -23,12 +23,12 @@ pub const WAKER_TOKEN: Token = Token(0);
 const EVENTS_MAX: usize = 1024;
 /// A client must say within this what it speaks, once it has begun to. One that says nothing may be kept for later by its
 /// program: it goes only when others wait to be let in.
-pub(super) const PREFACE_WITHIN: u64 = 120_000_000;
+pub(super) const PREFACE_TIMEOUT_US: u64 = 120_000_000;
 /// A client that was sent away may read what was sent for this long, as in grpc-go; a stop's grace may end before.
-const LINGER: u64 = 1_000_000;
-const TICK: u64 = 1_000_000;
+const LINGER_US: u64 = 1_000_000;
+const TICK_US: u64 = 1_000_000;
 /// Two are so far apart at least, however little time clients have for an answer.
-const TICK_MIN: u64 = 10_000;
+const TICK_MIN_US: u64 = 10_000;
 /// Calls whose deadline has passed that are ended at once; more of them wait a turn.
 const EXPIRED_MAX: usize = 1024;
 /// See the module.
@@ -36,16 +36,17 @@ pub struct Server {
     pub(super) poll: Poll,
     pub(super) listeners: Vec<Listener>,
     /// What the listeners are for, in the same order.
-    pub(super) doors: Vec<Door>,
+    pub(super) listener_configs: Vec<ListenerConfig>,
     /// See `Options`.
-    pub(super) endless_paths: Vec<String>,
+    pub(super) long_running_paths: Vec<String>,
     /// Of doors with TLS; set before it runs.
-    pub handshakes: Option<Handshakes>,
+    pub handshakes: Option<HandshakePool>,
     pub(super) clients: Vec<Option<Client>>,
     pub(super) free: Vec<u32>,
     /// Freed in this turn; events of it may still name them.
     pub(super) freed: Vec<u32>,
     pub(super) readable: Vec<u32>,
+    /// Slots of the clients that may have output to write.
     pub(super) dirty: Vec<u32>,
     pub(super) context: Context,
     pub(super) shared: Arc<Shared>,
@@ -58,14 +59,14 @@ pub struct Server {
     clock_offset: u64,
     pub(super) next_connection: u32,
     /// Numbers of connections have all been used, and some may still be.
-    pub(super) ids_come_again: bool,
+    pub(super) ids_wrapped: bool,
     next_tick: u64,
     next_second: u64,
     /// When to accept again, and to connect again for the clients in `held`.
-    pub(super) again: Option<u64>,
-    pub(super) held: Vec<u32>,
+    pub(super) retry_at: Option<u64>,
+    pub(super) awaiting_http_server: Vec<u32>,
     /// JavaScript has been told of a client for the HTTP server, which was not there.
-    pub(super) asked_for_http: bool,
+    pub(super) http_server_requested: bool,
     /// Bytes of HTTP/1.1 requests that wait in their connections.
     pub(super) http_bytes: usize,
     /// The clients that stand for requests of plain HTTP over HTTP/2, by those calls' IDs.
@@ -73,7 +74,7 @@ pub struct Server {
     /// Clients known to speak HTTP/2.
     pub(super) http2_clients: usize,
     /// Clients wait to be accepted until others have gone.
-    pub(super) crowded: bool,
+    pub(super) at_descriptor_limit: bool,
     /// Tokens of clients start here.
     client_tokens: usize,
     pub(super) close_at: Option<u64>,
@@ -91,8 +92,8 @@ impl Server {
     pub fn new(
         poll: Poll,
         listeners: Vec<Listener>,
-        doors: Vec<Door>,
-        endless_paths: Vec<String>,
+        listener_configs: Vec<ListenerConfig>,
+        long_running_paths: Vec<String>,
         context: Context,
         shared: Arc<Shared>,
         clock_offset: u64,
@@ -101,8 +102,8 @@ impl Server {
             client_tokens: 1 + listeners.len(),
             poll,
             listeners,
-            doors,
-            endless_paths,
+            listener_configs,
+            long_running_paths,
             handshakes: None,
             clients: Vec::new(),
             free: Vec::new(),
@@ -118,16 +119,16 @@ impl Server {
             started: Instant::now(),
             clock_offset,
             next_connection: 1,
-            ids_come_again: false,
+            ids_wrapped: false,
             next_tick: 0,
             next_second: 0,
-            again: None,
-            held: Vec::new(),
-            asked_for_http: false,
+            retry_at: None,
+            awaiting_http_server: Vec::new(),
+            http_server_requested: false,
             http_bytes: 0,
             relays: HashMap::new(),
             http2_clients: 0,
-            crowded: false,
+            at_descriptor_limit: false,
             close_at: None,
         }
     }
@@ -135,21 +136,21 @@ impl Server {
     /// Serves until it is asked to close and has done so.
     pub fn run(mut self) {
         let mut events = Events::with_capacity(EVENTS_MAX);
-        while !self.closed() {
+        while !self.is_shutdown_complete() {
             self.wait(&mut events);
             self.context.now = self.clock_offset + self.started.elapsed().as_micros() as u64;
             self.context.limits.slow_after = self.shared.slow_after();
             for event in &events {
-                self.event(event);
+                self.handle_event(event);
             }
             self.retry();
-            self.take_handshakes();
+            self.process_handshake_results();
             self.read_all();
             self.relay();
-            self.hand_over();
-            self.take_replies();
-            self.keep_time();
-            self.hand_over();
+            self.flush_records();
+            self.deliver_replies();
+            self.run_timers();
+            self.flush_records();
             self.write_all();
             self.relay();
             self.free.append(&mut self.freed);
@@ -159,14 +160,14 @@ impl Server {
         }
         // Calls that outlasted the grace period still need their audit lines.
         for client in self.clients.iter_mut().flatten() {
-            if let Peer::Http2(connection) = &mut client.peer {
-                connection.abandon(&mut self.context);
+            if let ClientState::Http2(connection) = &mut client.state {
+                connection.cancel_all_calls(&mut self.context);
             }
         }
         shared::clear_current(&self.shared);
     }
 
-    fn closed(&self) -> bool {
+    fn is_shutdown_complete(&self) -> bool {
         self.close_at
             .is_some_and(|at| self.live_clients() == 0 || self.context.now >= at)
     }
@@ -182,7 +183,7 @@ impl Server {
         } else {
             self.poll_for(events, timeout);
         }
-        self.shared.awake();
+        self.shared.mark_awake();
     }
 
     /// There is something to do without waiting for it.
@@ -207,7 +208,7 @@ impl Server {
         let times = [
             tick,
             self.context.deadlines.next(),
-            self.again,
+            self.retry_at,
             self.close_at,
         ];
         let at = times.into_iter().flatten().min()?;
@@ -237,7 +238,7 @@ impl Server {
         Token(self.client_tokens + slot as usize * 2 + usize::from(side == Side::Server))
     }
 
-    fn event(&mut self, event: &Event) {
+    fn handle_event(&mut self, event: &Event) {
         match self.target(event.token()) {
             Target::Waker => {}
             Target::Listener(index) => self.accept(index),
@@ -246,10 +247,10 @@ impl Server {
                     return;
                 };
                 if side == Side::Client {
-                    client.ending |= event.is_read_closed();
+                    client.is_read_closed |= event.is_read_closed();
                 }
-                if let Peer::Http1(splice) = &mut client.peer {
-                    splice.ready(side, event.is_read_closed());
+                if let ClientState::Http1(splice) = &mut client.state {
+                    splice.mark_ready(side, event.is_read_closed());
                 }
                 if event.is_writable() {
                     client.full = false;
@@ -262,23 +263,24 @@ impl Server {
     }
 
     /// Gives the calls of this turn to JavaScript.
-    pub(super) fn hand_over(&mut self) {
+    pub(super) fn flush_records(&mut self) {
         if !self.context.records.is_empty() {
             self.shared.calls.append(&mut self.context.records);
             self.shared.calls.wake_if_due();
         }
     }
 
-    fn keep_time(&mut self) {
+    /// Expires deadlines, starts a requested shutdown, runs the periodic tick and updates the gauges.
+    fn run_timers(&mut self) {
         let now = self.context.now;
         for _ in 0..EXPIRED_MAX {
             let Some(id) = self.context.deadlines.pop_due(now, &mut self.context.calls) else {
                 break;
             };
             let slot = self.context.calls.at(id).connection;
-            if let Some(Peer::Http2(connection)) = self.clients[slot as usize]
+            if let Some(ClientState::Http2(connection)) = self.clients[slot as usize]
                 .as_mut()
-                .map(|client| &mut client.peer)
+                .map(|client| &mut client.state)
             {
                 connection.expire(id, &mut self.context);
             }
@@ -287,10 +289,11 @@ impl Server {
         if self.close_at.is_none()
             && let Some(grace) = self.shared.closing()
         {
-            self.begin_close(grace);
+            self.start_shutdown(grace);
         }
         if now >= self.next_tick {
-            self.next_tick = now + (self.context.limits.probe_timeout / 2).clamp(TICK_MIN, TICK);
+            self.next_tick =
+                now + (self.context.limits.probe_timeout / 2).clamp(TICK_MIN_US, TICK_US);
             self.tick();
         }
         let counters = &self.context.counters;
@@ -308,21 +311,22 @@ impl Server {
             let Some(client) = self.clients[slot as usize].as_mut() else {
                 continue;
             };
-            let gone = match &mut client.peer {
-                Peer::Unknown(head) => {
-                    now >= client.since + PREFACE_WITHIN && (!head.is_empty() || self.crowded)
+            let should_close = match &mut client.state {
+                ClientState::Unknown(head) => {
+                    now >= client.since + PREFACE_TIMEOUT_US
+                        && (!head.is_empty() || self.at_descriptor_limit)
                 }
-                Peer::Lingering { since, .. } => now >= *since + LINGER,
-                Peer::Http1(splice) => is_second && !splice.second_passed(),
-                Peer::Http2(connection) => {
+                ClientState::Lingering { since, .. } => now >= *since + LINGER_US,
+                ClientState::Http1(splice) => is_second && !splice.on_second_tick(),
+                ClientState::Http2(connection) => {
                     if is_second {
-                        connection.second_passed(&mut self.context);
+                        connection.on_second_tick(&mut self.context);
                     }
-                    connection.tick(&mut self.context) == Verdict::Close
+                    connection.tick(&mut self.context) == TickAction::Close
                         || connection.is_stalled(&self.context)
                 }
             };
-            if gone {
+            if should_close {
                 self.drop_client(slot);
             } else {
                 self.mark_dirty(slot);
@@ -330,22 +334,22 @@ impl Server {
         }
     }
 
-    fn begin_close(&mut self, grace: u64) {
+    fn start_shutdown(&mut self, grace: u64) {
         self.close_at = Some(self.context.now + grace * 1000);
         self.listeners.clear();
         for slot in 0..self.clients.len() as u32 {
             let Some(client) = self.clients[slot as usize].as_mut() else {
                 continue;
             };
-            match &mut client.peer {
-                Peer::Http2(connection) => connection.announce_end(&self.context),
-                Peer::Http1(splice) => {
-                    if !splice.end_soon() {
+            match &mut client.state {
+                ClientState::Http2(connection) => connection.start_shutdown(&self.context),
+                ClientState::Http1(splice) => {
+                    if !splice.start_shutdown() {
                         self.drop_client(slot);
                     }
                     continue;
                 }
-                Peer::Unknown(_) | Peer::Lingering { .. } => {
+                ClientState::Unknown(_) | ClientState::Lingering { .. } => {
                     self.drop_client(slot);
                     continue;
                 }
@@ -364,23 +368,26 @@ impl Server {
         let Some(mut client) = self.clients[slot as usize].take() else {
             return;
         };
-        if let Peer::Http2(connection) = &mut client.peer {
-            connection.abandon(&mut self.context);
+        if let ClientState::Http2(connection) = &mut client.state {
+            connection.cancel_all_calls(&mut self.context);
             self.context
                 .put_connection_record(connection.id, call_kind::DISCONNECT, &[]);
         }
-        if let Peer::Http1(splice) = &client.peer {
-            self.http_bytes -= splice.held_bytes();
+        if let ClientState::Http1(splice) = &client.state {
+            self.http_bytes -= splice.buffered_bytes();
         }
-        if matches!(client.peer, Peer::Http2(_) | Peer::Lingering { .. }) {
+        if matches!(
+            client.state,
+            ClientState::Http2(_) | ClientState::Lingering { .. }
+        ) {
             self.http2_clients -= 1;
         }
         if let Socket::Relay(tunnel) = &client.socket {
             self.relay_ended(tunnel);
         }
         self.freed.push(slot);
-        self.count_clients();
-        self.has_more_room();
+        self.update_connection_count();
+        self.on_descriptors_freed();
     }
 }
 

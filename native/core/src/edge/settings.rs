@@ -1,6 +1,6 @@
 //! What the client sets: SETTINGS and WINDOW_UPDATE frames.
 
-use super::call_table::Sending;
+use super::call_table::SendState;
 use super::connection::{Connection, Encoder};
 use super::context::Context;
 use super::frame::{self, Fatal, Header, Reason, flag, setting};
@@ -11,7 +11,7 @@ const SETTINGS_MAX: u32 = 1000;
 
 impl Connection {
     /// A SETTINGS frame.
-    pub(super) fn settings(
+    pub(super) fn handle_settings(
         &mut self,
         header: Header,
         payload: &[u8],
@@ -34,7 +34,7 @@ impl Connection {
             };
         }
         if !payload.len().is_multiple_of(6) {
-            return Err(Fatal::new(Reason::FrameSize, "SETTINGS of a wrong size"));
+            return Err(Fatal::new(Reason::FrameSize, "invalid SETTINGS frame size"));
         }
         self.settings_count += 1;
         if self.settings_count > SETTINGS_MAX {
@@ -43,14 +43,14 @@ impl Connection {
         self.settings_seen = true;
         for entry in payload.chunks_exact(6) {
             let id = u16::from_be_bytes([entry[0], entry[1]]);
-            self.setting(id, frame::read_u32(&entry[2..]), context)?;
+            self.apply_setting(id, frame::read_u32(&entry[2..]), context)?;
         }
         frame::put_settings_ack(&mut self.out.bytes);
         self.pump(context);
         Ok(())
     }
 
-    fn setting(&mut self, id: u16, value: u32, context: &mut Context) -> Result<(), Fatal> {
+    fn apply_setting(&mut self, id: u16, value: u32, context: &mut Context) -> Result<(), Fatal> {
         match id {
             setting::HEADER_TABLE_SIZE
                 if (value as usize) < TABLE_BYTES_MAX && self.encoder != Encoder::Disabled =>
@@ -85,7 +85,7 @@ impl Connection {
     }
 
     /// A WINDOW_UPDATE frame.
-    pub(super) fn window_update(
+    pub(super) fn handle_window_update(
         &mut self,
         header: Header,
         payload: &[u8],
@@ -94,7 +94,7 @@ impl Connection {
         if payload.len() != 4 {
             return Err(Fatal::new(
                 Reason::FrameSize,
-                "WINDOW_UPDATE of a wrong size",
+                "invalid WINDOW_UPDATE frame size",
             ));
         }
         let increment = i64::from(frame::read_u32(payload) & 0x7fff_ffff);
@@ -124,7 +124,7 @@ impl Connection {
             self.reset(header.stream, Reason::Protocol, context);
         } else if self.peer_initial_window + call.send_offset > frame::WINDOW_MAX {
             self.reset(header.stream, Reason::FlowControl, context);
-        } else if call.sending == Sending::Blocked {
+        } else if call.send_state == SendState::Blocked {
             self.queue(id, context);
             self.pump(context);
         }

@@ -17,7 +17,7 @@ const AWAKE: u8 = 0;
 /// It sleeps, or is about to: who brings work must wake it.
 const ASLEEP: u8 = 1;
 /// Work was brought since it has last looked at anything: it must look again before it sleeps.
-const CALLED: u8 = 2;
+const NOTIFIED: u8 = 2;
 
 /// See the module.
 pub struct Shared {
@@ -40,7 +40,7 @@ pub struct Shared {
 #[derive(Default)]
 struct Replies {
     /// What somebody waits for: all of it is taken in one turn.
-    prompt: Vec<u8>,
+    priority: Vec<u8>,
     /// What may be much, batch by batch: events of watches and the like, and parts of long ranges. They are taken piece by
     /// piece, from both in turn, so that events do not wait for all of what ten clients list.
     bulk: [VecDeque<Vec<u8>>; 2],
@@ -74,7 +74,7 @@ impl Shared {
 
     /// Whatever was brought before is seen by the edge: by its turn under way, or by one more.
     pub fn wake(&self) {
-        if self.state.swap(CALLED, Ordering::SeqCst) == ASLEEP {
+        if self.state.swap(NOTIFIED, Ordering::SeqCst) == ASLEEP {
             // Fails only if the edge's poll is gone, and then nothing matters any more.
             let _ = self.waker.wake();
         }
@@ -85,7 +85,7 @@ impl Shared {
         if is_bulk {
             return self.push_bulk(EVENTS, records.to_vec());
         }
-        self.lock_replies().prompt.extend_from_slice(records);
+        self.lock_replies().priority.extend_from_slice(records);
         self.wake();
     }
 
@@ -102,9 +102,9 @@ impl Shared {
     }
 
     /// JavaScript's side: calls have been drained.
-    pub fn drained(&self) {
+    pub fn on_calls_drained(&self) {
         if self.stalled.load(Ordering::SeqCst)
-            && self.calls.waiting() <= CALLS_BYTES_MAX / 2
+            && self.calls.queued_bytes() <= CALLS_BYTES_MAX / 2
             && self.stalled.swap(false, Ordering::SeqCst)
         {
             self.wake();
@@ -135,7 +135,7 @@ impl Shared {
     /// The edge's side: takes all prompt replies that have come; `into` is empty and its memory is used next.
     pub fn take_replies(&self, into: &mut Vec<u8>) {
         let mut replies = self.lock_replies();
-        std::mem::swap(&mut replies.prompt, into);
+        std::mem::swap(&mut replies.priority, into);
         self.counters.add_pending(into.len());
     }
 
@@ -158,17 +158,17 @@ impl Shared {
     /// Reply bytes that are on their way to clients or wait for them.
     fn pending_reply_bytes(&self) -> u64 {
         let replies = self.lock_replies();
-        (replies.prompt.len() + replies.bulk_bytes) as u64 + self.counters.pending()
+        (replies.priority.len() + replies.bulk_bytes) as u64 + self.counters.pending()
     }
 
     /// The edge's side: false when connections must not be read for now.
     pub fn may_read(&self) -> bool {
-        if self.calls.waiting() < CALLS_BYTES_MAX {
+        if self.calls.queued_bytes() < CALLS_BYTES_MAX {
             return true;
         }
         self.stalled.store(true, Ordering::SeqCst);
         // JavaScript may have drained just before it could see the flag.
-        self.calls.waiting() < CALLS_BYTES_MAX
+        self.calls.queued_bytes() < CALLS_BYTES_MAX
     }
 
     /// The edge's side, before it sleeps: true when it may, false when work may have come since `awake`.
@@ -179,7 +179,7 @@ impl Shared {
     }
 
     /// The edge's side, before it looks for work: it is awake.
-    pub fn awake(&self) {
+    pub fn mark_awake(&self) {
         self.state.store(AWAKE, Ordering::SeqCst);
     }
 }
@@ -273,7 +273,7 @@ mod tests {
     use mio::{Poll, Token};
 
     #[test]
-    fn prompt_replies_wait_for_no_bulk_and_batches_of_it_keep_their_order() {
+    fn priority_replies_bypass_bulk_and_bulk_batches_stay_in_order() {
         let poll = Poll::new().expect("poll");
         let waker = Waker::new(poll.registry(), Token(0)).expect("waker");
         let shared = Shared::new(waker, Arc::new(Counters::new(1)));

@@ -72,7 +72,7 @@ impl Listener {
             Listener::Tcp(listener) => {
                 let (stream, remote) = listener.accept()?;
                 prepare(&stream);
-                Ok((Socket::Tcp(stream), plain(remote).to_string()))
+                Ok((Socket::Tcp(stream), canonical(remote).to_string()))
             }
             Listener::Unix(listener, _) => {
                 let (stream, _) = listener.accept()?;
@@ -178,7 +178,7 @@ pub fn prepare(stream: &TcpStream) {
 }
 
 /// An IPv4 client of a socket for both families has its IPv4 address.
-fn plain(address: SocketAddr) -> SocketAddr {
+fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
@@ -268,24 +268,26 @@ impl Write for Socket {
 }
 
 /// Reads until the buffer is full, the socket is empty or it has ended.
-pub fn read_some(socket: &mut Socket, into: &mut [u8]) -> Received {
+pub fn read_some(socket: &mut Socket, into: &mut [u8]) -> ReadResult {
     loop {
         match socket.read(into) {
-            Ok(0) => return Received::End,
-            Ok(count) => return Received::Bytes(count),
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Received::Nothing,
+            Ok(0) => return ReadResult::End,
+            Ok(count) => return ReadResult::Bytes(count),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                return ReadResult::WouldBlock;
+            }
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(_) => return Received::Failure,
+            Err(_) => return ReadResult::Failure,
         }
     }
 }
 
 /// What a read gave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Received {
+pub enum ReadResult {
     Bytes(usize),
     /// Not now.
-    Nothing,
+    WouldBlock,
     /// The other side sends no more; it may still read.
     End,
     /// The connection is no more.
@@ -329,23 +331,23 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[test]
-    fn a_client_may_read_nothing_for_as_long_as_it_likes() {
+    fn enables_tcp_keepalive_but_no_user_timeout() {
         let listener = listener("127.0.0.1");
         let _client = TcpStream::connect(listener.local_address()).expect("listening");
         let (socket, _) = accept(&listener);
         let Socket::Tcp(stream) = &socket else {
-            panic!("it is TCP");
+            panic!("expected a TCP socket");
         };
         let socket = SockRef::from(stream);
         assert_eq!(socket.tcp_user_timeout().expect("known"), None);
         assert!(
             socket.keepalive().expect("known"),
-            "one that is gone is seen"
+            "keepalive detects dead clients"
         );
     }
 
     #[test]
-    fn all_addresses_are_those_of_both_families() {
+    fn wildcard_address_listens_on_ipv4_and_ipv6() {
         let families: &[&str] = match std::net::TcpListener::bind("[::1]:0") {
             Ok(_) => &["127.0.0.1", "::1"],
             Err(_) => &["127.0.0.1"],
@@ -369,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_in_use_is_no_reason_to_listen_for_one_family_alone() {
+    fn does_not_fall_back_to_ipv4_when_the_port_is_in_use() {
         let taken = listener("0.0.0.0");
         let Listener::Tcp(tcp) = &taken else {
             unreachable!();
@@ -383,20 +385,20 @@ mod tests {
     }
 
     #[test]
-    fn a_unix_socket_takes_the_place_of_one_that_was_left_there() {
+    fn replaces_a_stale_unix_socket() {
         let path = std::env::temp_dir().join(format!("edge-socket-{}", std::process::id()));
         let address = Address::Unix(path.clone());
         drop(std::os::unix::net::UnixListener::bind(&path).expect("free"));
         assert!(path.exists());
-        let listener = Listener::open(&address, false).expect("nobody listens there");
+        let listener = Listener::open(&address, false).expect("the socket is stale");
         let _client = std::os::unix::net::UnixStream::connect(&path).expect("listening");
         assert_eq!(accept(&listener).1, "@");
         drop(listener);
-        assert!(!path.exists(), "it goes with its listener");
+        assert!(!path.exists(), "the file is removed with its listener");
         std::fs::create_dir(&path).expect("free");
         let error = Listener::open(&address, false)
             .err()
-            .expect("a folder stays");
+            .expect("a directory is not removed");
         std::fs::remove_dir(&path).expect("still there");
         assert_eq!(error.what, format!("remove {}", path.display()));
     }

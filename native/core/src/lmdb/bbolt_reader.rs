@@ -19,12 +19,12 @@ const LEAF: u16 = 2;
 /// A page never has more: no value of bbolt does.
 const PAGE_BYTES_MAX: usize = 1 << 31;
 /// Pages that follow each other are read ahead, up to so much at a time.
-const AHEAD_BYTES_MAX: usize = 1 << 20;
+const READ_AHEAD_BYTES_MAX: usize = 1 << 20;
 /// JavaScript's numbers are exact so far.
 const REVISION_MAX: u64 = (1 << 53) - 1;
 
 /// Where the bucket is.
-pub struct EtcdBucket<'a> {
+pub struct BboltBucket<'a> {
     pub path: &'a Path,
     pub page_bytes: usize,
     /// Pages that the file has.
@@ -37,18 +37,18 @@ pub struct EtcdBucket<'a> {
 type Visit<'v> = dyn FnMut(&[u8], &[u8]) -> Result<(), String> + 'v;
 
 /// Reads them page by page.
-pub struct EtcdRecords {
+pub struct BboltReader {
     pages: Pages,
     /// The next one last.
-    waiting: Vec<u64>,
+    stack: Vec<u64>,
     page: Option<Vec<u8>>,
     last_key: Vec<u8>,
 }
 
-impl EtcdRecords {
+impl BboltReader {
     /// # Errors
     /// When the file cannot be opened.
-    pub fn open(bucket: &EtcdBucket) -> Result<Self, String> {
+    pub fn open(bucket: &BboltBucket) -> Result<Self, String> {
         let file = File::open(bucket.path).map_err(|error| error.to_string())?;
         Ok(Self {
             pages: Pages {
@@ -59,7 +59,7 @@ impl EtcdRecords {
                 window: Vec::new(),
                 window_at: 0,
             },
-            waiting: if bucket.root == 0 {
+            stack: if bucket.root == 0 {
                 vec![]
             } else {
                 vec![bucket.root]
@@ -90,19 +90,19 @@ impl EtcdRecords {
             visit_leaf(&page, &mut self.last_key, visit)?;
             return Ok(page.len());
         }
-        let Some(number) = self.waiting.pop() else {
+        let Some(number) = self.stack.pop() else {
             return Ok(0);
         };
         let page = self.pages.page(number)?;
         match u16_at(page, 8) {
             LEAF => visit_leaf(page, &mut self.last_key, visit)?,
             BRANCH => {
-                let below = self.waiting.len();
+                let first_child = self.stack.len();
                 for i in 0..usize::from(u16_at(page, 10)) {
-                    let element = element(page, i).ok_or_else(|| outside(page))?;
-                    self.waiting.push(u64_at(element, 8));
+                    let element = element(page, i).ok_or_else(|| out_of_bounds_error(page))?;
+                    self.stack.push(u64_at(element, 8));
                 }
-                self.waiting[below..].reverse();
+                self.stack[first_child..].reverse();
             }
             flags => {
                 return Err(format!(
@@ -129,27 +129,29 @@ impl Pages {
     /// A page with what overflows of it.
     fn page(&mut self, number: u64) -> Result<&[u8], String> {
         let header = self.bytes(number, 1)?;
-        let (own, further) = (u64_at(header, 0), u64::from(u32_at(header, 12)));
-        if own != number {
-            return Err(format!("bolt: page {number} says that it is page {own}"));
+        let (stored_number, overflow) = (u64_at(header, 0), u64::from(u32_at(header, 12)));
+        if stored_number != number {
+            return Err(format!(
+                "bolt: page {number} has page number {stored_number} in its header"
+            ));
         }
-        match self.left.checked_sub(1 + further) {
+        match self.left.checked_sub(1 + overflow) {
             Some(left) => self.left = left,
-            None => return Err("bolt: pages of a tree lead to each other".into()),
+            None => return Err("bolt: tree contains a cycle or references a page twice".into()),
         }
-        self.bytes(number, 1 + further)
+        self.bytes(number, 1 + overflow)
     }
 
     fn bytes(&mut self, number: u64, pages: u64) -> Result<&[u8], String> {
         let length = usize::try_from(pages)
             .map_or(usize::MAX, |pages| pages.saturating_mul(self.page_bytes));
-        let is_here = number >= 2
+        let is_in_bounds = number >= 2
             && number
                 .checked_add(pages)
                 .is_some_and(|end| end <= self.count);
-        if !is_here || length > PAGE_BYTES_MAX {
+        if !is_in_bounds || length > PAGE_BYTES_MAX {
             return Err(format!(
-                "bolt: {pages} pages from {number} on are not among the file's {}",
+                "bolt: {pages} pages starting at page {number} are out of range (file has {} pages)",
                 self.count
             ));
         }
@@ -158,7 +160,7 @@ impl Pages {
         if at < self.window_at || at + length as u64 > end {
             let is_next = at > self.window_at && at <= end;
             let ahead = if is_next {
-                (2 * self.window.len()).min(AHEAD_BYTES_MAX)
+                (2 * self.window.len()).min(READ_AHEAD_BYTES_MAX)
             } else {
                 0
             };
@@ -169,16 +171,16 @@ impl Pages {
             self.window.resize(wanted, 0);
             self.window_at = at;
             let read = self.file.read_exact_at(&mut self.window, at);
-            read.map_err(|error| format!("bolt: page {number} cannot be read: {error}"))?;
+            read.map_err(|error| format!("bolt: cannot read page {number}: {error}"))?;
         }
         let start = (at - self.window_at) as usize;
         Ok(&self.window[start..start + length])
     }
 }
 
-fn outside(page: &[u8]) -> String {
+fn out_of_bounds_error(page: &[u8]) -> String {
     format!(
-        "bolt: an element of page {} lies outside of it",
+        "bolt: an element of page {} is out of bounds",
         u64_at(page, 0)
     )
 }
@@ -192,8 +194,8 @@ fn element(page: &[u8], i: usize) -> Option<&[u8]> {
 /// Key and value of a leaf's element.
 fn entry(page: &[u8], i: usize) -> Option<(u32, &[u8], &[u8])> {
     let element = element(page, i)?;
-    let [place, key, value] = [4, 8, 12].map(|field| u32_at(element, field) as usize);
-    let data = page.get(HEADER_BYTES + i * ELEMENT_BYTES + place..)?;
+    let [offset, key, value] = [4, 8, 12].map(|field| u32_at(element, field) as usize);
+    let data = page.get(HEADER_BYTES + i * ELEMENT_BYTES + offset..)?;
     let (key, rest) = data.split_at_checked(key)?;
     Some((u32_at(element, 0), key, rest.get(..value)?))
 }
@@ -201,12 +203,12 @@ fn entry(page: &[u8], i: usize) -> Option<(u32, &[u8], &[u8])> {
 fn visit_leaf(page: &[u8], last_key: &mut Vec<u8>, visit: &mut Visit) -> Result<(), String> {
     for i in 0..usize::from(u16_at(page, 10)) {
         let Some((flags, key, value)) = entry(page, i) else {
-            return Err(outside(page));
+            return Err(out_of_bounds_error(page));
         };
         if flags != 0 {
-            return Err("the bucket key holds another bucket".into());
+            return Err("the key bucket contains a nested bucket".into());
         }
-        check(key, value, last_key)?;
+        validate_record(key, value, last_key)?;
         last_key.clear();
         last_key.extend_from_slice(key);
         visit(key, value)?;
@@ -215,15 +217,15 @@ fn visit_leaf(page: &[u8], last_key: &mut Vec<u8>, visit: &mut Visit) -> Result<
 }
 
 /// What could not be read once it is stored is refused.
-fn check(key: &[u8], value: &[u8], last_key: &[u8]) -> Result<(), String> {
+fn validate_record(key: &[u8], value: &[u8], last_key: &[u8]) -> Result<(), String> {
     let Some((main, sub)) = revision(key) else {
         let length = key.len();
         return Err(format!(
-            "a key of the bucket key is not a revision ({length} bytes)"
+            "invalid revision key in the key bucket ({length} bytes)"
         ));
     };
     if main == 0 || !is_message(value) {
-        return Err(format!("the record of revision {main}.{sub} is damaged"));
+        return Err(format!("the record of revision {main}.{sub} is corrupt"));
     }
     if key <= last_key {
         return Err(format!(
@@ -238,8 +240,8 @@ fn revision(key: &[u8]) -> Option<(u64, u64)> {
     let (number, mark) = key.split_at_checked(super::KEY_BYTES)?;
     let main = u64::from_be_bytes(number[..8].try_into().ok()?);
     let sub = u64::from_be_bytes(number[9..].try_into().ok()?);
-    let is_sound = number[8] == b'_' && matches!(mark, b"" | b"t");
-    (is_sound && main.max(sub) <= REVISION_MAX).then_some((main, sub))
+    let is_valid = number[8] == b'_' && matches!(mark, b"" | b"t");
+    (is_valid && main.max(sub) <= REVISION_MAX).then_some((main, sub))
 }
 
 /// Whether protobuf reads it as a KeyValue, which has no messages within.
@@ -250,7 +252,7 @@ fn is_message(value: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{EtcdBucket, EtcdRecords};
+    use super::{BboltBucket, BboltReader};
     use std::path::Path;
 
     type Record<'a> = (Vec<u8>, &'a [u8]);
@@ -282,7 +284,7 @@ mod tests {
 
     /// What is read of a bucket with this page alone.
     fn read(page: &[u8]) -> Result<Vec<Found>, String> {
-        let mut records = EtcdRecords::open(&EtcdBucket {
+        let mut records = BboltReader::open(&BboltBucket {
             path: Path::new("/dev/null"),
             page_bytes: 4096,
             pages: 2,
@@ -299,34 +301,34 @@ mod tests {
     }
 
     #[test]
-    fn records_are_visited_in_order_and_others_refused() {
-        let sound: &[u8] = &[0x0a, 1, b'k', 0x10, 0x80, 0x01, 0x2a, 0];
-        let first = || (key(2, 0, ""), sound);
-        let records = [first(), (key(2, 1, "t"), sound), (key(300, 0, ""), b"")];
+    fn visits_valid_records_in_order_and_rejects_invalid_ones() {
+        let valid: &[u8] = &[0x0a, 1, b'k', 0x10, 0x80, 0x01, 0x2a, 0];
+        let first = || (key(2, 0, ""), valid);
+        let records = [first(), (key(2, 1, "t"), valid), (key(300, 0, ""), b"")];
         let expected = records
             .iter()
             .map(|(key, value)| (key.clone(), value.to_vec()));
         assert_eq!(read(&page(&records)), Ok(expected.collect()));
-        for (second, fault) in [
+        for (second, error) in [
             (key(2, 0, ""), "the record of revision 2.0 is out of order"),
             (key(1, 9, ""), "the record of revision 1.9 is out of order"),
-            (key(0, 1, ""), "the record of revision 0.1 is damaged"),
+            (key(0, 1, ""), "the record of revision 0.1 is corrupt"),
             (
                 key(3, 0, "x"),
-                "a key of the bucket key is not a revision (18 bytes)",
+                "invalid revision key in the key bucket (18 bytes)",
             ),
             (
                 key(1 << 60, 0, ""),
-                "a key of the bucket key is not a revision (17 bytes)",
+                "invalid revision key in the key bucket (17 bytes)",
             ),
             (
                 vec![1; 17],
-                "a key of the bucket key is not a revision (17 bytes)",
+                "invalid revision key in the key bucket (17 bytes)",
             ),
         ] {
-            assert_eq!(read(&page(&[first(), (second, sound)])), Err(fault.into()));
+            assert_eq!(read(&page(&[first(), (second, valid)])), Err(error.into()));
         }
-        let cut: [&[u8]; 6] = [
+        let malformed: [&[u8]; 6] = [
             &[0x0a, 2, b'k'],
             &[0x10],
             &[0x10, 0x80],
@@ -334,13 +336,13 @@ mod tests {
             &[0x0b],
             &[0x0a],
         ];
-        for value in cut {
+        for value in malformed {
             assert!(read(&page(&[(key(2, 0, ""), value)])).is_err(), "{value:?}");
         }
     }
 
     #[test]
-    fn a_page_of_any_bytes_does_no_harm() {
+    fn does_not_panic_on_corrupt_or_truncated_pages() {
         let whole = page(&[(key(2, 0, ""), b""), (key(3, 0, ""), &[0x0a, 1, b'k'])]);
         for at in 0..whole.len() {
             for byte in [0, 1, 0x7f, 0xff] {

@@ -4,8 +4,8 @@
 //! Pages are filled by the rules of `src/storage/bolt/tree-sizer.ts`, by which the small buckets are written: of the same entries
 //! both make the same pages. A file begins with where its root is, so a pass that only counts comes first.
 
-use super::records::{Pass, Records};
-use super::{CHECKSUM_BYTES, Fault, compression, damaged};
+use super::records::{LeafCursor, Records};
+use super::{CHECKSUM_BYTES, LmdbError, compression, corrupt};
 use std::sync::Arc;
 
 const PAGE_BYTES: usize = 4096;
@@ -32,17 +32,18 @@ pub struct TreeSize {
 }
 
 /// A pass over the records that counts the tree's pages, or makes them.
-pub struct EtcdTree {
-    records: Pass,
+pub struct BboltTreeWriter {
+    records: LeafCursor,
     pages: Pages,
     leaf: Builder,
     /// The branch that is being filled at each level, the lowest first.
     branches: Vec<Builder>,
     size: TreeSize,
-    has_ended: bool,
+    is_finished: bool,
 }
 
-impl EtcdTree {
+impl BboltTreeWriter {
+    /// Starts a pass that only counts pages. Drive it with `count_step`.
     #[must_use]
     pub fn count(records: Arc<Records>) -> Self {
         Self::new(records, None, 0)
@@ -50,23 +51,23 @@ impl EtcdTree {
 
     /// The first page gets this number.
     #[must_use]
-    pub fn make(records: Arc<Records>, first_page: u64) -> Self {
+    pub fn build(records: Arc<Records>, first_page: u64) -> Self {
         Self::new(records, Some(Vec::new()), first_page)
     }
 
-    fn new(records: Arc<Records>, made: Option<Vec<u8>>, next: u64) -> Self {
+    fn new(records: Arc<Records>, output: Option<Vec<u8>>, next: u64) -> Self {
         Self {
-            records: Pass::new(records),
+            records: LeafCursor::new(records),
             pages: Pages {
                 next,
                 last_count: 0,
-                made,
-                taken: 0,
+                output,
+                read_offset: 0,
             },
             leaf: Builder::new(LEAF),
             branches: Vec::new(),
             size: TreeSize::default(),
-            has_ended: false,
+            is_finished: false,
         }
     }
 
@@ -74,28 +75,28 @@ impl EtcdTree {
     ///
     /// # Errors
     /// When a page is damaged.
-    pub fn count_on(&mut self, leaves: usize) -> Result<Option<TreeSize>, Fault> {
+    pub fn count_step(&mut self, leaves: usize) -> Result<Option<TreeSize>, LmdbError> {
         for _ in 0..leaves {
-            if self.has_ended {
+            if self.is_finished {
                 break;
             }
-            self.take_leaf()?;
+            self.process_next_leaf()?;
         }
-        Ok(self.has_ended.then_some(self.size))
+        Ok(self.is_finished.then_some(self.size))
     }
 
     /// Fills `into` with the next pages; with less, or nothing, only at the end.
     ///
     /// # Errors
     /// When a page is damaged, or a record is not what was written.
-    pub fn read(&mut self, into: &mut [u8]) -> Result<usize, Fault> {
-        while !self.has_ended && self.pages.waiting().len() < into.len() {
-            self.take_leaf()?;
+    pub fn read(&mut self, into: &mut [u8]) -> Result<usize, LmdbError> {
+        while !self.is_finished && self.pages.unread().len() < into.len() {
+            self.process_next_leaf()?;
         }
         Ok(self.pages.read(into))
     }
 
-    fn take_leaf(&mut self) -> Result<(), Fault> {
+    fn process_next_leaf(&mut self) -> Result<(), LmdbError> {
         let Self {
             records,
             pages,
@@ -104,10 +105,10 @@ impl EtcdTree {
             size,
             ..
         } = self;
-        let mut room = Vec::new();
-        let goes_on = records.leaf(&mut |key, stored| {
-            let value = match pages.made {
-                Some(_) => Value::Known(open(key, stored, &mut room)?),
+        let mut buffer = Vec::new();
+        let has_more = records.visit_next_leaf(&mut |key, stored| {
+            let value = match pages.output {
+                Some(_) => Value::Known(verified_value(key, stored, &mut buffer)?),
                 None => Value::Counted(plain_length(key, stored)?),
             };
             let added = ELEMENT_BYTES + key.len() + value.length();
@@ -118,13 +119,13 @@ impl EtcdTree {
             size.entries += 1;
             Ok(())
         })?;
-        if !goes_on {
-            self.end();
+        if !has_more {
+            self.finish();
         }
         Ok(())
     }
 
-    fn end(&mut self) {
+    fn finish(&mut self) {
         self.size.leaf_bytes = self.branches.is_empty().then(|| self.leaf.bytes());
         close(&mut self.leaf, 0, &mut self.branches, &mut self.pages);
         let mut level = 0;
@@ -134,21 +135,25 @@ impl EtcdTree {
         }
         self.size.pages = self.pages.next;
         self.size.root_pages = self.pages.last_count;
-        self.has_ended = true;
+        self.is_finished = true;
     }
 }
 
-fn open<'a>(key: &[u8], stored: &'a [u8], room: &'a mut Vec<u8>) -> Result<&'a [u8], Fault> {
-    match compression::open(key, stored, room) {
+fn verified_value<'a>(
+    key: &[u8],
+    stored: &'a [u8],
+    buffer: &'a mut Vec<u8>,
+) -> Result<&'a [u8], LmdbError> {
+    match compression::decode(key, stored, buffer) {
         Some(value) => Ok(value),
-        None => damaged(format!(
-            "the record \"{}\" fails its checksum",
+        None => corrupt(format!(
+            "record \"{}\" fails its checksum",
             key.escape_ascii()
         )),
     }
 }
 
-fn plain_length(key: &[u8], stored: &[u8]) -> Result<usize, Fault> {
+fn plain_length(key: &[u8], stored: &[u8]) -> Result<usize, LmdbError> {
     let length = if compression::is_compressed(stored) {
         compression::plain_length(stored)
     } else {
@@ -156,8 +161,8 @@ fn plain_length(key: &[u8], stored: &[u8]) -> Result<usize, Fault> {
     };
     match length {
         Some(length) => Ok(length),
-        None => damaged(format!(
-            "the record \"{}\" has no length",
+        None => corrupt(format!(
+            "record \"{}\" has an invalid length",
             key.escape_ascii()
         )),
     }
@@ -170,10 +175,10 @@ fn close(page: &mut Builder, level: usize, branches: &mut Vec<Builder>, pages: &
     if level == branches.len() {
         branches.push(Builder::new(BRANCH));
     }
-    let above = &mut branches[level];
-    if above.count() >= FULL_CHILDREN_MIN && above.bytes() > FILL_BYTES {
+    let parent = &mut branches[level];
+    if parent.count() >= FULL_CHILDREN_MIN && parent.bytes() > FILL_BYTES {
         // The last child goes with the new one, so that no branch has it alone.
-        let (last, last_key) = above.take_last();
+        let (last, last_key) = parent.pop_child();
         close_branch(level, branches, pages);
         branches[level].add(last, &last_key, &Value::Known(&[]));
     }
@@ -192,9 +197,9 @@ struct Pages {
     /// Pages of the one that came last.
     last_count: u64,
     /// `None`: they are only counted.
-    made: Option<Vec<u8>>,
+    output: Option<Vec<u8>>,
     /// So much of them has been read.
-    taken: usize,
+    read_offset: usize,
 }
 
 impl Pages {
@@ -202,30 +207,32 @@ impl Pages {
         let number = self.next;
         self.last_count = page.bytes().div_ceil(PAGE_BYTES) as u64;
         self.next += self.last_count;
-        if let Some(made) = &mut self.made {
-            page.write(number, self.last_count, made);
+        if let Some(output) = &mut self.output {
+            page.write(number, self.last_count, output);
         }
         page.clear();
         number
     }
 
-    fn waiting(&self) -> &[u8] {
-        self.made.as_ref().map_or(&[], |made| &made[self.taken..])
+    fn unread(&self) -> &[u8] {
+        self.output
+            .as_ref()
+            .map_or(&[], |output| &output[self.read_offset..])
     }
 
     fn read(&mut self, into: &mut [u8]) -> usize {
-        let waiting = self.waiting();
-        let count = waiting.len().min(into.len());
-        into[..count].copy_from_slice(&waiting[..count]);
-        self.taken += count;
+        let unread = self.unread();
+        let count = unread.len().min(into.len());
+        into[..count].copy_from_slice(&unread[..count]);
+        self.read_offset += count;
         // What is left is moved, so not for each piece of a long page.
-        if let Some(made) = self
-            .made
+        if let Some(output) = self
+            .output
             .as_mut()
-            .filter(|made| 2 * self.taken >= made.len())
+            .filter(|output| 2 * self.read_offset >= output.len())
         {
-            made.drain(..self.taken);
-            self.taken = 0;
+            output.drain(..self.read_offset);
+            self.read_offset = 0;
         }
         count
     }
@@ -248,7 +255,7 @@ impl Value<'_> {
 
 struct Element {
     /// Of a branch: the page below. Of a leaf: flags, of which records have none.
-    first: u64,
+    child_or_flags: u64,
     key_bytes: usize,
     value_bytes: usize,
 }
@@ -287,7 +294,7 @@ impl Builder {
         }
         self.data_bytes += key.len() + value.length();
         self.elements.push(Element {
-            first,
+            child_or_flags: first,
             key_bytes: key.len(),
             value_bytes: value.length(),
         });
@@ -299,10 +306,10 @@ impl Builder {
     }
 
     /// Takes the last child off a branch, with the first key below it.
-    fn take_last(&mut self) -> (u64, Vec<u8>) {
+    fn pop_child(&mut self) -> (u64, Vec<u8>) {
         let last = self.elements.pop().expect("a full branch has children");
         self.data_bytes -= last.key_bytes;
-        (last.first, self.data.split_off(self.data_bytes))
+        (last.child_or_flags, self.data.split_off(self.data_bytes))
     }
 
     fn write(&self, number: u64, pages: u64, into: &mut Vec<u8>) {
@@ -313,23 +320,23 @@ impl Builder {
         into.extend_from_slice(&(self.count() as u16).to_le_bytes());
         into.extend_from_slice(&(pages as u32 - 1).to_le_bytes());
         // From an element to its key.
-        let mut place = self.count() * ELEMENT_BYTES;
+        let mut key_offset = self.count() * ELEMENT_BYTES;
         for element in &self.elements {
-            let (place_bytes, key_bytes) = (
-                (place as u32).to_le_bytes(),
+            let (key_offset_bytes, key_bytes) = (
+                (key_offset as u32).to_le_bytes(),
                 (element.key_bytes as u32).to_le_bytes(),
             );
             if self.kind == LEAF {
-                into.extend_from_slice(&(element.first as u32).to_le_bytes());
-                into.extend_from_slice(&place_bytes);
+                into.extend_from_slice(&(element.child_or_flags as u32).to_le_bytes());
+                into.extend_from_slice(&key_offset_bytes);
                 into.extend_from_slice(&key_bytes);
                 into.extend_from_slice(&(element.value_bytes as u32).to_le_bytes());
             } else {
-                into.extend_from_slice(&place_bytes);
+                into.extend_from_slice(&key_offset_bytes);
                 into.extend_from_slice(&key_bytes);
-                into.extend_from_slice(&element.first.to_le_bytes());
+                into.extend_from_slice(&element.child_or_flags.to_le_bytes());
             }
-            place = place + element.key_bytes + element.value_bytes - ELEMENT_BYTES;
+            key_offset = key_offset + element.key_bytes + element.value_bytes - ELEMENT_BYTES;
         }
         into.extend_from_slice(&self.data);
         into.resize(end, 0);

@@ -6,7 +6,9 @@
 //! written is on the disk with LMDB's next flush.
 
 use super::page::{BIG_DATA, HEADER_BYTES, Kind, Meta, NODE_BYTES, Page, TREE_BYTES, Tree};
-use super::{CHECKSUM_BYTES, Fault, damaged, digest::Digest, entry_checksum, records::NAME};
+use super::{
+    CHECKSUM_BYTES, LmdbError, corrupt, digest::Digest, entry_checksum, records::KEY_BUCKET_NAME,
+};
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -15,12 +17,12 @@ use std::path::Path;
 /// Pages gather until they have so many bytes.
 const WRITE_BYTES: usize = 1 << 20;
 /// The system is told to write what has gathered, so that the flush at the end finds little.
-const BEGIN_WRITING_BYTES: u64 = 8 << 20;
+const WRITEBACK_BYTES: u64 = 8 << 20;
 /// LMDB takes no branch with fewer children.
 const CHILDREN_MIN: usize = 2;
 
 /// Records on their way into a file.
-pub struct Load {
+pub struct BulkLoader {
     pages: Pages,
     leaf: Builder,
     /// The branch that is being filled at each level, the lowest first.
@@ -29,17 +31,17 @@ pub struct Load {
     digest: Digest,
 }
 
-impl Load {
+impl BulkLoader {
     /// The path is that of the LMDB file, which has the bucket `key` without records.
     ///
     /// # Errors
     /// When the file cannot be read or written, or is not such a one.
-    pub fn begin(path: &Path) -> Result<Self, Fault> {
+    pub fn open(path: &Path) -> Result<Self, LmdbError> {
         let file = OpenOptions::new().read(true).write(true).open(path)?;
         let meta = Meta::choose(&file)?;
-        let (_, tree) = bucket(&file, &meta)?;
+        let (_, tree) = find_key_bucket(&file, &meta)?;
         if tree.root.is_some() {
-            return damaged("it has records already");
+            return corrupt("bucket \"key\" is not empty");
         }
         let page_bytes = meta.page_bytes;
         Ok(Self {
@@ -64,15 +66,15 @@ impl Load {
         if NODE_BYTES + key.len() + stored <= self.leaf.node_bytes_max() {
             return self.add(key, stored as u64, 0, &[value, &trailer]);
         }
-        let (number, count) = self.pages.value(&[value, &trailer])?;
+        let (number, count) = self.pages.append_overflow(&[value, &trailer])?;
         self.tree.overflows += count;
-        let place = [number, self.pages.transaction, count].map(u64::to_le_bytes);
-        self.add(key, stored as u64, BIG_DATA, &[place.as_flattened()])
+        let overflow_ref = [number, self.pages.transaction, count].map(u64::to_le_bytes);
+        self.add(key, stored as u64, BIG_DATA, &[overflow_ref.as_flattened()])
     }
 
     fn add(&mut self, key: &[u8], low: u64, flags: u16, value: &[&[u8]]) -> io::Result<()> {
         let bytes = value.iter().map(|part| part.len()).sum();
-        if !self.leaf.has_room(key.len(), bytes) {
+        if !self.leaf.has_space(key.len(), bytes) {
             self.close_leaf()?;
         }
         self.leaf.add(key, low | u64::from(flags) << 32, value);
@@ -80,7 +82,7 @@ impl Load {
     }
 
     fn close_leaf(&mut self) -> io::Result<()> {
-        let number = self.pages.page(&mut self.leaf)?;
+        let number = self.pages.append_page(&mut self.leaf)?;
         self.tree.leaves += 1;
         let first = std::mem::take(&mut self.leaf.first_key);
         self.add_child(0, &first, number)
@@ -89,7 +91,7 @@ impl Load {
     fn close_branch(&mut self, level: usize) -> io::Result<()> {
         let branch = &mut self.branches[level];
         let first = std::mem::take(&mut branch.first_key);
-        let number = self.pages.page(branch)?;
+        let number = self.pages.append_page(branch)?;
         self.tree.branches += 1;
         self.add_child(level + 1, &first, number)
     }
@@ -100,9 +102,9 @@ impl Load {
             let page_bytes = self.pages.page_bytes;
             self.branches.push(Builder::new(page_bytes, Kind::Branch));
         }
-        if !self.branches[level].has_room(key.len(), 0) {
+        if !self.branches[level].has_space(key.len(), 0) {
             // The last child goes with the new one, so that no branch has it alone.
-            let (last_key, last) = self.branches[level].take_last();
+            let (last_key, last) = self.branches[level].pop_child();
             self.close_branch(level)?;
             self.branches[level].add(&last_key, last, &[]);
         }
@@ -114,7 +116,7 @@ impl Load {
     ///
     /// # Errors
     /// When the file cannot be written.
-    pub fn finish(mut self) -> Result<Digest, Fault> {
+    pub fn finish(mut self) -> Result<Digest, LmdbError> {
         if self.tree.entries == 0 {
             return Ok(self.digest);
         }
@@ -125,42 +127,44 @@ impl Load {
             top += 1;
         }
         // What is above the root has the root as its only child.
-        self.tree.root = Some(self.branches[top].take_last().1);
+        self.tree.root = Some(self.branches[top].pop_child().1);
         self.tree.depth = top as u16 + 1;
         self.pages.write()?;
         let Pages { file, next, .. } = &self.pages;
         let meta = Meta::choose(file)?;
-        let (at, _) = bucket(file, &meta)?;
+        let (at, _) = find_key_bucket(file, &meta)?;
         let mut entry = [0; TREE_BYTES];
         file.read_exact_at(&mut entry, at)?;
         self.tree.write(&mut entry);
         file.write_all_at(&entry, at)?;
-        for place in Meta::places(meta.page_bytes) {
-            file.write_all_at(&(next - 1).to_le_bytes(), place + Meta::LAST_PAGE)?;
+        for offset in Meta::offsets(meta.page_bytes) {
+            file.write_all_at(&(next - 1).to_le_bytes(), offset + Meta::LAST_PAGE)?;
         }
         Ok(self.digest)
     }
 }
 
 /// Where in the file it stands what the bucket of records is, and what that is.
-fn bucket(file: &File, meta: &Meta) -> Result<(u64, Tree), Fault> {
+fn find_key_bucket(file: &File, meta: &Meta) -> Result<(u64, Tree), LmdbError> {
     let Some(root) = meta.main.root.filter(|_| meta.main.depth == 1) else {
-        return damaged("its main tree is not that of a new environment");
+        return corrupt("the main tree is not that of a new environment");
     };
     let start = root * meta.page_bytes as u64;
     let mut bytes = vec![0; meta.page_bytes];
     file.read_exact_at(&mut bytes, start)?;
     let page = Page::parse(&bytes, root)?;
     for i in 0..page.node_count() {
-        if page.node(i)?.key == NAME {
+        if page.node(i)?.key == KEY_BUCKET_NAME {
             let at = page.value_at(i)?;
             return match bytes.get(at..at + TREE_BYTES) {
                 Some(tree) => Ok((start + at as u64, Tree::read(tree))),
-                None => damaged("the bucket of records does not end on its page"),
+                None => {
+                    corrupt("the descriptor of bucket \"key\" extends past the end of its page")
+                }
             };
         }
     }
-    damaged("it has no bucket \"key\"")
+    corrupt("bucket \"key\" is missing")
 }
 
 /// The pages behind those that the file has, in the order in which they are written.
@@ -169,10 +173,10 @@ struct Pages {
     page_bytes: usize,
     /// Number of the page to be written next, and of the first one that has gathered.
     next: u64,
-    gathered: Vec<u8>,
+    buffer: Vec<u8>,
     written: u64,
     /// Up to here the system writes already.
-    begun: u64,
+    writeback_offset: u64,
     transaction: u64,
 }
 
@@ -184,59 +188,63 @@ impl Pages {
             file,
             page_bytes: meta.page_bytes,
             next,
-            gathered: Vec::with_capacity(2 * WRITE_BYTES),
+            buffer: Vec::with_capacity(2 * WRITE_BYTES),
             written,
-            begun: written,
+            writeback_offset: written,
             transaction: meta.transaction,
         }
     }
 
     /// Writes what has been built, and empties it.
-    fn page(&mut self, builder: &mut Builder) -> io::Result<u64> {
-        let start = self.gathered.len();
-        self.gathered.extend_from_slice(&builder.bytes);
-        self.head(start, builder.kind, &builder.bounds());
+    fn append_page(&mut self, builder: &mut Builder) -> io::Result<u64> {
+        let start = self.buffer.len();
+        self.buffer.extend_from_slice(&builder.bytes);
+        self.write_header(start, builder.kind, &builder.bounds());
         builder.clear();
-        self.took(1)
+        self.advance(1)
     }
 
     /// Writes a value on pages of its own; their first number, and how many there are.
-    fn value(&mut self, parts: &[&[u8]]) -> io::Result<(u64, u64)> {
-        let start = self.gathered.len();
-        self.gathered.resize(start + HEADER_BYTES, 0);
+    fn append_overflow(&mut self, parts: &[&[u8]]) -> io::Result<(u64, u64)> {
+        let start = self.buffer.len();
+        self.buffer.resize(start + HEADER_BYTES, 0);
         for part in parts {
-            self.gathered.extend_from_slice(part);
+            self.buffer.extend_from_slice(part);
         }
-        let count = (self.gathered.len() - start).div_ceil(self.page_bytes);
-        self.gathered.resize(start + count * self.page_bytes, 0);
-        self.head(start, Kind::Overflow, &(count as u32).to_le_bytes());
-        Ok((self.took(count as u64)?, count as u64))
+        let count = (self.buffer.len() - start).div_ceil(self.page_bytes);
+        self.buffer.resize(start + count * self.page_bytes, 0);
+        self.write_header(start, Kind::Overflow, &(count as u32).to_le_bytes());
+        Ok((self.advance(count as u64)?, count as u64))
     }
 
-    fn head(&mut self, start: usize, kind: Kind, bounds: &[u8]) {
-        let head = &mut self.gathered[start..start + HEADER_BYTES];
-        head[..8].copy_from_slice(&self.next.to_le_bytes());
-        head[8..16].copy_from_slice(&self.transaction.to_le_bytes());
-        head[18..20].copy_from_slice(&kind.flag().to_le_bytes());
-        head[20..24].copy_from_slice(bounds);
+    fn write_header(&mut self, start: usize, kind: Kind, bounds: &[u8]) {
+        let header = &mut self.buffer[start..start + HEADER_BYTES];
+        header[..8].copy_from_slice(&self.next.to_le_bytes());
+        header[8..16].copy_from_slice(&self.transaction.to_le_bytes());
+        header[18..20].copy_from_slice(&kind.flag().to_le_bytes());
+        header[20..24].copy_from_slice(bounds);
     }
 
-    fn took(&mut self, count: u64) -> io::Result<u64> {
+    fn advance(&mut self, count: u64) -> io::Result<u64> {
         let number = self.next;
         self.next += count;
-        if self.gathered.len() >= WRITE_BYTES {
+        if self.buffer.len() >= WRITE_BYTES {
             self.write()?;
         }
         Ok(number)
     }
 
     fn write(&mut self) -> io::Result<()> {
-        self.file.write_all_at(&self.gathered, self.written)?;
-        self.written += self.gathered.len() as u64;
-        self.gathered.clear();
-        if self.written - self.begun >= BEGIN_WRITING_BYTES {
-            begin_writing(&self.file, self.begun, self.written - self.begun);
-            self.begun = self.written;
+        self.file.write_all_at(&self.buffer, self.written)?;
+        self.written += self.buffer.len() as u64;
+        self.buffer.clear();
+        if self.written - self.writeback_offset >= WRITEBACK_BYTES {
+            start_writeback(
+                &self.file,
+                self.writeback_offset,
+                self.written - self.writeback_offset,
+            );
+            self.writeback_offset = self.written;
         }
         Ok(())
     }
@@ -244,7 +252,7 @@ impl Pages {
 
 /// Has the system write these bytes now; whether they have arrived, a flush must tell.
 #[cfg(target_os = "linux")]
-fn begin_writing(file: &File, from: u64, length: u64) {
+fn start_writeback(file: &File, from: u64, length: u64) {
     use std::os::fd::AsRawFd;
     let (from, length) = (from.cast_signed(), length.cast_signed());
     // SAFETY: the descriptor is open; no memory is involved.
@@ -252,7 +260,7 @@ fn begin_writing(file: &File, from: u64, length: u64) {
 }
 
 #[cfg(not(target_os = "linux"))]
-fn begin_writing(_: &File, _: u64, _: u64) {}
+fn start_writeback(_: &File, _: u64, _: u64) {}
 
 /// A page being filled: offsets of its nodes from the front, the nodes from the back.
 struct Builder {
@@ -296,7 +304,7 @@ impl Builder {
         (((self.bytes.len() - HEADER_BYTES) / 2) & !1) - 2
     }
 
-    fn has_room(&self, key_bytes: usize, value_bytes: usize) -> bool {
+    fn has_space(&self, key_bytes: usize, value_bytes: usize) -> bool {
         2 + node_bytes(key_bytes, value_bytes) <= self.upper - self.lower
     }
 
@@ -328,7 +336,7 @@ impl Builder {
     }
 
     /// Takes the last child off a branch, with the first key below it.
-    fn take_last(&mut self) -> (Vec<u8>, u64) {
+    fn pop_child(&mut self) -> (Vec<u8>, u64) {
         let node = &self.bytes[self.upper..];
         let key_bytes = u16::from_le_bytes([node[6], node[7]]) as usize;
         let mut key = node[NODE_BYTES..NODE_BYTES + key_bytes].to_vec();

@@ -36,12 +36,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_are_those_of_the_crate() {
+    fn matches_the_crc32c_crate() {
         let bytes: Vec<u8> = (0..LONG_BYTES + 9).map(|i| (i * i) as u8).collect();
         for length in 0..bytes.len() {
-            let piece = &bytes[bytes.len() - length..];
-            let expected = [0, 4711].map(|crc| crc32c::crc32c_append(crc, piece));
-            assert_eq!(append_both([0, 4711], piece), expected, "{length}");
+            let suffix = &bytes[bytes.len() - length..];
+            let expected = [0, 4711].map(|crc| crc32c::crc32c_append(crc, suffix));
+            assert_eq!(append_both([0, 4711], suffix), expected, "{length}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! What a bucket holds in two numbers, so that entries that are lost or stale as a whole page are noticed, too.
 
-use super::{Fault, damaged};
+use super::{LmdbError, corrupt};
 
 /// Sums are kept modulo this: JavaScript's numbers are exact so far.
 const SUM_MODULUS: u64 = 1 << 48;
@@ -17,7 +17,7 @@ impl Digest {
         self.sum = (self.sum + u64::from(checksum)) % SUM_MODULUS;
     }
 
-    pub fn join(&mut self, other: &Self) {
+    pub fn merge(&mut self, other: &Self) {
         self.count += other.count;
         self.sum = (self.sum + other.sum) % SUM_MODULUS;
     }
@@ -25,20 +25,20 @@ impl Digest {
 
 /// The digests as they were written with the last transaction.
 #[derive(Debug, Default)]
-pub struct Expected {
+pub struct StoredDigests {
     pub consistent_index: u64,
     buckets: Vec<(Vec<u8>, Digest)>,
 }
 
-impl Expected {
+impl StoredDigests {
     /// Of nothing when nothing was ever written.
-    pub fn decode(stored: Option<&[u8]>) -> Result<Self, Fault> {
+    pub fn decode(stored: Option<&[u8]>) -> Result<Self, LmdbError> {
         let Some(bytes) = stored else {
             return Ok(Self::default());
         };
         match Self::parse(bytes) {
             Some(expected) => Ok(expected),
-            None => damaged("the digests of the buckets are not readable"),
+            None => corrupt("the bucket digests cannot be decoded"),
         }
     }
 
@@ -63,14 +63,14 @@ impl Expected {
         })
     }
 
-    pub fn check(&self, name: &[u8], bucket: &str, found: &Digest) -> Result<(), Fault> {
+    pub fn check(&self, name: &[u8], bucket: &str, found: &Digest) -> Result<(), LmdbError> {
         let expected = self.buckets.iter().find(|(other, _)| other == name);
         let expected = expected.map_or_else(Digest::default, |(_, digest)| *digest);
         if *found == expected {
             return Ok(());
         }
-        damaged(format!(
-            "bucket \"{bucket}\" has {} entries of sum {:x}, written were {} of sum {:x}",
+        corrupt(format!(
+            "bucket \"{bucket}\" has {} entries with checksum sum {:x}, expected {} with sum {:x}",
             found.count, found.sum, expected.count, expected.sum
         ))
     }

@@ -9,10 +9,10 @@ use std::slice;
 use std::sync::Arc;
 
 /// Of a longer range the system may read only the beginning.
-const ASKED_BYTES: usize = 128 << 10;
+const ADVISE_BYTES: usize = 128 << 10;
 
 /// See the module.
-pub struct Map {
+pub struct Mmap {
     start: NonNull<u8>,
     length: usize,
     /// Some file systems tell only by its descriptor that a file is in use; see `LeavingFile`.
@@ -20,11 +20,11 @@ pub struct Map {
 }
 
 // SAFETY: the memory is only read, and stays mapped until the map is dropped.
-unsafe impl Send for Map {}
+unsafe impl Send for Mmap {}
 // SAFETY: as above.
-unsafe impl Sync for Map {}
+unsafe impl Sync for Mmap {}
 
-impl Map {
+impl Mmap {
     /// The first `length` bytes of the file, which may still be shorter: what is behind its end must not be read.
     pub fn new(file: &Arc<File>, length: usize) -> io::Result<Self> {
         // SAFETY: a new mapping, where the system has room for it.
@@ -39,8 +39,8 @@ impl Map {
             )
         };
         match NonNull::new(start.cast()) {
-            Some(place) if start != libc::MAP_FAILED => Ok(Self {
-                start: place,
+            Some(address) if start != libc::MAP_FAILED => Ok(Self {
+                start: address,
                 length,
                 _file: file.clone(),
             }),
@@ -64,19 +64,19 @@ impl Map {
     }
 
     /// Has the system begin to read what follows `bytes`, which are of this map, and does not wait for it.
-    pub fn read_behind(&self, bytes: &[u8], length: usize) {
+    pub fn prefetch_after(&self, bytes: &[u8], length: usize) {
         let end = bytes.as_ptr_range().end as usize - self.start.as_ptr() as usize;
-        let from = end - end % ASKED_BYTES;
-        for at in (from..self.length.min(end + length)).step_by(ASKED_BYTES) {
+        let from = end - end % ADVISE_BYTES;
+        for at in (from..self.length.min(end + length)).step_by(ADVISE_BYTES) {
             let start = self.start.as_ptr().wrapping_add(at).cast();
-            let length = ASKED_BYTES.min(self.length - at);
+            let length = ADVISE_BYTES.min(self.length - at);
             // SAFETY: it is only advice, about a part of the mapping.
             unsafe { libc::madvise(start, length, libc::MADV_WILLNEED) };
         }
     }
 }
 
-impl Drop for Map {
+impl Drop for Mmap {
     fn drop(&mut self) {
         let start = self.start.as_ptr() as usize;
         // SAFETY: mapped by `new`, and no reference to it is left.

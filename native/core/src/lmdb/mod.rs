@@ -29,14 +29,16 @@ mod tree_walk;
 #[cfg(test)]
 mod tests;
 
-pub use bbolt_reader::{EtcdBucket, EtcdRecords};
-pub use bbolt_writer::{EtcdTree, TreeSize};
-pub use bulk_load::Load;
+pub use bbolt_reader::{BboltBucket, BboltReader};
+pub use bbolt_writer::{BboltTreeWriter, TreeSize};
+pub use bulk_load::BulkLoader;
 pub use digest::Digest;
-pub use prefetch::Fetch;
-pub use records::{Finder, KEY_BYTES, Part, RecordFile, Records, Revision, Stored, TOGETHER};
+pub use prefetch::Prefetch;
+pub use records::{
+    KEY_BYTES, LOOKUP_BATCH_SIZE, LeafFinder, RecordFile, Records, Revision, StoredRecord, Subtree,
+};
 
-use digest::Expected;
+use digest::StoredDigests;
 use page::{Meta, Tree};
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
@@ -44,50 +46,50 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::{fmt, io};
-use tree_walk::Walk;
+use tree_walk::TreeWalker;
 
 /// Versions of what is written beside etcd's buckets: with plain records only, and with compressed ones.
 const LAYOUTS: [&[u8]; 2] = [b"1", b"2"];
 /// The keys of dictionaries in `checks` begin so.
-const DICTIONARY: &[u8] = b"dictionary ";
+const DICTIONARY_PREFIX: &[u8] = b"dictionary ";
 const CHECKS: &[u8] = b"checks";
 const CHECKSUM_BYTES: usize = 4;
 
 /// Why a file must not be used.
 #[derive(Debug)]
-pub enum Fault {
+pub enum LmdbError {
     /// Something in it is not as it was written.
-    Damaged(String),
+    Corrupt(String),
     /// It was written by another version of this server, or by another program.
     UnknownLayout(String),
     Io(io::Error),
 }
 
-impl fmt::Display for Fault {
+impl fmt::Display for LmdbError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Damaged(what) => write!(f, "it is damaged: {what}"),
+            Self::Corrupt(what) => write!(f, "file is corrupt: {what}"),
             Self::UnknownLayout(what) => {
-                write!(f, "its layout is not known to this version: {what}")
+                write!(f, "unsupported file layout: {what}")
             }
-            Self::Io(error) => write!(f, "it cannot be read: {error}"),
+            Self::Io(error) => write!(f, "cannot read file: {error}"),
         }
     }
 }
 
-impl From<io::Error> for Fault {
+impl From<io::Error> for LmdbError {
     fn from(error: io::Error) -> Self {
         Self::Io(error)
     }
 }
 
-pub(crate) fn damaged<T>(what: impl Into<String>) -> Result<T, Fault> {
-    Err(Fault::Damaged(what.into()))
+pub(crate) fn corrupt<T>(what: impl Into<String>) -> Result<T, LmdbError> {
+    Err(LmdbError::Corrupt(what.into()))
 }
 
 /// What was read.
 #[derive(Debug, Default)]
-pub struct Checked {
+pub struct VerifiedFile {
     /// Of all buckets.
     pub entries: u64,
     /// Index and term of the last entry of Raft's log that it holds.
@@ -96,25 +98,26 @@ pub struct Checked {
 }
 
 /// A check on a thread of its own.
-struct Begun {
+struct PendingCheck {
     /// Which one is checked. As long as it is open, no other file gets its number.
     file: Arc<File>,
-    check: JoinHandle<Result<Checked, Fault>>,
+    check: JoinHandle<Result<VerifiedFile, LmdbError>>,
 }
 
-static BEGUN: Mutex<Option<Begun>> = Mutex::new(None);
+static PENDING_CHECK: Mutex<Option<PendingCheck>> = Mutex::new(None);
 
 /// Begins to check a file that somebody will ask `check_environment` for. Nobody may write it before.
 ///
 /// # Errors
 /// When it cannot be opened, or there is no thread.
-pub fn begin_check(path: &Path) -> io::Result<()> {
+pub fn start_check(path: &Path) -> io::Result<()> {
     let file = Arc::new(File::open(path)?);
     let checked = file.clone();
     let check = thread::Builder::new()
         .name("check".into())
         .spawn(move || check_file(&checked))?;
-    *BEGUN.lock().unwrap_or_else(PoisonError::into_inner) = Some(Begun { file, check });
+    *PENDING_CHECK.lock().unwrap_or_else(PoisonError::into_inner) =
+        Some(PendingCheck { file, check });
     Ok(())
 }
 
@@ -122,21 +125,24 @@ pub fn begin_check(path: &Path) -> io::Result<()> {
 ///
 /// # Errors
 /// The first fault found, with bucket, page and key where it has them.
-pub fn check_environment(path: &Path) -> Result<Checked, Fault> {
+pub fn verify_file(path: &Path) -> Result<VerifiedFile, LmdbError> {
     let file = File::open(path)?;
-    let begun = BEGUN.lock().unwrap_or_else(PoisonError::into_inner).take();
-    if let Some(Begun { file: other, check }) = begun {
+    let pending = PENDING_CHECK
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .take();
+    if let Some(PendingCheck { file: other, check }) = pending {
         let (this, other) = (file.metadata()?, other.metadata()?);
         if (this.dev(), this.ino()) == (other.dev(), other.ino()) {
-            return check.join().expect("a panic ends the process");
+            return check.join().expect("a panic aborts the process");
         }
     }
     check_file(&file)
 }
 
-fn check_file(file: &File) -> Result<Checked, Fault> {
+fn check_file(file: &File) -> Result<VerifiedFile, LmdbError> {
     let meta = Meta::choose(file)?;
-    let mut walk = Walk::new(file, &meta)?;
+    let mut walk = TreeWalker::new(file, &meta)?;
     let mut buckets: Vec<(Vec<u8>, Tree)> = Vec::new();
     walk.tree("main", &meta.main, &mut |key, node| {
         // lmdb-js ends a database's name with a zero.
@@ -145,24 +151,24 @@ fn check_file(file: &File) -> Result<Checked, Fault> {
         Ok(())
     })?;
     let checks = read_checks(&mut walk, &buckets)?;
-    let mut checked = Checked::default();
+    let mut checked = VerifiedFile::default();
     for (name, tree) in buckets.iter().filter(|(name, _)| name != CHECKS) {
         check_bucket(&mut walk, name, tree, &checks, &mut checked)?;
     }
-    walk.free_pages(&meta.free)?;
+    walk.check_free_pages(&meta.free)?;
     Ok(checked)
 }
 
 /// What the bucket `checks` says of the others.
 struct Checks {
-    expected: Expected,
+    expected: StoredDigests,
     /// The dictionaries that are there.
     dictionaries: Vec<u32>,
 }
 
-fn read_checks(walk: &mut Walk, buckets: &[(Vec<u8>, Tree)]) -> Result<Checks, Fault> {
+fn read_checks(walk: &mut TreeWalker, buckets: &[(Vec<u8>, Tree)]) -> Result<Checks, LmdbError> {
     let Some((_, tree)) = buckets.iter().find(|(name, _)| name == CHECKS) else {
-        return Err(Fault::UnknownLayout("it has no checksums".into()));
+        return Err(LmdbError::UnknownLayout("no checksums found".into()));
     };
     let mut layout: Option<Vec<u8>> = None;
     let mut digests: Option<Vec<u8>> = None;
@@ -172,31 +178,33 @@ fn read_checks(walk: &mut Walk, buckets: &[(Vec<u8>, Tree)]) -> Result<Checks, F
         match key {
             b"layout" => layout = Some(value.to_vec()),
             b"digests" => digests = Some(value.to_vec()),
-            _ if key.starts_with(DICTIONARY) => dictionaries.extend(compression::id_of(value)),
+            _ if key.starts_with(DICTIONARY_PREFIX) => {
+                dictionaries.extend(compression::id_of(value))
+            }
             _ => {}
         }
         Ok(())
     })?;
     match layout {
         Some(layout) if LAYOUTS.contains(&&layout[..]) => Ok(Checks {
-            expected: Expected::decode(digests.as_deref())?,
+            expected: StoredDigests::decode(digests.as_deref())?,
             dictionaries,
         }),
-        Some(layout) => Err(Fault::UnknownLayout(format!(
+        Some(layout) => Err(LmdbError::UnknownLayout(format!(
             "layout {}",
             layout.escape_ascii()
         ))),
-        None => Err(Fault::UnknownLayout("it has no layout mark".into())),
+        None => Err(LmdbError::UnknownLayout("no layout version found".into())),
     }
 }
 
 fn check_bucket(
-    walk: &mut Walk,
+    walk: &mut TreeWalker,
     name: &[u8],
     tree: &Tree,
     checks: &Checks,
-    checked: &mut Checked,
-) -> Result<(), Fault> {
+    checked: &mut VerifiedFile,
+) -> Result<(), LmdbError> {
     let expected = &checks.expected;
     let bucket = name.escape_ascii().to_string();
     let found = if name == b"meta" {
@@ -206,8 +214,8 @@ fn check_bucket(
             let (value, checksum) = checked_value(&bucket, key, node.value)?;
             digest.add(compression::plain_checksum(value, checksum));
             match compression::dictionary_of(value) {
-                Some(id) if !checks.dictionaries.contains(&id) => damaged(format!(
-                    "the entry \"{}\" of bucket \"{bucket}\" needs a dictionary that is not there",
+                Some(id) if !checks.dictionaries.contains(&id) => corrupt(format!(
+                    "the entry \"{}\" of bucket \"{bucket}\" needs a missing compression dictionary",
                     key.escape_ascii()
                 )),
                 _ => Ok(()),
@@ -220,11 +228,11 @@ fn check_bucket(
 
 /// Of the bucket `meta`, whose consistent index must be that of the digests.
 fn meta_digest(
-    walk: &mut Walk,
+    walk: &mut TreeWalker,
     tree: &Tree,
-    expected: &Expected,
-    checked: &mut Checked,
-) -> Result<Digest, Fault> {
+    expected: &StoredDigests,
+    checked: &mut VerifiedFile,
+) -> Result<Digest, LmdbError> {
     let mut found = Digest::default();
     walk.tree("meta", tree, &mut |key, node| {
         let (value, checksum) = checked_value("meta", key, node.value)?;
@@ -238,8 +246,8 @@ fn meta_digest(
     if checked.index == expected.consistent_index {
         return Ok(found);
     }
-    damaged(format!(
-        "bucket \"meta\" is of entry {}, its digest of entry {}",
+    corrupt(format!(
+        "bucket \"meta\" has consistent index {}, but its digest is for index {}",
         checked.index, expected.consistent_index
     ))
 }
@@ -250,10 +258,14 @@ fn number(value: &[u8]) -> u64 {
 }
 
 /// The value without its checksum, and the checksum, which must be right.
-fn checked_value<'a>(bucket: &str, key: &[u8], stored: &'a [u8]) -> Result<(&'a [u8], u32), Fault> {
+fn checked_value<'a>(
+    bucket: &str,
+    key: &[u8],
+    stored: &'a [u8],
+) -> Result<(&'a [u8], u32), LmdbError> {
     match split_checked(key, stored) {
         Some(parts) => Ok(parts),
-        None => damaged(format!(
+        None => corrupt(format!(
             "the entry \"{}\" of bucket \"{bucket}\" fails its checksum",
             key.escape_ascii()
         )),
@@ -280,7 +292,7 @@ pub fn entry_checksum(key: &[u8], value: &[u8]) -> u32 {
 /// `table` has four numbers an entry: where its key starts in `keys`, the key's length (the top bit set: a record of
 /// the `key` bucket), and where its value starts and ends in `values`; four bytes behind the end are the checksum's.
 /// `None` when the table points outside.
-pub fn stamp(keys: &[u8], values: &mut [u8], table: &[u32]) -> Option<u64> {
+pub fn write_checksums(keys: &[u8], values: &mut [u8], table: &[u32]) -> Option<u64> {
     const RECORD: u32 = 1 << 31;
     let mut sum = 0;
     for entry in table.chunks_exact(4) {

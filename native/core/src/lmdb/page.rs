@@ -2,7 +2,7 @@
 //! padding, flags, then bounds of the free space or, of an overflow page, the count of pages), the nodes' offsets from
 //! the front, the nodes from the back; offsets and bounds count from behind the header. See `struct MDB_page_header`, `MDB_node`, `MDB_db`, `MDB_meta` in its mdb.c.
 
-use super::{Fault, damaged};
+use super::{LmdbError, corrupt};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 
@@ -90,25 +90,28 @@ pub struct Meta {
 
 impl Meta {
     /// Where the meta pages are, and within each the number of the last page.
-    pub fn places(page_bytes: usize) -> [u64; 3] {
+    pub fn offsets(page_bytes: usize) -> [u64; 3] {
         [0, page_bytes as u64 / 2, page_bytes as u64]
     }
+    /// Offset of the last page number within a meta page.
     pub const LAST_PAGE: u64 = (HEADER_BYTES + 24 + 2 * TREE_BYTES) as u64;
 
     /// Chooses as `mdb_env_pick_meta` does with overlapping sync and safe restore: there are two meta pages and, in the
     /// first one's second half, that of the last flush.
-    pub fn choose(file: &File) -> Result<Self, Fault> {
+    pub fn choose(file: &File) -> Result<Self, LmdbError> {
         let first = Self::read(file, 0)?;
         let second = Self::read(file, first.page_bytes as u64)?;
         let flushed = Self::read(file, first.page_bytes as u64 / 2)?;
         if second.page_bytes != first.page_bytes || flushed.page_bytes != first.page_bytes {
-            return damaged("its meta pages tell of different page sizes");
+            return corrupt("the meta pages disagree on the page size");
         }
         // LMDB makes its map as large as any of them says, and has no way back when it cannot.
         let file_pages = file.metadata()?.len() / first.page_bytes as u64;
         for Self { last_page, .. } in [&first, &second, &flushed] {
             if *last_page > file_pages + PAGES_BEYOND_MAX {
-                return damaged(format!("its last page is {last_page}, of {file_pages}"));
+                return corrupt(format!(
+                    "the last page is {last_page}, but the file has {file_pages} pages"
+                ));
             }
         }
         let latest = if first.transaction >= second.transaction {
@@ -118,14 +121,14 @@ impl Meta {
         };
         let safe = Self::pick(Self::pick(first, second), flushed);
         // Of one transaction, LMDB goes on with the page that is not the flushed one's: they must agree.
-        if latest.transaction == safe.transaction && !latest.is_state_of(&safe) {
-            return damaged("its meta pages tell of different trees for one transaction");
+        if latest.transaction == safe.transaction && !latest.has_same_state(&safe) {
+            return corrupt("the meta pages describe different trees for the same transaction");
         }
         Ok(safe)
     }
 
     /// That of the last transaction, whether it was flushed or not.
-    pub fn newest(file: &File) -> Result<Self, Fault> {
+    pub fn newest(file: &File) -> Result<Self, LmdbError> {
         let first = Self::read(file, 0)?;
         let second = Self::read(file, first.page_bytes as u64)?;
         Ok(if first.transaction >= second.transaction {
@@ -135,7 +138,7 @@ impl Meta {
         })
     }
 
-    fn is_state_of(&self, other: &Self) -> bool {
+    fn has_same_state(&self, other: &Self) -> bool {
         let same_free = Tree {
             flags: 0,
             ..self.free.clone()
@@ -162,7 +165,7 @@ impl Meta {
         }
     }
 
-    fn read(file: &File, at: u64) -> Result<Self, Fault> {
+    fn read(file: &File, at: u64) -> Result<Self, LmdbError> {
         let mut bytes = [0; META_BYTES];
         file.read_exact_at(&mut bytes, at)?;
         let body = &bytes[HEADER_BYTES..];
@@ -171,11 +174,13 @@ impl Meta {
                 || u32_at(body, 0) != MAGIC
                 || u16_at(body, 4) != VERSION)
         {
-            return damaged("its first page is not LMDB's meta page");
+            return corrupt("the first page is not an LMDB meta page");
         }
         let page_bytes = u32_at(body, 24) as usize;
         if !(512..=65_536).contains(&page_bytes) || !page_bytes.is_power_of_two() {
-            return damaged(format!("a meta page tells of pages of {page_bytes} bytes"));
+            return corrupt(format!(
+                "a meta page has the invalid page size {page_bytes}"
+            ));
         }
         let free = Tree::read(&body[24..]);
         Ok(Self {
@@ -224,8 +229,8 @@ pub struct Node<'a> {
 }
 
 /// Where a leaf's value is.
-pub enum Place<'a> {
-    Here(&'a [u8]),
+pub enum ValueLocation<'a> {
+    Inline(&'a [u8]),
     Tree(&'a [u8]),
     /// On so many bytes of overflow pages from this page on.
     Overflow {
@@ -235,16 +240,16 @@ pub enum Place<'a> {
 }
 
 impl<'a> Page<'a> {
-    pub fn parse(bytes: &'a [u8], number: u64) -> Result<Self, Fault> {
+    pub fn parse(bytes: &'a [u8], number: u64) -> Result<Self, LmdbError> {
         let kind = match u16_at(bytes, 18) & 0x6f {
             0x01 => Kind::Branch,
             0x02 => Kind::Leaf,
             0x04 => Kind::Overflow,
-            other => return damaged(format!("page {number} is of kind {other:#x}")),
+            other => return corrupt(format!("page {number} has the invalid type {other:#x}")),
         };
         if u64_at(bytes, 0) != number {
-            return damaged(format!(
-                "page {number} says that it is page {}",
+            return corrupt(format!(
+                "page {number} has page number {} in its header",
                 u64_at(bytes, 0)
             ));
         }
@@ -254,24 +259,24 @@ impl<'a> Page<'a> {
             number,
         };
         let (lower, upper) = (u16_at(bytes, 20) as usize, u16_at(bytes, 22) as usize);
-        let sound =
+        let is_valid =
             lower.is_multiple_of(2) && lower <= upper && upper <= bytes.len() - HEADER_BYTES;
-        if kind != Kind::Overflow && !sound {
-            return damaged(format!(
-                "page {number} has its free space from {lower} to {upper}"
+        if kind != Kind::Overflow && !is_valid {
+            return corrupt(format!(
+                "page {number} has invalid free space bounds {lower} to {upper}"
             ));
         }
         Ok(page)
     }
 
     /// Where on the page the value of a node begins.
-    pub fn value_at(&self, i: usize) -> Result<usize, Fault> {
+    pub fn value_at(&self, i: usize) -> Result<usize, LmdbError> {
         let at = HEADER_BYTES + u16_at(self.bytes, HEADER_BYTES + 2 * i) as usize;
         Ok(at + NODE_BYTES + self.node(i)?.key.len())
     }
 
     /// Of an overflow page: how many there are.
-    pub fn pages(&self) -> u64 {
+    pub fn overflow_page_count(&self) -> u64 {
         u32_at(self.bytes, 20).into()
     }
 
@@ -280,7 +285,7 @@ impl<'a> Page<'a> {
     }
 
     /// The first eight bytes of a node's key: of a record its main revision. 0: they are not on the page.
-    pub fn key_start(&self, i: usize) -> u64 {
+    pub fn key_prefix(&self, i: usize) -> u64 {
         let at = HEADER_BYTES + NODE_BYTES + u16_at(self.bytes, HEADER_BYTES + 2 * i) as usize;
         match self.bytes.get(at..at + 8).map(TryInto::try_into) {
             Some(Ok(start)) => u64::from_be_bytes(start),
@@ -288,7 +293,7 @@ impl<'a> Page<'a> {
         }
     }
 
-    pub fn node(&self, i: usize) -> Result<Node<'a>, Fault> {
+    pub fn node(&self, i: usize) -> Result<Node<'a>, LmdbError> {
         let at = u16_at(self.bytes, HEADER_BYTES + 2 * i) as usize;
         let upper = u16_at(self.bytes, 22) as usize;
         let body = &self.bytes[HEADER_BYTES..];
@@ -296,12 +301,15 @@ impl<'a> Page<'a> {
             .get(at..)
             .filter(|bytes| at >= upper && bytes.len() >= NODE_BYTES)
         else {
-            return damaged(format!("node {i} of page {} is at {at}", self.number));
+            return corrupt(format!(
+                "node {i} of page {} has the invalid offset {at}",
+                self.number
+            ));
         };
         let key_bytes = u16_at(bytes, 6) as usize;
         let Some(key) = bytes.get(NODE_BYTES..NODE_BYTES + key_bytes) else {
-            return damaged(format!(
-                "node {i} of page {} has a key of {key_bytes} bytes",
+            return corrupt(format!(
+                "node {i} of page {} has the invalid key length {key_bytes}",
                 self.number
             ));
         };
@@ -321,18 +329,18 @@ impl<'a> Node<'a> {
     }
 
     /// Of a leaf.
-    pub fn place(&self) -> Option<Place<'a>> {
+    pub fn value_location(&self) -> Option<ValueLocation<'a>> {
         let size = self.low as usize;
         match self.flags {
-            0 => self.data.get(..size).map(Place::Here),
+            0 => self.data.get(..size).map(ValueLocation::Inline),
             SUB_DATA => self
                 .data
                 .get(..size)
                 .filter(|data| data.len() == TREE_BYTES)
-                .map(Place::Tree),
+                .map(ValueLocation::Tree),
             BIG_DATA => {
                 let at = self.data.get(..24)?;
-                Some(Place::Overflow {
+                Some(ValueLocation::Overflow {
                     page: u64_at(at, 0),
                     bytes: size,
                 })
@@ -350,11 +358,11 @@ pub struct Value<'a> {
 
 impl Value<'_> {
     /// What stands in the main tree.
-    pub fn tree(&self) -> Result<Tree, Fault> {
+    pub fn tree(&self) -> Result<Tree, LmdbError> {
         if self.is_tree {
             Ok(Tree::read(self.value))
         } else {
-            damaged("the main tree has an entry that is no database")
+            corrupt("the main tree has an entry that is not a database")
         }
     }
 }

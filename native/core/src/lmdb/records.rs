@@ -4,39 +4,39 @@
 //! transaction may still see. So whoever asks for `newest` holds one of LMDB's read transactions that sees this state,
 //! for as long as the records are used.
 
-use super::mmap::Map;
-use super::page::{HEADER_BYTES, Kind, Meta, Node, Page, Place, Tree};
-use super::{Fault, Fetch, compression, damaged};
+use super::mmap::Mmap;
+use super::page::{HEADER_BYTES, Kind, Meta, Node, Page, Tree, ValueLocation};
+use super::{LmdbError, Prefetch, compression, corrupt};
 use std::fs::File;
 use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// The bucket of records; lmdb-js ends a database's name with a zero.
-pub const NAME: &[u8] = b"key\0";
+pub const KEY_BUCKET_NAME: &[u8] = b"key\0";
 const CHECKS_NAME: &[u8] = b"checks\0";
 const DIGESTS: &[u8] = b"digests";
 /// Of a record's key: main revision, '_', sub revision. A tombstone's has one byte more.
 pub const KEY_BYTES: usize = 17;
 /// So many records are looked for at a time: what one needs of the memory comes while the others ask for theirs.
-pub const TOGETHER: usize = 16;
+pub const LOOKUP_BATCH_SIZE: usize = 16;
 /// Some slices of a scan.
-const AHEAD_BYTES: usize = 1 << 20;
+const READ_AHEAD_BYTES: usize = 1 << 20;
 const MAP_BYTES_MIN: usize = 64 << 20;
 /// Levels of pages that are read at a time: about 150 leaves.
-const PIECE_LEVELS: u16 = 2;
+const CHUNK_LEVELS: u16 = 2;
 
 /// Of a put: main and sub.
 pub type Revision = (u64, u64);
 /// Whoever visits a tree says false when it has seen enough.
-type Visit<'v, 'p> = dyn FnMut(&'p [u8], &Place<'p>) -> Result<bool, Fault> + 'v;
+type Visit<'v, 'p> = dyn FnMut(&'p [u8], &ValueLocation<'p>) -> Result<bool, LmdbError> + 'v;
 /// Is told key and stored value of a record.
-type RecordVisit<'v> = dyn FnMut(&[u8], &[u8]) -> Result<(), Fault> + 'v;
+type RecordVisit<'v> = dyn FnMut(&[u8], &[u8]) -> Result<(), LmdbError> + 'v;
 
 /// The file, open beside LMDB.
 pub struct RecordFile {
     file: Arc<File>,
-    map: Mutex<Option<Arc<Map>>>,
+    map: Mutex<Option<Arc<Mmap>>>,
 }
 
 /// All records as one transaction left them.
@@ -48,14 +48,14 @@ pub struct Records {
 
 /// Neighbouring records: those below a page.
 #[derive(Clone, Copy)]
-pub struct Part {
+pub struct Subtree {
     page: u64,
     levels: u16,
 }
 
 /// What a transaction sees of the file.
 struct Pages {
-    map: Arc<Map>,
+    map: Arc<Mmap>,
     page_bytes: usize,
     last_page: u64,
 }
@@ -74,65 +74,65 @@ impl RecordFile {
     ///
     /// # Errors
     /// When pages on the way to them are damaged, or the file cannot be read.
-    pub fn newest(&self) -> Result<Records, Fault> {
+    pub fn newest(&self) -> Result<Records, LmdbError> {
         let meta = Meta::newest(&self.file)?;
         let length = (meta.last_page as usize)
             .checked_add(1)
             .and_then(|pages| pages.checked_mul(meta.page_bytes));
         let Some(length) = length else {
-            return damaged(format!("its last page is {}", meta.last_page));
+            return corrupt(format!("invalid last page number {}", meta.last_page));
         };
         let pages = Pages {
             map: self.map(length)?,
             page_bytes: meta.page_bytes,
             last_page: meta.last_page,
         };
-        match pages.bucket(&meta.main, NAME)? {
+        match pages.bucket(&meta.main, KEY_BUCKET_NAME)? {
             Some(tree) => Ok(Records {
                 pages,
                 main: meta.main,
                 tree,
             }),
-            None => damaged("the main tree has no bucket \"key\""),
+            None => corrupt("the main tree has no bucket \"key\""),
         }
     }
 
     /// For any thread, whatever transactions are under way.
     #[must_use]
-    pub fn fetch(&self, revision: Revision) -> Fetch {
+    pub fn prefetch(&self, revision: Revision) -> Prefetch {
         let file = self.file.clone();
-        Fetch { file, revision }
+        Prefetch { file, revision }
     }
 
     /// A map that reaches so far. The file grows, so a new one is made for twice as much.
-    fn map(&self, length: usize) -> io::Result<Arc<Map>> {
-        let mut kept = self.map.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(map) = kept.as_ref().filter(|map| map.length() >= length) {
+    fn map(&self, length: usize) -> io::Result<Arc<Mmap>> {
+        let mut cached = self.map.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(map) = cached.as_ref().filter(|map| map.length() >= length) {
             return Ok(map.clone());
         }
-        let map = Arc::new(Map::new(&self.file, (2 * length).max(MAP_BYTES_MIN))?);
-        *kept = Some(map.clone());
+        let map = Arc::new(Mmap::new(&self.file, (2 * length).max(MAP_BYTES_MIN))?);
+        *cached = Some(map.clone());
         Ok(map)
     }
 }
 
 /// A record where it lies in the file.
 #[derive(Clone, Copy, Default)]
-pub struct Stored<'r> {
+pub struct StoredRecord<'r> {
     key: [u8; KEY_BYTES],
     bytes: &'r [u8],
 }
 
-impl Stored<'_> {
+impl StoredRecord<'_> {
     /// The record itself, its checksum verified; `None` when it is not what was written. See `compression::open`.
-    pub fn open<'a>(&'a self, room: &'a mut Vec<u8>) -> Option<&'a [u8]> {
-        compression::open(&self.key, self.bytes, room)
+    pub fn decode<'a>(&'a self, buffer: &'a mut Vec<u8>) -> Option<&'a [u8]> {
+        compression::decode(&self.key, self.bytes, buffer)
     }
 }
 
 /// A record on the way to it.
 #[derive(Clone, Copy)]
-struct Sought<'r> {
+struct Lookup<'r> {
     key: [u8; KEY_BYTES],
     page: u64,
     leaf: Option<Page<'r>>,
@@ -146,32 +146,32 @@ impl Records {
     /// Which one is not there.
     pub fn find<'r>(
         &'r self,
-        finder: &mut Finder,
+        finder: &mut LeafFinder,
         revisions: &[Revision],
-    ) -> Result<[Stored<'r>; TOGETHER], usize> {
-        let nothing = Sought {
+    ) -> Result<[StoredRecord<'r>; LOOKUP_BATCH_SIZE], usize> {
+        let empty = Lookup {
             key: [0; KEY_BYTES],
             page: 0,
             leaf: None,
             slot: 0,
         };
-        let mut all = [nothing; TOGETHER];
-        let sought = &mut all[..revisions.len()];
-        for (i, (one, &(main, sub))) in sought.iter_mut().zip(revisions).enumerate() {
-            one.key = key_of((main, sub));
-            one.page = finder.leaf_of(self, main, &one.key).map_err(|_| i)?;
+        let mut all = [empty; LOOKUP_BATCH_SIZE];
+        let lookups = &mut all[..revisions.len()];
+        for (i, (lookup, &(main, sub))) in lookups.iter_mut().zip(revisions).enumerate() {
+            lookup.key = key_of((main, sub));
+            lookup.page = finder.leaf_of(self, main, &lookup.key).map_err(|_| i)?;
         }
-        for (i, one) in sought.iter_mut().enumerate() {
-            one.leaf = Some(self.pages.page(one.page, true).map_err(|_| i)?);
+        for (i, lookup) in lookups.iter_mut().enumerate() {
+            lookup.leaf = Some(self.pages.page(lookup.page, true).map_err(|_| i)?);
         }
-        for (one, &(main, _)) in sought.iter_mut().zip(revisions) {
-            one.slot = one.leaf.map_or(0, |leaf| likely_slot(&leaf, main));
+        for (lookup, &(main, _)) in lookups.iter_mut().zip(revisions) {
+            lookup.slot = lookup.leaf.map_or(0, |leaf| likely_slot(&leaf, main));
         }
-        let mut found = [Stored::default(); TOGETHER];
-        for (i, one) in sought.iter().enumerate() {
-            found[i] = Stored {
-                key: one.key,
-                bytes: self.stored(one).map_err(|_| i)?,
+        let mut found = [StoredRecord::default(); LOOKUP_BATCH_SIZE];
+        for (i, lookup) in lookups.iter().enumerate() {
+            found[i] = StoredRecord {
+                key: lookup.key,
+                bytes: self.stored(lookup).map_err(|_| i)?,
             };
         }
         Ok(found)
@@ -179,23 +179,28 @@ impl Records {
 
     /// Has the disk begin to read what lies behind a put's record: mostly the next ones, as records are appended.
     pub fn read_ahead(&self, revision: Revision) {
-        if let Ok([record, ..]) = self.find(&mut Finder::default(), &[revision]) {
-            self.pages.map.read_behind(record.bytes, AHEAD_BYTES);
+        if let Ok([record, ..]) = self.find(&mut LeafFinder::default(), &[revision]) {
+            self.pages
+                .map
+                .prefetch_after(record.bytes, READ_AHEAD_BYTES);
         }
     }
 
     /// The value with its checksum.
-    fn stored<'r>(&'r self, sought: &Sought<'r>) -> Result<&'r [u8], Fault> {
-        let Some(leaf) = sought.leaf else {
-            return damaged("a record is on no page");
+    fn stored<'r>(&'r self, lookup: &Lookup<'r>) -> Result<&'r [u8], LmdbError> {
+        let Some(leaf) = lookup.leaf else {
+            return corrupt("no leaf page for the record");
         };
-        let node = match node_of(&leaf, sought)? {
+        let node = match node_of(&leaf, lookup)? {
             Some(node) => node,
-            None => return damaged("a record is not there"),
+            None => return corrupt("record not found"),
         };
-        match node.place() {
-            Some(place) => self.pages.value(&place),
-            None => damaged(format!("a node of page {} does not end on it", leaf.number)),
+        match node.value_location() {
+            Some(location) => self.pages.value(&location),
+            None => corrupt(format!(
+                "a node of page {} extends past the end of the page",
+                leaf.number
+            )),
         }
     }
 
@@ -204,14 +209,14 @@ impl Records {
     ///
     /// # Errors
     /// When a page on the way to them is damaged.
-    pub fn digests(&self) -> Result<Option<&[u8]>, Fault> {
+    pub fn digests(&self) -> Result<Option<&[u8]>, LmdbError> {
         let Some(checks) = self.pages.bucket(&self.main, CHECKS_NAME)? else {
             return Ok(None);
         };
         let mut found = None;
-        self.pages.each(&checks, &mut |key, place| {
+        self.pages.visit_tree(&checks, &mut |key, location| {
             if key == DIGESTS {
-                found = Some(self.pages.value(place)?);
+                found = Some(self.pages.value(location)?);
             }
             Ok(found.is_none())
         })?;
@@ -220,26 +225,30 @@ impl Records {
 
     /// All of them; `None`: there are none.
     #[must_use]
-    pub fn all(&self) -> Option<Part> {
+    pub fn root(&self) -> Option<Subtree> {
         let levels = self.tree.depth;
-        self.tree.root.map(|page| Part { page, levels })
+        self.tree.root.map(|page| Subtree { page, levels })
     }
 
     /// The first piece of a part that is read soon; the other pieces are put on `waiting`, the next one last.
     ///
     /// # Errors
     /// When a page above them is damaged.
-    pub fn first_piece(&self, part: Part, waiting: &mut Vec<Part>) -> Result<Part, Fault> {
+    pub fn split_first_chunk(
+        &self,
+        part: Subtree,
+        pending: &mut Vec<Subtree>,
+    ) -> Result<Subtree, LmdbError> {
         let mut first = part;
-        while first.levels > PIECE_LEVELS {
+        while first.levels > CHUNK_LEVELS {
             let page = self.pages.page(first.page, false)?;
             let levels = first.levels - 1;
             for i in (1..page.node_count()).rev() {
                 let page = page.node(i)?.child();
-                waiting.push(Part { page, levels });
+                pending.push(Subtree { page, levels });
             }
             let page = page.node(0)?.child();
-            first = Part { page, levels };
+            first = Subtree { page, levels };
         }
         Ok(first)
     }
@@ -252,22 +261,23 @@ impl Records {
     /// When a page is damaged, or a record is not what was written.
     pub fn hash(
         &self,
-        part: &Part,
+        part: &Subtree,
         crc: u32,
-        counts: &dyn Fn(&[u8]) -> Option<bool>,
-    ) -> Result<(u32, usize), Fault> {
+        filter: &dyn Fn(&[u8]) -> Option<bool>,
+    ) -> Result<(u32, usize), LmdbError> {
         let mut hash = (crc, 0);
-        let mut room = Vec::new();
+        let mut buffer = Vec::new();
         self.pages
-            .below(part.page, part.levels, &mut |key, place| {
-                let Some(does_count) = counts(key) else {
+            .visit_subtree(part.page, part.levels, &mut |key, location| {
+                let Some(is_included) = filter(key) else {
                     return Ok(false);
                 };
-                let stored = self.pages.value(place)?;
-                let Some((crc, length)) = compression::hash(hash.0, key, stored, &mut room) else {
-                    return damaged("a record fails its checksum");
+                let stored = self.pages.value(location)?;
+                let Some((crc, length)) = compression::hash(hash.0, key, stored, &mut buffer)
+                else {
+                    return corrupt("a record fails its checksum");
                 };
-                if does_count {
+                if is_included {
                     hash = (crc, hash.1 + length);
                 }
                 Ok(true)
@@ -277,7 +287,7 @@ impl Records {
 }
 
 /// A pass over all records, leaf by leaf.
-pub struct Pass {
+pub struct LeafCursor {
     records: Arc<Records>,
     /// The branches above the last leaf, the root first, and the child of each that comes next.
     branches: Vec<(u64, usize)>,
@@ -285,7 +295,7 @@ pub struct Pass {
     root: Option<u64>,
 }
 
-impl Pass {
+impl LeafCursor {
     #[must_use]
     pub fn new(records: Arc<Records>) -> Self {
         Self {
@@ -299,7 +309,7 @@ impl Pass {
     ///
     /// # Errors
     /// When a page is damaged, or what the visitor says.
-    pub fn leaf(&mut self, visit: &mut RecordVisit<'_>) -> Result<bool, Fault> {
+    pub fn visit_next_leaf(&mut self, visit: &mut RecordVisit<'_>) -> Result<bool, LmdbError> {
         let next = match self.root.take() {
             Some(root) => Some(root),
             None => self.next_child()?,
@@ -312,13 +322,13 @@ impl Pass {
             self.branches.push((number, 1));
             number = pages.page(number, false)?.node(0)?.child();
         }
-        pages.below(number, 1, &mut |key, place| {
-            visit(key, pages.value(place)?)?;
+        pages.visit_subtree(number, 1, &mut |key, location| {
+            visit(key, pages.value(location)?)?;
             Ok(true)
         })
     }
 
-    fn next_child(&mut self) -> Result<Option<u64>, Fault> {
+    fn next_child(&mut self) -> Result<Option<u64>, LmdbError> {
         while let Some((number, next)) = self.branches.last_mut() {
             let page = self.records.pages.page(*number, false)?;
             if *next < page.node_count() {
@@ -332,10 +342,10 @@ impl Pass {
 }
 
 impl Pages {
-    fn bucket(&self, main: &Tree, sought: &[u8]) -> Result<Option<Tree>, Fault> {
+    fn bucket(&self, main: &Tree, wanted_name: &[u8]) -> Result<Option<Tree>, LmdbError> {
         let mut tree = None;
-        self.each(main, &mut |name, place| {
-            if let (true, Place::Tree(bytes)) = (name == sought, place) {
+        self.visit_tree(main, &mut |name, location| {
+            if let (true, ValueLocation::Tree(bytes)) = (name == wanted_name, location) {
                 tree = Some(Tree::read(bytes));
             }
             Ok(tree.is_none())
@@ -343,40 +353,43 @@ impl Pages {
         Ok(tree)
     }
 
-    fn bytes(&self, number: u64, count: usize) -> Result<&[u8], Fault> {
-        let is_here = number >= 2 && number.saturating_add(count as u64) <= self.last_page + 1;
+    fn bytes(&self, number: u64, count: usize) -> Result<&[u8], LmdbError> {
+        let is_in_range = number >= 2 && number.saturating_add(count as u64) <= self.last_page + 1;
         let bytes = (number as usize)
             .checked_mul(self.page_bytes)
-            .filter(|_| is_here)
+            .filter(|_| is_in_range)
             .and_then(|start| self.map.get(start, count * self.page_bytes));
         match bytes {
             Some(bytes) => Ok(bytes),
-            None => damaged(format!("it names page {number}, which it does not have")),
+            None => corrupt(format!("reference to nonexistent page {number}")),
         }
     }
 
-    fn page(&self, number: u64, is_leaf: bool) -> Result<Page<'_>, Fault> {
+    fn page(&self, number: u64, is_leaf: bool) -> Result<Page<'_>, LmdbError> {
         let page = Page::parse(self.bytes(number, 1)?, number)?;
         let kind = if is_leaf { Kind::Leaf } else { Kind::Branch };
         if page.kind == kind {
             Ok(page)
         } else {
-            damaged(format!("page {number} is a {:?}", page.kind))
+            corrupt(format!(
+                "page {number} has the unexpected type {:?}",
+                page.kind
+            ))
         }
     }
 
     /// The value that is at a place, or on pages of its own from there on.
-    fn value<'p>(&'p self, place: &Place<'p>) -> Result<&'p [u8], Fault> {
-        match *place {
-            Place::Here(value) => Ok(value),
-            Place::Tree(_) => damaged("a record is a tree"),
-            Place::Overflow { page, bytes } => {
+    fn value<'p>(&'p self, location: &ValueLocation<'p>) -> Result<&'p [u8], LmdbError> {
+        match *location {
+            ValueLocation::Inline(value) => Ok(value),
+            ValueLocation::Tree(_) => corrupt("a record is a tree"),
+            ValueLocation::Overflow { page, bytes } => {
                 let pages = (HEADER_BYTES + bytes).div_ceil(self.page_bytes);
                 let all = self.bytes(page, pages)?;
-                let head = Page::parse(all, page)?;
-                if head.kind != Kind::Overflow || head.pages() < pages as u64 {
-                    return damaged(format!(
-                        "page {page} is not that of a value of {bytes} bytes"
+                let header = Page::parse(all, page)?;
+                if header.kind != Kind::Overflow || header.overflow_page_count() < pages as u64 {
+                    return corrupt(format!(
+                        "page {page} is not an overflow page for a value of {bytes} bytes"
                     ));
                 }
                 Ok(&all[HEADER_BYTES..HEADER_BYTES + bytes])
@@ -385,29 +398,33 @@ impl Pages {
     }
 
     /// Visits the entries of a tree in order.
-    fn each<'p>(&'p self, tree: &Tree, visit: &mut Visit<'_, 'p>) -> Result<(), Fault> {
+    fn visit_tree<'p>(&'p self, tree: &Tree, visit: &mut Visit<'_, 'p>) -> Result<(), LmdbError> {
         match tree.root {
-            Some(root) => self.below(root, tree.depth, visit).map(drop),
+            Some(root) => self.visit_subtree(root, tree.depth, visit).map(drop),
             None => Ok(()),
         }
     }
 
     /// Of a page so many levels above the ground; false when enough was seen.
-    fn below<'p>(
+    fn visit_subtree<'p>(
         &'p self,
         number: u64,
         levels: u16,
         visit: &mut Visit<'_, 'p>,
-    ) -> Result<bool, Fault> {
+    ) -> Result<bool, LmdbError> {
         let page = self.page(number, levels <= 1)?;
         for i in 0..page.node_count() {
             let node = page.node(i)?;
-            let goes_on = match (page.kind, node.place()) {
-                (Kind::Branch, _) => self.below(node.child(), levels - 1, visit)?,
-                (_, Some(place)) => visit(node.key, &place)?,
-                _ => return damaged(format!("node {i} of page {number} does not end on it")),
+            let should_continue = match (page.kind, node.value_location()) {
+                (Kind::Branch, _) => self.visit_subtree(node.child(), levels - 1, visit)?,
+                (_, Some(location)) => visit(node.key, &location)?,
+                _ => {
+                    return corrupt(format!(
+                        "node {i} of page {number} extends past the end of the page"
+                    ));
+                }
             };
-            if !goes_on {
+            if !should_continue {
                 return Ok(false);
             }
         }
@@ -417,38 +434,38 @@ impl Pages {
 
 /// Finds the leaves of records. Revisions that follow the one before are mostly on the same.
 #[derive(Default)]
-pub struct Finder {
+pub struct LeafFinder {
     leaf: u64,
     /// Records above this main revision, and below that one, are on that leaf.
-    above: u64,
-    below: u64,
+    lower_bound: u64,
+    upper_bound: u64,
 }
 
-impl Finder {
+impl LeafFinder {
     /// The number of the leaf on which the record is, if it is there at all.
     fn leaf_of(
         &mut self,
         records: &Records,
         main: u64,
         key: &[u8; KEY_BYTES],
-    ) -> Result<u64, Fault> {
-        if self.above < main && main < self.below {
+    ) -> Result<u64, LmdbError> {
+        if self.lower_bound < main && main < self.upper_bound {
             return Ok(self.leaf);
         }
         let Some(mut number) = records.tree.root else {
-            return damaged("there are no records");
+            return corrupt("there are no records");
         };
-        self.below = u64::MAX;
+        self.upper_bound = u64::MAX;
         for _ in 1..records.tree.depth {
             let page = records.pages.page(number, false)?;
             // The first node's key is not written: it stands for all that are below the second one's.
-            let next = first_above(&page, main, key, 1)?;
+            let next = first_greater(&page, main, key, 1)?;
             if next < page.node_count() {
-                self.below = page.key_start(next);
+                self.upper_bound = page.key_prefix(next);
             }
             number = page.node(next - 1)?.child();
         }
-        (self.leaf, self.above) = (number, main);
+        (self.leaf, self.lower_bound) = (number, main);
         Ok(number)
     }
 }
@@ -467,7 +484,7 @@ fn likely_slot(leaf: &Page, main: u64) -> usize {
     if last == 0 {
         return 0;
     }
-    let (low, high) = (leaf.key_start(0), leaf.key_start(last));
+    let (low, high) = (leaf.key_prefix(0), leaf.key_prefix(last));
     if main <= low || main >= high {
         return if main <= low { 0 } else { last };
     }
@@ -475,27 +492,27 @@ fn likely_slot(leaf: &Page, main: u64) -> usize {
     (share * last as f64 + 0.5) as usize
 }
 
-fn node_of<'r>(leaf: &Page<'r>, sought: &Sought) -> Result<Option<Node<'r>>, Fault> {
-    if sought.slot < leaf.node_count() {
-        let node = leaf.node(sought.slot)?;
-        if node.key == sought.key {
+fn node_of<'r>(leaf: &Page<'r>, lookup: &Lookup) -> Result<Option<Node<'r>>, LmdbError> {
+    if lookup.slot < leaf.node_count() {
+        let node = leaf.node(lookup.slot)?;
+        if node.key == lookup.key {
             return Ok(Some(node));
         }
     }
-    let main = u64::from_be_bytes(sought.key[..8].try_into().expect("eight bytes"));
-    let Some(slot) = first_above(leaf, main, &sought.key, 0)?.checked_sub(1) else {
+    let main = u64::from_be_bytes(lookup.key[..8].try_into().expect("eight bytes"));
+    let Some(slot) = first_greater(leaf, main, &lookup.key, 0)?.checked_sub(1) else {
         return Ok(None);
     };
     let node = leaf.node(slot)?;
-    Ok((node.key == sought.key).then_some(node))
+    Ok((node.key == lookup.key).then_some(node))
 }
 
 /// The first node from `from` on whose key, a record's, is above; the count of nodes when there is none.
-pub fn first_above(page: &Page, main: u64, key: &[u8], from: usize) -> Result<usize, Fault> {
+pub fn first_greater(page: &Page, main: u64, key: &[u8], from: usize) -> Result<usize, LmdbError> {
     let (mut low, mut high) = (from, page.node_count().max(from));
     while low < high {
         let middle = low.midpoint(high);
-        let start = page.key_start(middle);
+        let start = page.key_prefix(middle);
         if start < main || (start == main && page.node(middle)?.key <= key) {
             low = middle + 1;
         } else {

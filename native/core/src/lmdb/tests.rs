@@ -1,6 +1,6 @@
 //! Checksums, digests and pages that have rotted. Whole files are damaged in `src/storage/backend/damage.test.ts`.
 
-use super::page::{Meta, Page, Place};
+use super::page::{Meta, Page, ValueLocation};
 use super::*;
 use std::os::unix::fs::FileExt;
 
@@ -13,11 +13,11 @@ fn random(state: &mut u64) -> u64 {
 }
 
 #[test]
-fn an_entry_is_told_from_one_with_another_bit_or_key() {
+fn checksum_detects_a_flipped_bit_or_a_different_key() {
     let keys = b"..key.";
     let mut values = *b"value....";
     assert_eq!(
-        stamp(keys, &mut values, &[2, 3 | 1 << 31, 0, 5]),
+        write_checksums(keys, &mut values, &[2, 3 | 1 << 31, 0, 5]),
         Some(entry_checksum(b"key", b"value").into())
     );
     assert_eq!(
@@ -34,14 +34,14 @@ fn an_entry_is_told_from_one_with_another_bit_or_key() {
 }
 
 #[test]
-fn a_table_that_points_outside_is_refused() {
-    assert_eq!(stamp(b"key", &mut [0; 8], &[0, 4, 0, 4]), None);
-    assert_eq!(stamp(b"key", &mut [0; 8], &[0, 3, 0, 5]), None);
-    assert_eq!(stamp(b"key", &mut [0; 8], &[0, 3, 4, 3]), None);
+fn rejects_a_table_with_out_of_bounds_offsets() {
+    assert_eq!(write_checksums(b"key", &mut [0; 8], &[0, 4, 0, 4]), None);
+    assert_eq!(write_checksums(b"key", &mut [0; 8], &[0, 3, 0, 5]), None);
+    assert_eq!(write_checksums(b"key", &mut [0; 8], &[0, 3, 4, 3]), None);
 }
 
 #[test]
-fn pages_of_any_bytes_are_read_without_harm() {
+fn parses_random_pages_without_panicking() {
     let mut state = 88_172_645_463_325_252;
     for round in 0..20_000 {
         let mut bytes = vec![0; 512];
@@ -54,10 +54,10 @@ fn pages_of_any_bytes_are_read_without_harm() {
         let lower = 2 * (random(&mut state) % 60) as u16;
         bytes[20..22].copy_from_slice(&lower.to_le_bytes());
         bytes[22..24].copy_from_slice(&(lower + 40).to_le_bytes());
-        let page = Page::parse(&bytes, number).expect("the header is sound");
+        let page = Page::parse(&bytes, number).expect("the header is valid");
         for i in 0..page.node_count() {
             let Ok(node) = page.node(i) else { continue };
-            if let Some(Place::Here(value)) = node.place() {
+            if let Some(ValueLocation::Inline(value)) = node.value_location() {
                 assert!(node.key.len() + value.len() <= bytes.len());
             }
         }
@@ -65,13 +65,13 @@ fn pages_of_any_bytes_are_read_without_harm() {
 }
 
 #[test]
-fn digests_that_are_cut_are_refused() {
+fn rejects_truncated_digests() {
     let mut bytes = 7_u64.to_le_bytes().to_vec();
     bytes.push(3);
     bytes.extend(b"key");
     bytes.extend(2_u64.to_le_bytes());
     bytes.extend(5_u64.to_le_bytes());
-    let expected = Expected::decode(Some(&bytes)).expect("they are whole");
+    let expected = StoredDigests::decode(Some(&bytes)).expect("the digests are complete");
     assert_eq!(expected.consistent_index, 7);
     assert!(
         expected
@@ -89,7 +89,7 @@ fn digests_that_are_cut_are_refused() {
             .is_ok()
     );
     for cut in (1..bytes.len()).filter(|&cut| cut != 8) {
-        assert!(Expected::decode(Some(&bytes[..cut])).is_err());
+        assert!(StoredDigests::decode(Some(&bytes[..cut])).is_err());
     }
 }
 
@@ -109,7 +109,7 @@ fn meta_page(transaction: u64, last_page: u64, is_flushed: bool) -> [u8; 160] {
 }
 
 #[test]
-fn a_meta_page_may_reach_the_disk_long_before_the_files_new_length() {
+fn accepts_a_meta_page_persisted_before_the_new_file_length() {
     let path = std::env::temp_dir().join(format!("meta-pages-{}", std::process::id()));
     let file = File::options()
         .read(true)
@@ -118,16 +118,16 @@ fn a_meta_page_may_reach_the_disk_long_before_the_files_new_length() {
         .truncate(true)
         .open(&path)
         .expect("a new file");
-    std::fs::remove_file(&path).expect("it is there");
-    file.set_len(10 * 4096).expect("there is room");
+    std::fs::remove_file(&path).expect("the file exists");
+    file.set_len(10 * 4096).expect("the disk has space");
     let pages = [
         (0, meta_page(8, 200_009, false)),
         (2048, meta_page(7, 9, true)),
         (4096, meta_page(7, 9, false)),
     ];
     for (at, page) in pages {
-        file.write_all_at(&page, at).expect("there is room");
+        file.write_all_at(&page, at).expect("the disk has space");
     }
-    let chosen = Meta::choose(&file).expect("the last flushed state is sound");
+    let chosen = Meta::choose(&file).expect("the last flushed state is valid");
     assert_eq!((chosen.transaction, chosen.last_page), (7, 9));
 }

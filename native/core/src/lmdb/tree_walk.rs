@@ -1,8 +1,8 @@
 //! Walks the trees of a file. Each page may be reached once, and no free page may be reached.
 
 use super::digest::Digest;
-use super::page::{HEADER_BYTES, Kind, Meta, Node, Page, Place, Tree, Value, u64_at};
-use super::{Fault, damaged};
+use super::page::{HEADER_BYTES, Kind, Meta, Node, Page, Tree, Value, ValueLocation, u64_at};
+use super::{LmdbError, corrupt};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::thread;
@@ -14,28 +14,28 @@ const INTEGER_KEY: u16 = 0x08;
 /// lmdb-js's own mark of a tree whose keys it compares; the order is that of the bytes.
 const TREE_FLAGS: u16 = 0x100;
 
-type Visit<'a> = dyn FnMut(&[u8], &Value) -> Result<(), Fault> + 'a;
+type Visit<'a> = dyn FnMut(&[u8], &Value) -> Result<(), LmdbError> + 'a;
 /// Adds an entry to a digest.
-type Add<'a> = dyn Fn(&mut Digest, &[u8], &Value) -> Result<(), Fault> + Sync + 'a;
+type Add<'a> = dyn Fn(&mut Digest, &[u8], &Value) -> Result<(), LmdbError> + Sync + 'a;
 
 /// Pages that are read at a time where one follows the other, as in a bucket that was filled in order.
 const PAGES_AHEAD: usize = 64;
 
-pub struct Walk<'f> {
+pub struct TreeWalker<'f> {
     file: &'f File,
     page_bytes: usize,
     last_page: u64,
     file_pages: u64,
     /// Pages that were read, from this one on.
-    ahead: Vec<u8>,
-    ahead_from: u64,
+    read_ahead: Vec<u8>,
+    read_ahead_start: u64,
     /// One bit a page.
     reached: Vec<u64>,
     overflow: Vec<u8>,
 }
 
 /// What is known of the tree under way.
-struct Progress<'t> {
+struct TreeProgress<'t> {
     name: &'t str,
     tree: &'t Tree,
     is_integer: bool,
@@ -51,18 +51,18 @@ struct Child {
     page: u64,
 }
 
-impl<'t> Progress<'t> {
-    fn begin(name: &'t str, tree: &'t Tree) -> Result<Self, Fault> {
+impl<'t> TreeProgress<'t> {
+    fn new(name: &'t str, tree: &'t Tree) -> Result<Self, LmdbError> {
         let is_integer = tree.flags & INTEGER_KEY != 0;
-        let flags_fit = if name == "free pages" {
+        let flags_are_valid = if name == "free pages" {
             is_integer
         } else {
             tree.flags & !TREE_FLAGS == 0
         };
         // Without a depth no level would be that of the leaves, where the way down ends.
-        if !flags_fit || tree.depth > DEPTH_MAX || tree.root.is_some() != (tree.depth > 0) {
-            return damaged(format!(
-                "bucket \"{name}\" has flags {:#x} and depth {}",
+        if !flags_are_valid || tree.depth > DEPTH_MAX || tree.root.is_some() != (tree.depth > 0) {
+            return corrupt(format!(
+                "bucket \"{name}\" has invalid flags {:#x} or depth {}",
                 tree.flags, tree.depth
             ));
         }
@@ -84,27 +84,27 @@ impl<'t> Progress<'t> {
     }
 
     /// All of it was found.
-    fn end(&self) -> Result<(), Fault> {
+    fn finish(&self) -> Result<(), LmdbError> {
         let Self {
             name, tree, found, ..
         } = self;
         if found == *tree && (tree.root.is_some() || tree.depth == 0) {
             return Ok(());
         }
-        damaged(format!(
-            "bucket \"{name}\" is {found:?}, written was {tree:?}"
+        corrupt(format!(
+            "bucket \"{name}\" is {found:?}, but its descriptor says {tree:?}"
         ))
     }
 
     /// What comes next begins with this key.
-    fn divide(&mut self, key: &[u8]) -> Result<(), Fault> {
+    fn check_separator(&mut self, key: &[u8]) -> Result<(), LmdbError> {
         let follows = self
             .last_key
             .as_ref()
             .is_none_or(|last| self.is_less(last, key));
         if !follows {
-            return damaged(format!(
-                "a branch of bucket \"{}\" does not divide its keys at \"{}\"",
+            return corrupt(format!(
+                "a branch of bucket \"{}\" has the out-of-order separator key \"{}\"",
                 self.name,
                 key.escape_ascii()
             ));
@@ -114,7 +114,7 @@ impl<'t> Progress<'t> {
     }
 
     /// Takes in what another has found from where this one ended.
-    fn join(&mut self, next: Progress) {
+    fn merge(&mut self, next: TreeProgress) {
         self.found.branches += next.found.branches;
         self.found.leaves += next.found.leaves;
         self.found.overflows += next.found.overflows;
@@ -129,14 +129,14 @@ impl<'t> Progress<'t> {
         a < b
     }
 
-    fn key(&mut self, key: &[u8], page: u64) -> Result<(), Fault> {
+    fn check_key(&mut self, key: &[u8], page: u64) -> Result<(), LmdbError> {
         let follows = self
             .last_key
             .as_ref()
             .is_none_or(|last| self.is_less(last, key));
         let fits = self.low_key.is_empty() || !self.is_less(key, &self.low_key);
         if key.is_empty() || !follows || !fits || (self.is_integer && key.len() != 8) {
-            return damaged(format!(
+            return corrupt(format!(
                 "the key \"{}\" on page {page} of bucket \"{}\" is out of order",
                 key.escape_ascii(),
                 self.name
@@ -149,31 +149,31 @@ impl<'t> Progress<'t> {
     }
 }
 
-impl<'f> Walk<'f> {
-    pub fn new(file: &'f File, meta: &Meta) -> Result<Self, Fault> {
+impl<'f> TreeWalker<'f> {
+    pub fn new(file: &'f File, meta: &Meta) -> Result<Self, LmdbError> {
         Ok(Self {
             file,
             page_bytes: meta.page_bytes,
             last_page: meta.last_page,
             file_pages: file.metadata()?.len() / meta.page_bytes as u64,
-            ahead: Vec::new(),
-            ahead_from: 0,
+            read_ahead: Vec::new(),
+            read_ahead_start: 0,
             reached: Vec::new(),
             overflow: Vec::new(),
         })
     }
 
     /// Visits the entries of a tree in order.
-    pub fn tree(&mut self, name: &str, tree: &Tree, visit: &mut Visit) -> Result<(), Fault> {
-        let mut progress = Progress::begin(name, tree)?;
+    pub fn tree(&mut self, name: &str, tree: &Tree, visit: &mut Visit) -> Result<(), LmdbError> {
+        let mut progress = TreeProgress::new(name, tree)?;
         if let Some(root) = tree.root {
-            self.page(&mut progress, root, 1, visit)?;
+            self.walk_page(&mut progress, root, 1, visit)?;
         }
-        progress.end()
+        progress.finish()
     }
 
     /// The digest of a tree's entries. One with branches is read by as many threads as there are cores.
-    pub fn digest(&mut self, name: &str, tree: &Tree, add: &Add) -> Result<Digest, Fault> {
+    pub fn digest(&mut self, name: &str, tree: &Tree, add: &Add) -> Result<Digest, LmdbError> {
         let threads = thread::available_parallelism().map_or(1, usize::from);
         let mut digest = Digest::default();
         let root = tree.root.filter(|_| tree.depth > 1 && threads > 1);
@@ -181,24 +181,25 @@ impl<'f> Walk<'f> {
             self.tree(name, tree, &mut |key, node| add(&mut digest, key, node))?;
             return Ok(digest);
         };
-        let mut progress = Progress::begin(name, tree)?;
+        let mut progress = TreeProgress::new(name, tree)?;
         let children = self.children(&mut progress, root)?;
         let read = |part: &[Child]| {
-            let mut walk = self.another();
-            walk.part(name, tree, part, add).map(|read| (walk, read))
+            let mut walk = self.fork();
+            walk.walk_children(name, tree, part, add)
+                .map(|read| (walk, read))
         };
         let parts: Vec<_> = thread::scope(|scope| {
-            let begun: Vec<_> = children
+            let spawned: Vec<_> = children
                 .chunks(children.len().div_ceil(threads))
                 .map(|part| {
                     let thread = thread::Builder::new();
                     (part, thread.spawn_scoped(scope, move || read(part)))
                 })
                 .collect();
-            begun
+            spawned
                 .into_iter()
                 .map(|(part, thread)| match thread {
-                    Ok(thread) => (part, thread.join().expect("a panic ends the process")),
+                    Ok(thread) => (part, thread.join().expect("a panic aborts the process")),
                     // The system gives none.
                     Err(_) => (part, read(part)),
                 })
@@ -206,25 +207,29 @@ impl<'f> Walk<'f> {
         });
         for (part, read) in parts {
             if let Some(key) = &part[0].key {
-                progress.divide(key)?;
+                progress.check_separator(key)?;
             }
             let (walk, (next, found)) = read?;
-            progress.join(next);
-            digest.join(&found);
-            self.join(&walk)?;
+            progress.merge(next);
+            digest.merge(&found);
+            self.merge(&walk)?;
         }
-        progress.end()?;
+        progress.finish()?;
         Ok(digest)
     }
 
     /// What is below the root, a branch.
-    fn children(&mut self, progress: &mut Progress, root: u64) -> Result<Vec<Child>, Fault> {
-        self.reach(root, 1)?;
-        let bytes = self.page_of_tree(root)?;
+    fn children(
+        &mut self,
+        progress: &mut TreeProgress,
+        root: u64,
+    ) -> Result<Vec<Child>, LmdbError> {
+        self.mark_reached(root, 1)?;
+        let bytes = self.read_tree_page(root)?;
         let page = Page::parse(&bytes, root)?;
         if page.kind != Kind::Branch || page.node_count() == 0 {
-            return damaged(format!(
-                "page {root} of bucket \"{}\" is a {:?}",
+            return corrupt(format!(
+                "page {root} of bucket \"{}\" has the unexpected type {:?}",
                 progress.name, page.kind
             ));
         }
@@ -241,20 +246,20 @@ impl<'f> Walk<'f> {
     }
 
     /// Reads some neighbouring children of a tree's root.
-    fn part<'t>(
+    fn walk_children<'t>(
         &mut self,
         name: &'t str,
         tree: &'t Tree,
         children: &[Child],
         add: &Add,
-    ) -> Result<(Progress<'t>, Digest), Fault> {
-        let mut progress = Progress::begin(name, tree)?;
+    ) -> Result<(TreeProgress<'t>, Digest), LmdbError> {
+        let mut progress = TreeProgress::new(name, tree)?;
         let mut digest = Digest::default();
         for child in children {
             if let Some(key) = &child.key {
-                progress.divide(key)?;
+                progress.check_separator(key)?;
             }
-            self.page(&mut progress, child.page, 2, &mut |key, node| {
+            self.walk_page(&mut progress, child.page, 2, &mut |key, node| {
                 add(&mut digest, key, node)
             })?;
         }
@@ -262,9 +267,9 @@ impl<'f> Walk<'f> {
     }
 
     /// For another thread, which has reached nothing yet.
-    fn another(&self) -> Self {
+    fn fork(&self) -> Self {
         Self {
-            ahead: Vec::new(),
+            read_ahead: Vec::new(),
             reached: Vec::new(),
             overflow: Vec::new(),
             ..*self
@@ -272,29 +277,29 @@ impl<'f> Walk<'f> {
     }
 
     /// What another has reached, this one must not have.
-    fn join(&mut self, other: &Self) -> Result<(), Fault> {
+    fn merge(&mut self, other: &Self) -> Result<(), LmdbError> {
         if self.reached.len() < other.reached.len() {
             self.reached.resize(other.reached.len(), 0);
         }
         for (i, (mine, others)) in self.reached.iter_mut().zip(&other.reached).enumerate() {
             let both = *mine & *others;
             if both != 0 {
-                return used_twice(i as u64 * 64 + u64::from(both.trailing_zeros()));
+                return duplicate_page_error(i as u64 * 64 + u64::from(both.trailing_zeros()));
             }
             *mine |= others;
         }
         Ok(())
     }
 
-    fn page(
+    fn walk_page(
         &mut self,
-        progress: &mut Progress,
+        progress: &mut TreeProgress,
         number: u64,
         depth: u16,
         visit: &mut Visit,
-    ) -> Result<(), Fault> {
-        self.reach(number, 1)?;
-        let bytes = self.page_of_tree(number)?;
+    ) -> Result<(), LmdbError> {
+        self.mark_reached(number, 1)?;
+        let bytes = self.read_tree_page(number)?;
         let page = Page::parse(&bytes, number)?;
         let kind = if depth == progress.tree.depth {
             Kind::Leaf
@@ -302,21 +307,21 @@ impl<'f> Walk<'f> {
             Kind::Branch
         };
         if page.kind != kind {
-            return damaged(format!(
-                "page {number} of bucket \"{}\" is a {:?}",
+            return corrupt(format!(
+                "page {number} of bucket \"{}\" has the unexpected type {:?}",
                 progress.name, page.kind
             ));
         }
         for i in 0..page.node_count() {
             let node = page.node(i)?;
             if kind == Kind::Leaf {
-                self.leaf(progress, &node, number, visit)?;
+                self.visit_leaf_node(progress, &node, number, visit)?;
                 continue;
             }
             if i > 0 {
-                progress.divide(node.key)?;
+                progress.check_separator(node.key)?;
             }
-            self.page(progress, node.child(), depth + 1, visit)?;
+            self.walk_page(progress, node.child(), depth + 1, visit)?;
         }
         match kind {
             Kind::Branch => progress.found.branches += 1,
@@ -325,32 +330,32 @@ impl<'f> Walk<'f> {
         Ok(())
     }
 
-    fn leaf(
+    fn visit_leaf_node(
         &mut self,
-        progress: &mut Progress,
+        progress: &mut TreeProgress,
         node: &Node,
         page: u64,
         visit: &mut Visit,
-    ) -> Result<(), Fault> {
-        progress.key(node.key, page)?;
+    ) -> Result<(), LmdbError> {
+        progress.check_key(node.key, page)?;
         progress.found.entries += 1;
-        match node.place() {
-            Some(Place::Here(value)) => visit(
+        match node.value_location() {
+            Some(ValueLocation::Inline(value)) => visit(
                 node.key,
                 &Value {
                     value,
                     is_tree: false,
                 },
             ),
-            Some(Place::Tree(value)) => visit(
+            Some(ValueLocation::Tree(value)) => visit(
                 node.key,
                 &Value {
                     value,
                     is_tree: true,
                 },
             ),
-            Some(Place::Overflow { page, bytes }) => {
-                progress.found.overflows += self.overflow(page, bytes)?;
+            Some(ValueLocation::Overflow { page, bytes }) => {
+                progress.found.overflows += self.read_overflow(page, bytes)?;
                 let value = &self.overflow[HEADER_BYTES..HEADER_BYTES + bytes];
                 visit(
                     node.key,
@@ -360,8 +365,8 @@ impl<'f> Walk<'f> {
                     },
                 )
             }
-            None => damaged(format!(
-                "the entry \"{}\" on page {page} of bucket \"{}\" does not end on it",
+            None => corrupt(format!(
+                "entry \"{}\" on page {page} of bucket \"{}\" extends past the end of the page",
                 node.key.escape_ascii(),
                 progress.name
             )),
@@ -369,62 +374,62 @@ impl<'f> Walk<'f> {
     }
 
     /// Reads a value of its own pages; returns how many.
-    fn overflow(&mut self, number: u64, bytes: usize) -> Result<u64, Fault> {
+    fn read_overflow(&mut self, number: u64, bytes: usize) -> Result<u64, LmdbError> {
         let pages = (HEADER_BYTES + bytes).div_ceil(self.page_bytes);
-        self.reach(number, pages as u64)?;
+        self.mark_reached(number, pages as u64)?;
         let mut buffer = std::mem::take(&mut self.overflow);
         buffer.resize(pages * self.page_bytes, 0);
         self.read(&mut buffer, number)?;
-        let head = Page::parse(&buffer, number)?;
-        let fits = head.kind == Kind::Overflow && head.pages() == pages as u64;
+        let header = Page::parse(&buffer, number)?;
+        let fits = header.kind == Kind::Overflow && header.overflow_page_count() == pages as u64;
         self.overflow = buffer;
         if fits {
             Ok(pages as u64)
         } else {
-            damaged(format!(
-                "page {number} is not that of a value of {bytes} bytes"
+            corrupt(format!(
+                "page {number} is not an overflow page for a value of {bytes} bytes"
             ))
         }
     }
 
     /// A page's bytes. The first that follows the one before is read with those behind it.
-    fn page_of_tree(&mut self, number: u64) -> Result<Vec<u8>, Fault> {
-        let end = self.ahead_from + (self.ahead.len() / self.page_bytes) as u64;
-        if !(self.ahead_from..end).contains(&number) {
+    fn read_tree_page(&mut self, number: u64) -> Result<Vec<u8>, LmdbError> {
+        let end = self.read_ahead_start + (self.read_ahead.len() / self.page_bytes) as u64;
+        if !(self.read_ahead_start..end).contains(&number) {
             let pages = if number == end { PAGES_AHEAD } else { 1 };
-            let there = self.file_pages.saturating_sub(number).min(pages as u64) as usize;
-            let mut ahead = std::mem::take(&mut self.ahead);
-            ahead.resize(there * self.page_bytes, 0);
-            if there > 1 && self.read(&mut ahead, number).is_err() {
+            let available = self.file_pages.saturating_sub(number).min(pages as u64) as usize;
+            let mut read_ahead = std::mem::take(&mut self.read_ahead);
+            read_ahead.resize(available * self.page_bytes, 0);
+            if available > 1 && self.read(&mut read_ahead, number).is_err() {
                 // One behind it, perhaps, that nobody uses.
-                ahead.truncate(self.page_bytes);
+                read_ahead.truncate(self.page_bytes);
             }
-            if ahead.len() <= self.page_bytes {
-                ahead.resize(self.page_bytes, 0);
-                self.read(&mut ahead, number)?;
+            if read_ahead.len() <= self.page_bytes {
+                read_ahead.resize(self.page_bytes, 0);
+                self.read(&mut read_ahead, number)?;
             }
-            (self.ahead, self.ahead_from) = (ahead, number);
+            (self.read_ahead, self.read_ahead_start) = (read_ahead, number);
         }
-        let start = (number - self.ahead_from) as usize * self.page_bytes;
-        Ok(self.ahead[start..start + self.page_bytes].to_vec())
+        let start = (number - self.read_ahead_start) as usize * self.page_bytes;
+        Ok(self.read_ahead[start..start + self.page_bytes].to_vec())
     }
 
-    fn read(&self, bytes: &mut [u8], number: u64) -> Result<(), Fault> {
+    fn read(&self, bytes: &mut [u8], number: u64) -> Result<(), LmdbError> {
         match self
             .file
             .read_exact_at(bytes, number * self.page_bytes as u64)
         {
             Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => {
-                damaged(format!("it ends before page {number}"))
+                corrupt(format!("the file ends before page {number}"))
             }
             result => Ok(result?),
         }
     }
 
-    fn reach(&mut self, number: u64, pages: u64) -> Result<(), Fault> {
+    fn mark_reached(&mut self, number: u64, pages: u64) -> Result<(), LmdbError> {
         let end = number.saturating_add(pages);
         if number < 2 || end > self.last_page.saturating_add(1) || end > self.file_pages {
-            return damaged(format!("it names page {number}, which it does not have"));
+            return corrupt(format!("reference to nonexistent page {number}"));
         }
         for page in number..end {
             let (word, bit) = ((page / 64) as usize, 1 << (page % 64));
@@ -432,7 +437,7 @@ impl<'f> Walk<'f> {
                 self.reached.resize((word + 1) * 2, 0);
             }
             if self.reached[word] & bit != 0 {
-                return used_twice(page);
+                return duplicate_page_error(page);
             }
             self.reached[word] |= bit;
         }
@@ -441,17 +446,15 @@ impl<'f> Walk<'f> {
 
     /// The tree of free pages: lists of page numbers, a negative number −n before a page meaning n pages from it on,
     /// zeros being room.
-    pub fn free_pages(&mut self, tree: &Tree) -> Result<(), Fault> {
+    pub fn check_free_pages(&mut self, tree: &Tree) -> Result<(), LmdbError> {
         let mut free: Vec<(u64, u64)> = Vec::new();
         self.tree("free pages", tree, &mut |_, node| {
-            read_list(node.value, &mut free)
+            parse_free_list(node.value, &mut free)
         })?;
         for (first, count) in free {
             let end = first.saturating_add(count);
             if first < 2 || end > self.last_page.saturating_add(1) {
-                return damaged(format!(
-                    "its list of free pages names page {first}, which it does not have"
-                ));
+                return corrupt(format!("the free list refers to nonexistent page {first}"));
             }
             for page in first..end {
                 let reached = self
@@ -459,9 +462,7 @@ impl<'f> Walk<'f> {
                     .get((page / 64) as usize)
                     .is_some_and(|word| word >> (page % 64) & 1 != 0);
                 if reached {
-                    return damaged(format!(
-                        "page {page} is in use and in the list of free pages"
-                    ));
+                    return corrupt(format!("page {page} is both in use and on the free list"));
                 }
             }
         }
@@ -469,16 +470,16 @@ impl<'f> Walk<'f> {
     }
 }
 
-fn used_twice<T>(page: u64) -> Result<T, Fault> {
-    damaged(format!("page {page} is used twice"))
+fn duplicate_page_error<T>(page: u64) -> Result<T, LmdbError> {
+    corrupt(format!("page {page} is used twice"))
 }
 
-fn read_list(value: &[u8], free: &mut Vec<(u64, u64)>) -> Result<(), Fault> {
+fn parse_free_list(value: &[u8], free: &mut Vec<(u64, u64)>) -> Result<(), LmdbError> {
     if value.len() < 8
         || !value.len().is_multiple_of(8)
         || u64_at(value, 0) > (value.len() / 8 - 1) as u64
     {
-        return damaged("its list of free pages is not readable");
+        return corrupt("the free list cannot be decoded");
     }
     let mut count = 1;
     for i in 1..=u64_at(value, 0) as usize {

@@ -64,7 +64,7 @@ pub struct ByteQueue {
     inbound: Mutex<Inbound>,
     outbound: Mutex<Outbound>,
     /// Bytes sent and not yet received.
-    waiting: AtomicUsize,
+    queued_bytes: AtomicUsize,
     wake: WakeSlot,
 }
 
@@ -85,20 +85,20 @@ impl ByteQueue {
                 ..Inbound::default()
             }),
             outbound: Mutex::default(),
-            waiting: AtomicUsize::new(0),
+            queued_bytes: AtomicUsize::new(0),
             wake: WakeSlot::default(),
         }
     }
 
     /// Bytes sent and not yet received.
-    pub fn waiting(&self) -> usize {
-        self.waiting.load(Ordering::Acquire)
+    pub fn queued_bytes(&self) -> usize {
+        self.queued_bytes.load(Ordering::Acquire)
     }
 
     /// Whether `count` more bytes fit. A record larger than the whole capacity fits into an empty queue.
     pub fn fits(&self, count: usize) -> bool {
-        let waiting = self.waiting();
-        waiting == 0 || waiting + count <= self.capacity
+        let queued = self.queued_bytes();
+        queued == 0 || queued + count <= self.capacity
     }
 
     /// The bound given at the start.
@@ -109,7 +109,7 @@ impl ByteQueue {
     /// What wakes the receiver. If records wait already it is called at once, as their own wake-up met nobody.
     pub fn set_wake(&self, wake: Wake) {
         self.wake.set(wake);
-        if self.waiting() > 0 {
+        if self.queued_bytes() > 0 {
             lock(&self.inbound).armed = false;
             self.wake.wake();
         }
@@ -126,7 +126,7 @@ impl ByteQueue {
             return;
         }
         let mut inbound = lock(&self.inbound);
-        self.waiting.fetch_add(records.len(), Ordering::AcqRel);
+        self.queued_bytes.fetch_add(records.len(), Ordering::AcqRel);
         let fresh = match inbound.blocks.back_mut() {
             Some(last) if last.len() + records.len() <= BLOCK_BYTES => {
                 last.extend_from_slice(records);
@@ -145,12 +145,12 @@ impl ByteQueue {
         if !self.fits(length) {
             return false;
         }
-        self.waiting.fetch_add(length, Ordering::AcqRel);
-        let room = inbound
+        self.queued_bytes.fetch_add(length, Ordering::AcqRel);
+        let has_space = inbound
             .blocks
             .back()
             .is_some_and(|last| last.len() + length <= BLOCK_BYTES);
-        if !room {
+        if !has_space {
             let fresh = std::mem::take(&mut inbound.spare);
             inbound.blocks.push_back(fresh);
         }
@@ -199,7 +199,7 @@ impl ByteQueue {
             filled += count;
             outbound.next += count;
         }
-        self.waiting.fetch_sub(filled, Ordering::AcqRel);
+        self.queued_bytes.fetch_sub(filled, Ordering::AcqRel);
         Ok(filled)
     }
 
@@ -226,14 +226,14 @@ impl ByteQueue {
 }
 
 /// How many of `bytes` are whole records that fit into `room`.
-fn whole_records(bytes: &[u8], room: usize) -> usize {
-    if bytes.len() <= room {
+fn whole_records(bytes: &[u8], space: usize) -> usize {
+    if bytes.len() <= space {
         return bytes.len();
     }
     let mut count = 0;
     while count < bytes.len() {
         let length = record_length(&bytes[count..]);
-        if count + length > room {
+        if count + length > space {
             break;
         }
         count += length;
@@ -274,11 +274,11 @@ mod tests {
         assert_eq!(queue.receive(&mut into), Ok(16));
         assert_eq!(into[..16], record(16, 3));
         assert_eq!(queue.receive(&mut into), Ok(0));
-        assert_eq!(queue.waiting(), 0);
+        assert_eq!(queue.queued_bytes(), 0);
     }
 
     #[test]
-    fn a_full_queue_refuses_until_it_is_read() {
+    fn a_full_queue_rejects_records_until_it_is_drained() {
         let queue = ByteQueue::new(32);
         assert!(queue.send([&record(16, 0), &[]], 0));
         assert!(queue.send([&record(16, 0), &[]], 0));
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_that_does_not_fit_is_told() {
+    fn reports_a_record_larger_than_the_receive_buffer() {
         let queue = ByteQueue::new(1 << 20);
         queue.append(&mut record(4096, 7));
         assert_eq!(
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn the_receiver_is_woken_once_until_it_found_nothing() {
+    fn wakes_the_receiver_once_until_it_finds_the_queue_empty() {
         let queue = ByteQueue::new(1 << 20);
         let calls = Arc::new(AtomicU32::new(0));
         let seen = calls.clone();
@@ -318,7 +318,11 @@ mod tests {
         assert_eq!(queue.receive(&mut into), Ok(48));
         queue.append(&mut record(16, 0));
         queue.wake_if_due();
-        assert_eq!(calls.load(Ordering::Relaxed), 1, "it is still reading");
+        assert_eq!(
+            calls.load(Ordering::Relaxed),
+            1,
+            "the receiver is still draining"
+        );
         assert_eq!(queue.receive(&mut into), Ok(16));
         assert_eq!(queue.receive(&mut into), Ok(0));
         queue.append(&mut record(16, 0));
@@ -333,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn records_sent_before_the_receiver_came_wake_it() {
+    fn setting_the_callback_wakes_for_already_queued_records() {
         let queue = ByteQueue::new(64);
         assert!(queue.send([&record(16, 0), &[]], 0));
         let (calls, seen) = std::sync::mpsc::channel();
@@ -342,12 +346,12 @@ mod tests {
         assert!(queue.send([&record(16, 0), &[]], 0));
         assert!(
             seen.try_recv().is_err(),
-            "it has been woken and has not read yet"
+            "the receiver was already woken and has not read yet"
         );
     }
 
     #[test]
-    fn many_threads_lose_nothing() {
+    fn loses_no_records_with_concurrent_senders() {
         let queue = Arc::new(ByteQueue::new(4096));
         let senders: Vec<_> = (0..4u8)
             .map(|fill| {

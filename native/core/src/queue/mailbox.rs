@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_mailbox_takes_nothing_and_is_not_found() {
+    fn a_closed_mailbox_rejects_messages_and_is_not_found() {
         let mailbox = Mailbox::open(64);
         mailbox.close();
         assert!(!mailbox.send(b"x"));

@@ -6,27 +6,27 @@
 use std::os::fd::RawFd;
 
 /// What a pipe takes whole when it takes anything: PIPE_BUF.
-const PIECE_BYTES: usize = 4096;
+const CHUNK_BYTES: usize = 4096;
 
 /// Writes `bytes` as far as `file` takes them, waiting up to `wait_ms` for each piece; returns how many were written.
 /// Whatever else stops it, such as a full disk or a reader that is gone, counts as taking no more.
-pub fn write_what_fits(file: RawFd, bytes: &[u8], wait_ms: i32) -> usize {
+pub fn write_bounded(file: RawFd, bytes: &[u8], wait_ms: i32) -> usize {
     let mut written = 0;
-    for piece in bytes.chunks(PIECE_BYTES) {
-        let taken = if takes_more(file, wait_ms) {
-            write(file, piece)
+    for chunk in bytes.chunks(CHUNK_BYTES) {
+        let accepted = if wait_writable(file, wait_ms) {
+            write(file, chunk)
         } else {
             0
         };
-        written += taken;
-        if taken < piece.len() {
+        written += accepted;
+        if accepted < chunk.len() {
             break;
         }
     }
     written
 }
 
-fn takes_more(file: RawFd, wait_ms: i32) -> bool {
+fn wait_writable(file: RawFd, wait_ms: i32) -> bool {
     let mut poll = libc::pollfd {
         fd: file,
         events: libc::POLLOUT,
@@ -37,9 +37,9 @@ fn takes_more(file: RawFd, wait_ms: i32) -> bool {
     ready == 1 && poll.revents & libc::POLLOUT != 0
 }
 
-fn write(file: RawFd, piece: &[u8]) -> usize {
+fn write(file: RawFd, chunk: &[u8]) -> usize {
     // SAFETY: the pointer and the length are those of one slice.
-    let written = unsafe { libc::write(file, piece.as_ptr().cast(), piece.len()) };
+    let written = unsafe { libc::write(file, chunk.as_ptr().cast(), chunk.len()) };
     usize::try_from(written).unwrap_or(0)
 }
 
@@ -51,29 +51,29 @@ mod tests {
     use std::os::fd::AsRawFd;
 
     #[test]
-    fn a_paused_reader_of_a_pipe_holds_nobody_up_and_misses_nothing() {
+    fn a_stalled_pipe_reader_neither_blocks_the_writer_nor_loses_data() {
         let (mut reader, writer) = pipe().expect("pipe");
         let bytes: Vec<u8> = (0..1_000_000_u32).map(|i| i as u8).collect();
-        let mut written = write_what_fits(writer.as_raw_fd(), &bytes, 0);
+        let mut written = write_bounded(writer.as_raw_fd(), &bytes, 0);
         assert!(written > 0 && written < bytes.len());
-        assert_eq!(write_what_fits(writer.as_raw_fd(), &bytes[written..], 0), 0);
+        assert_eq!(write_bounded(writer.as_raw_fd(), &bytes[written..], 0), 0);
         let mut read = Vec::new();
         while read.len() < bytes.len() {
             let mut buffer = [0; 10_000];
             let length = reader.read(&mut buffer).expect("read");
             read.extend_from_slice(&buffer[..length]);
-            written += write_what_fits(writer.as_raw_fd(), &bytes[written..], 0);
+            written += write_bounded(writer.as_raw_fd(), &bytes[written..], 0);
         }
         assert_eq!(read, bytes);
     }
 
     #[test]
-    fn a_reader_that_is_gone_and_a_full_disk_take_nothing() {
+    fn writes_nothing_to_a_closed_pipe_or_a_full_disk() {
         let (reader, writer) = pipe().expect("pipe");
         drop(reader);
-        assert_eq!(write_what_fits(writer.as_raw_fd(), b"x", 0), 0);
+        assert_eq!(write_bounded(writer.as_raw_fd(), b"x", 0), 0);
         if let Ok(full) = OpenOptions::new().write(true).open("/dev/full") {
-            assert_eq!(write_what_fits(full.as_raw_fd(), b"x", 0), 0);
+            assert_eq!(write_bounded(full.as_raw_fd(), b"x", 0), 0);
         }
     }
 }

@@ -42,10 +42,10 @@ mod tests {
 
     const WAIT: Duration = Duration::from_secs(5);
 
-    fn told(socket: &str) -> String {
+    fn send_and_receive(socket: &str) -> String {
         let address = address_of(socket).expect("address");
         let manager = UnixDatagram::bind_addr(&address).expect("bind");
-        assert!(send(socket, b"", WAIT).expect("somebody listens"));
+        assert!(send(socket, b"", WAIT).expect("a receiver is listening"));
         assert!(send(socket, b"READY=1", WAIT).expect("send"));
         let mut buffer = [0; 64];
         let length = manager.recv(&mut buffer).expect("receive");
@@ -58,33 +58,36 @@ mod tests {
     }
 
     #[test]
-    fn a_socket_by_path_is_told() {
-        let path = path_of("told");
-        assert_eq!(told(&path), "READY=1");
+    fn sends_to_a_socket_path() {
+        let path = path_of("notify");
+        assert_eq!(send_and_receive(&path), "READY=1");
         for datagram in [&b"READY=1"[..], b""] {
-            let gone = send(&path, datagram, WAIT).expect_err("nobody listens");
+            let gone = send(&path, datagram, WAIT).expect_err("no receiver is listening");
             assert_eq!(gone.kind(), ErrorKind::ConnectionRefused);
         }
         std::fs::remove_file(&path).expect("remove");
     }
 
     #[test]
-    fn a_full_socket_holds_nobody_up() {
+    fn does_not_block_on_a_full_socket() {
         let path = path_of("full");
         let listener = UnixDatagram::bind(&path).expect("bind");
         let mut sent = 0;
-        while send(&path, &[1; 1000], Duration::ZERO).expect("it is there") {
+        while send(&path, &[1; 1000], Duration::ZERO).expect("the socket exists") {
             sent += 1;
         }
         assert!(sent > 0);
         listener.recv(&mut [0; 1000]).expect("receive");
-        assert!(send(&path, &[1; 1000], Duration::ZERO).expect("it is there"));
+        assert!(send(&path, &[1; 1000], Duration::ZERO).expect("the socket exists"));
         std::fs::remove_file(&path).expect("remove");
     }
 
     #[test]
     #[cfg(target_os = "linux")]
-    fn an_abstract_socket_is_told() {
-        assert_eq!(told(&format!("@notify-{}", std::process::id())), "READY=1");
+    fn sends_to_an_abstract_socket() {
+        assert_eq!(
+            send_and_receive(&format!("@notify-{}", std::process::id())),
+            "READY=1"
+        );
     }
 }

@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_held_lock_refuses_a_second_holder_and_is_free_once_dropped() {
+    fn excludes_a_second_holder_until_dropped() {
         let path = std::env::temp_dir().join(format!("dir-lock-{}", std::process::id()));
         let held = try_lock(&path).expect("lock");
         assert!(held.is_some());

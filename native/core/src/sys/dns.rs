@@ -67,8 +67,8 @@ where
     /// Blocks for at most `WAIT_MAX`.
     pub fn resolve(self: &Arc<Self>, key: &K) -> Result<V, LookupError> {
         let mut entries = self.entries();
-        let began = self.begin(&mut entries, key);
-        let wait = match (began, entries.get(key)) {
+        let started_at = self.start_lookup(&mut entries, key);
+        let wait = match (started_at, entries.get(key)) {
             (None, _) => Duration::ZERO,
             (Some(since), Some(Entry { known: Ok(_), .. })) => {
                 STALE_AFTER.saturating_sub(since.elapsed())
@@ -78,7 +78,7 @@ where
         let (entries, _) = self
             .finished
             .wait_timeout_while(entries, wait, |entries| {
-                entries.get(key).and_then(|entry| entry.in_flight_since) == began
+                entries.get(key).and_then(|entry| entry.in_flight_since) == started_at
             })
             .unwrap_or_else(PoisonError::into_inner);
         let known = entries.get(key).map(|entry| entry.known.clone());
@@ -86,7 +86,11 @@ where
     }
 
     /// Starts a lookup unless one is in flight, and returns when it began; `None` if none can be started.
-    fn begin(self: &Arc<Self>, entries: &mut HashMap<K, Entry<V>>, key: &K) -> Option<Instant> {
+    fn start_lookup(
+        self: &Arc<Self>,
+        entries: &mut HashMap<K, Entry<V>>,
+        key: &K,
+    ) -> Option<Instant> {
         if let Some(since) = entries.get(key).and_then(|entry| entry.in_flight_since) {
             return Some(since);
         }
@@ -211,7 +215,7 @@ mod tests {
         outcome: Outcome,
     ) -> Outcome {
         let mut entries = resolver.entries();
-        resolver.begin(&mut entries, &"peer");
+        resolver.start_lookup(&mut entries, &"peer");
         sender.send(outcome).expect("send");
         let pending =
             |entries: &mut HashMap<_, Entry<u8>>| entries["peer"].in_flight_since.is_some();

@@ -17,33 +17,34 @@ use std::time::{Duration, Instant};
 
 /// Of a file so much is freed at a time, and the disk then left alone for twice as long as that took.
 const FILE_STEP_BYTES: u64 = 32 << 20;
-const REST_SHARE: u32 = 2;
+/// After each step, pause for this many times as long as the step took.
+const PAUSE_FACTOR: u32 = 2;
 /// Of a map so much at a time: about 0.3 ms.
 const MAP_STEP_BYTES: usize = 16 << 20;
 /// Between two looks whether others have closed the file.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Held while a map is taken apart, so that no other thread unmaps it and something else comes to its addresses.
 static UNMAPPING: Mutex<()> = Mutex::new(());
 
 /// A file that is about to lose its name, by a removal or by another one's rename.
-pub struct LeavingFile(File);
+pub struct DeferredDeletion(File);
 
-impl LeavingFile {
+impl DeferredDeletion {
     /// `None`: there is none, or it goes as quickly by itself.
     #[must_use]
-    pub fn open(path: &Path) -> Option<LeavingFile> {
+    pub fn open(path: &Path) -> Option<DeferredDeletion> {
         if fs::metadata(path).ok()?.len() <= FILE_STEP_BYTES {
             return None;
         }
         let file = OpenOptions::new().write(true).open(path);
-        file.ok().map(LeavingFile)
+        file.ok().map(DeferredDeletion)
     }
 
     /// Frees its blocks on another thread, as soon as nobody else has it open. One that still has a name stays as it is.
     pub fn free(self) {
         // What fails is left to the system, which frees the rest when the file is closed.
-        aside(move || drop(self.shrink()));
+        run_in_background(move || drop(self.shrink()));
     }
 
     fn shrink(&self) -> io::Result<()> {
@@ -52,15 +53,15 @@ impl LeavingFile {
             return Ok(());
         }
         while self.is_open_elsewhere()? {
-            thread::sleep(LOOK);
+            thread::sleep(POLL_INTERVAL);
         }
         let mut length = file.metadata()?.len();
         while length > 0 {
-            let began = Instant::now();
+            let started_at = Instant::now();
             length = length.saturating_sub(FILE_STEP_BYTES);
             file.set_len(length)?;
             file.sync_all()?;
-            thread::sleep(began.elapsed() * REST_SHARE);
+            thread::sleep(started_at.elapsed() * PAUSE_FACTOR);
         }
         Ok(())
     }
@@ -122,10 +123,10 @@ pub fn write_through(_: RawFd, _: u64) -> io::Result<()> {
 /// # Safety
 /// The addresses are a shared mapping of a file, which nobody uses any more.
 pub unsafe fn unmap(addresses: Range<usize>) {
-    aside(move || {
-        let _alone = UNMAPPING.lock().unwrap_or_else(PoisonError::into_inner);
+    run_in_background(move || {
+        let _guard = UNMAPPING.lock().unwrap_or_else(PoisonError::into_inner);
         // SAFETY: the caller has given the mapping away.
-        unsafe { forget_pages(&addresses) };
+        unsafe { drop_pages(&addresses) };
         // SAFETY: as above.
         unsafe { libc::munmap(addresses.start as *mut libc::c_void, addresses.len()) };
     });
@@ -136,28 +137,29 @@ pub unsafe fn unmap(addresses: Range<usize>) {
 ///
 /// # Safety
 /// No map of the file is unmapped meanwhile, unless by [`unmap`].
-pub unsafe fn empty_maps(path: &Path, inode: u64) -> io::Result<()> {
-    let folder = fs::canonicalize(path.parent().unwrap_or(path))?;
-    let path = folder.join(path.file_name().unwrap_or_default());
-    let _alone = UNMAPPING.lock().unwrap_or_else(PoisonError::into_inner);
-    for addresses in maps_of_removed(&fs::read_to_string("/proc/self/maps")?, &path, inode) {
+pub unsafe fn drop_mapped_pages(path: &Path, inode: u64) -> io::Result<()> {
+    let dir = fs::canonicalize(path.parent().unwrap_or(path))?;
+    let path = dir.join(path.file_name().unwrap_or_default());
+    let _guard = UNMAPPING.lock().unwrap_or_else(PoisonError::into_inner);
+    for addresses in mappings_of_removed_file(&fs::read_to_string("/proc/self/maps")?, &path, inode)
+    {
         // SAFETY: it is shared, of a file, and stays so: see the lock, and the caller's promise.
-        unsafe { forget_pages(&addresses) };
+        unsafe { drop_pages(&addresses) };
     }
     Ok(())
 }
 
 /// Where a file is mapped that has no name any more, by what /proc/self/maps says.
-fn maps_of_removed(maps: &str, path: &Path, inode: u64) -> Vec<Range<usize>> {
+fn mappings_of_removed_file(maps: &str, path: &Path, inode: u64) -> Vec<Range<usize>> {
     let name = format!("{} (deleted)", path.display());
     let addresses_in = |line: &str| {
         let words: Vec<&str> = line.strip_suffix(&name)?.split_ascii_whitespace().collect();
-        let [addresses, rights, _offset, _device, found] = words[..] else {
+        let [addresses, permissions, _offset, _device, found] = words[..] else {
             return None;
         };
         let (start, end) = addresses.split_once('-')?;
         let number = |digits| usize::from_str_radix(digits, 16).ok();
-        let is_of_file = rights.ends_with('s') && found.parse() == Ok(inode);
+        let is_of_file = permissions.ends_with('s') && found.parse() == Ok(inode);
         is_of_file.then_some(number(start)?..number(end)?)
     };
     maps.lines().filter_map(addresses_in).collect()
@@ -165,27 +167,29 @@ fn maps_of_removed(maps: &str, path: &Path, inode: u64) -> Vec<Range<usize>> {
 
 /// # Safety
 /// The addresses are a shared mapping of a file, whose bytes this does not change. Other memory would become zeros.
-unsafe fn forget_pages(addresses: &Range<usize>) {
+unsafe fn drop_pages(addresses: &Range<usize>) {
     for start in addresses.clone().step_by(MAP_STEP_BYTES) {
         let length = MAP_STEP_BYTES.min(addresses.end - start);
         let start = start as *mut libc::c_void;
         // SAFETY: see the function.
-        let forget = || unsafe { libc::madvise(start, length, libc::MADV_DONTNEED) };
+        let advise = || unsafe { libc::madvise(start, length, libc::MADV_DONTNEED) };
         // Pages of --memory-mlock are refused.
-        if forget() != 0 {
+        if advise() != 0 {
             // SAFETY: it reads and writes nothing of the range.
             unsafe { libc::munlock(start, length) };
-            forget();
+            advise();
         }
     }
 }
 
 /// On a thread of its own; on this one when the system gives none.
-fn aside<Work: FnOnce() + Send + 'static>(work: Work) {
-    let (give, take) = mpsc::channel::<Work>();
+fn run_in_background<Work: FnOnce() + Send + 'static>(work: Work) {
+    let (sender, receiver) = mpsc::channel::<Work>();
     let thread = thread::Builder::new().name("large-files".into());
-    match thread.spawn(move || take.recv().map(|work| work())) {
-        Ok(_) => give.send(work).expect("the thread waits for it"),
+    match thread.spawn(move || receiver.recv().map(|work| work())) {
+        Ok(_) => sender
+            .send(work)
+            .expect("the thread is waiting for the work"),
         Err(_) => work(),
     }
 }
@@ -199,7 +203,7 @@ mod tests {
     const LENGTH: u64 = 3 * FILE_STEP_BYTES;
 
     /// Its last byte is 7.
-    fn large(name: &str) -> (PathBuf, File) {
+    fn create_large_file(name: &str) -> (PathBuf, File) {
         let path = std::env::temp_dir().join(format!("large-{name}-{}", std::process::id()));
         let file = File::create_new(&path).expect("create");
         file.write_all_at(&[7], LENGTH - 1).expect("write");
@@ -208,30 +212,30 @@ mod tests {
 
     #[test]
     fn a_file_is_freed_only_when_its_last_reader_has_closed_it() {
-        let (path, reader) = large("read");
-        let leaving = LeavingFile::open(&path).expect("it is large");
+        let (path, reader) = create_large_file("read");
+        let deletion = DeferredDeletion::open(&path).expect("the file is large");
         fs::remove_file(&path).expect("remove");
-        assert!(leaving.is_open_elsewhere().expect("a lease"));
+        assert!(deletion.is_open_elsewhere().expect("a lease"));
         drop(reader);
-        leaving.shrink().expect("shrink");
-        assert_eq!(leaving.0.metadata().expect("open").len(), 0);
+        deletion.shrink().expect("shrink");
+        assert_eq!(deletion.0.metadata().expect("open").len(), 0);
     }
 
     #[test]
-    fn a_file_that_has_another_name_stays_whole() {
-        let (path, _) = large("linked");
+    fn a_file_with_another_hard_link_is_not_truncated() {
+        let (path, _) = create_large_file("linked");
         let other = path.with_extension("other");
         fs::hard_link(&path, &other).expect("link");
-        let leaving = LeavingFile::open(&path).expect("it is large");
+        let deletion = DeferredDeletion::open(&path).expect("the file is large");
         fs::remove_file(&path).expect("remove");
-        leaving.shrink().expect("nothing to do");
+        deletion.shrink().expect("nothing to do");
         assert_eq!(fs::metadata(&other).expect("there").len(), LENGTH);
         fs::remove_file(&other).expect("remove");
-        assert!(LeavingFile::open(&path).is_none());
+        assert!(DeferredDeletion::open(&path).is_none());
     }
 
     #[test]
-    fn only_shared_maps_of_that_very_file_are_found() {
+    fn finds_only_shared_mappings_of_the_given_file() {
         let maps = "\
 1000-2000 r--s 00000000 fe:00 265     /d/data.mdb
 2000-3000 r--s 00000000 fe:00 263     /d/data.mdb (deleted)
@@ -241,13 +245,13 @@ mod tests {
 6000-7000 rw-p 00000000 00:00 0
 7000-9000 r--s 00001000 fe:00 263     /d/data.mdb (deleted)
 ";
-        let found = maps_of_removed(maps, Path::new("/d/data.mdb"), 263);
+        let found = mappings_of_removed_file(maps, Path::new("/d/data.mdb"), 263);
         assert_eq!(found, [0x2000..0x3000, 0x7000..0x9000]);
     }
 
     #[test]
-    fn a_map_that_was_emptied_has_no_pages_and_reads_as_before() {
-        let (path, file) = large("mapped");
+    fn an_emptied_mapping_has_no_resident_pages_and_stays_readable() {
+        let (path, file) = create_large_file("mapped");
         let length = LENGTH as usize;
         let (shared, fd) = (libc::MAP_SHARED, file.as_raw_fd());
         // SAFETY: a new mapping, which the kernel places.
@@ -268,7 +272,7 @@ mod tests {
         assert_eq!((read_last(), is_mapped()), (7, true));
         fs::remove_file(&path).expect("remove");
         // SAFETY: its only map is the one above.
-        unsafe { empty_maps(&path, file.metadata().expect("open").ino()) }.expect("maps");
+        unsafe { drop_mapped_pages(&path, file.metadata().expect("open").ino()) }.expect("maps");
         assert_eq!((is_mapped(), read_last()), (false, 7));
         // SAFETY: mapped above, and not read any more.
         unsafe { unmap(start as usize..start as usize + length) };

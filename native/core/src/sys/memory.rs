@@ -43,7 +43,7 @@ mod linux {
             let is_known = segments
                 .iter()
                 .any(|segment| segment.start <= pages.start && pages.end <= segment.end);
-            if is_known && has_own_page(&pagemap, &pages).is_ok_and(|has| !has) {
+            if is_known && has_private_page(&pagemap, &pages).is_ok_and(|has| !has) {
                 let length = pages.end - pages.start;
                 // SAFETY: the range is a segment that stays mapped until the process ends, is not writable, and has no
                 // page that differs from the file: each comes back as it was when it is touched.
@@ -56,24 +56,24 @@ mod linux {
     pub(super) fn read_only_mappings(maps: &str) -> impl Iterator<Item = Range<usize>> {
         maps.lines().filter_map(|line| {
             let mut words = line.split_ascii_whitespace();
-            let (range, rights) = (range_of(words.next()?)?, words.next()?);
+            let (range, permissions) = (range_of(words.next()?)?, words.next()?);
             let is_file = words.nth(3)?.starts_with('/');
-            (is_file && (rights == "r--p" || rights == "r-xp")).then_some(range)
+            (is_file && (permissions == "r--p" || permissions == "r-xp")).then_some(range)
         })
     }
 
     /// Whether a page is the process' own, and not the file's: as after relocations, with a debugger's breakpoints, or with
     /// `node --use-largepages`. /proc/self/smaps tells that, too, but counts all the database's pages on the way.
-    pub(super) fn has_own_page(pagemap: &File, pages: &Range<usize>) -> io::Result<bool> {
-        const IS_THERE: u64 = 1 << 63 | 1 << 62;
-        const IS_OF_FILE: u64 = 1 << 61;
+    pub(super) fn has_private_page(pagemap: &File, pages: &Range<usize>) -> io::Result<bool> {
+        const IS_PRESENT_OR_SWAPPED: u64 = 1 << 63 | 1 << 62;
+        const IS_FILE_BACKED: u64 = 1 << 61;
         const ENTRY_BYTES: usize = 8;
         let first = pages.start / page_bytes() * ENTRY_BYTES;
         let mut entries = vec![0; pages.len() / page_bytes() * ENTRY_BYTES];
         pagemap.read_exact_at(&mut entries, first as u64)?;
         Ok(entries.chunks_exact(ENTRY_BYTES).any(|entry| {
             let entry = u64::from_ne_bytes(entry.try_into().expect("eight bytes"));
-            entry & IS_THERE != 0 && entry & IS_OF_FILE == 0
+            entry & IS_PRESENT_OR_SWAPPED != 0 && entry & IS_FILE_BACKED == 0
         }))
     }
 
@@ -97,9 +97,9 @@ mod linux {
 
     fn read_only_segments() -> Vec<Range<usize>> {
         let names = loaded_objects().into_iter().map(|object| object.name);
-        let kept = Vec::from_iter(names.filter(|name| keep(name)));
+        let pinned = Vec::from_iter(names.filter(|name| pin_object(name)));
         let mut objects = loaded_objects();
-        objects.retain(|object| kept.contains(&object.name));
+        objects.retain(|object| pinned.contains(&object.name));
         objects
             .into_iter()
             .flat_map(|object| object.segments)
@@ -107,7 +107,7 @@ mod linux {
     }
 
     /// Has an object stay where it is until the process ends; false: it is gone, or cannot be told to.
-    fn keep(name: &CStr) -> bool {
+    fn pin_object(name: &CStr) -> bool {
         let flags = libc::RTLD_LAZY | libc::RTLD_NOLOAD | libc::RTLD_NODELETE;
         // SAFETY: the name ends with a zero; nothing is loaded, so that no code of a library runs.
         let object = unsafe { libc::dlopen(name.as_ptr(), flags) };
@@ -151,7 +151,7 @@ mod linux {
 
 #[cfg(all(test, target_os = "linux", target_env = "gnu"))]
 mod tests {
-    use super::linux::{has_own_page, page_bytes, read_only_mappings};
+    use super::linux::{has_private_page, page_bytes, read_only_mappings};
     use std::fs::File;
     use std::os::fd::AsRawFd;
     use std::ptr;
@@ -165,29 +165,37 @@ mod tests {
 ";
 
     #[test]
-    fn takes_only_files_that_cannot_be_written() {
+    fn selects_only_read_only_file_mappings() {
         let files = [0x400000..0xb6f000, 0xb72000..0x25fe000];
         assert!(read_only_mappings(MAPS).eq(files));
     }
 
     #[test]
-    fn a_page_that_was_written_is_no_longer_the_files() {
+    fn detects_a_page_that_was_copied_on_write() {
         let program = File::open("/proc/self/exe").expect("this program");
-        let pagemap = File::open("/proc/self/pagemap").expect("a map of pages");
-        let (length, rights) = (2 * page_bytes(), libc::PROT_READ | libc::PROT_WRITE);
+        let pagemap = File::open("pagemap").expect("a map of pages");
+        let (length, permissions) = (2 * page_bytes(), libc::PROT_READ | libc::PROT_WRITE);
         let file = program.as_raw_fd();
         // SAFETY: a new mapping, which nothing else uses.
-        let start =
-            unsafe { libc::mmap(ptr::null_mut(), length, rights, libc::MAP_PRIVATE, file, 0) };
+        let start = unsafe {
+            libc::mmap(
+                ptr::null_mut(),
+                length,
+                permissions,
+                libc::MAP_PRIVATE,
+                file,
+                0,
+            )
+        };
         assert_ne!(start, libc::MAP_FAILED);
         let first = start.cast::<u8>();
         let pages = start as usize..start as usize + length;
         // SAFETY: the mapping has two pages, and the program's file is longer.
         let byte = unsafe { first.read_volatile() };
-        assert!(!has_own_page(&pagemap, &pages).expect("entries"));
+        assert!(!has_private_page(&pagemap, &pages).expect("entries"));
         // SAFETY: as above; the file itself is not changed.
         unsafe { first.write_volatile(byte) };
-        assert!(has_own_page(&pagemap, &pages).expect("entries"));
+        assert!(has_private_page(&pagemap, &pages).expect("entries"));
         // SAFETY: nothing points there any more.
         unsafe { libc::munmap(start, length) };
     }

@@ -69,10 +69,10 @@ fn lock(start: usize, length: usize) -> io::Result<()> {
 fn mapping_of(maps: &str, path: &Path) -> Option<(usize, usize)> {
     let mut found: Option<(usize, usize)> = None;
     for line in maps.lines() {
-        let Some(place) = line.find('/') else {
+        let Some(path_start) = line.find('/') else {
             continue;
         };
-        if Path::new(&line[place..]) != path {
+        if Path::new(&line[path_start..]) != path {
             continue;
         }
         let mut words = line.split_ascii_whitespace();
@@ -103,14 +103,14 @@ mod tests {
 ";
 
     #[test]
-    fn a_mapping_is_found_though_a_part_of_it_is_locked() {
+    fn finds_a_partially_locked_mapping() {
         let found = mapping_of(MAPS, Path::new("/d/data.mdb"));
         assert_eq!(found, Some((0x7f10_0000_0000, 0x7f10_0020_0000)));
         assert_eq!(mapping_of(MAPS, Path::new("/d/none")), None);
     }
 
     /// KiB of this process that are locked.
-    fn locked() -> usize {
+    fn locked_kib() -> usize {
         let status = fs::read_to_string("/proc/self/status").expect("status");
         let line = status.lines().find(|line| line.starts_with("VmLck:"));
         let number = line.and_then(|line| line.split_ascii_whitespace().nth(1));
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_there_is_locked_and_then_what_is_added() {
+    fn locks_the_existing_contents_and_later_growth() {
         const PAGE: usize = 4096;
         let path = std::env::temp_dir().join(format!("locked-{}", std::process::id()));
         let mut file = fs::File::create_new(&path).expect("create");
@@ -140,11 +140,11 @@ mod tests {
         };
         assert_ne!(start, libc::MAP_FAILED);
         assert_eq!(lock.extend().expect("lock"), 2 * PAGE);
-        assert_eq!(locked(), 8);
+        assert_eq!(locked_kib(), 8);
         file.write_all(&[1; PAGE]).expect("write");
         assert_eq!(lock.extend().expect("lock"), 3 * PAGE);
         assert_eq!(lock.extend().expect("lock"), 3 * PAGE);
-        assert_eq!(locked(), 12);
+        assert_eq!(locked_kib(), 12);
         // SAFETY: the mapping made above, of which nothing is used any more.
         unsafe { libc::munmap(start, length) };
         fs::remove_file(&path).expect("remove");

@@ -26,8 +26,8 @@ pub struct Heap(usize);
 static HEAPS: Mutex<Vec<Heap>> = Mutex::new(Vec::new());
 
 /// Takes this thread's heap into the list; `None` when this is not a thread of V8.
-pub fn enter() -> Option<Heap> {
-    let current = function(CURRENT)?;
+pub fn register() -> Option<Heap> {
+    let current = find_symbol(CURRENT)?;
     // SAFETY: the symbol is V8's function of that signature.
     let current: Current = unsafe { std::mem::transmute(current) };
     // SAFETY: it only reads a variable of this thread.
@@ -38,16 +38,16 @@ pub fn enter() -> Option<Heap> {
 }
 
 /// The heap is about to go; waits for a `collect` under way.
-pub fn leave(heap: Heap) {
+pub fn unregister(heap: Heap) {
     let mut heaps = heaps();
-    if let Some(place) = heaps.iter().position(|&other| other == heap) {
-        heaps.swap_remove(place);
+    if let Some(index) = heaps.iter().position(|&other| other == heap) {
+        heaps.swap_remove(index);
     }
 }
 
 /// Asks each heap's thread to collect garbage and to give memory back, as soon as it comes to it; in small steps.
 pub fn collect() {
-    let Some(notify) = function(NOTIFY) else {
+    let Some(notify) = find_symbol(NOTIFY) else {
         return;
     };
     // SAFETY: the symbol is V8's function of that signature; an object's address is its first argument.
@@ -59,7 +59,7 @@ pub fn collect() {
 }
 
 /// A function of the program, or of a library that it has loaded for all.
-fn function(name: &CStr) -> Option<*mut c_void> {
+fn find_symbol(name: &CStr) -> Option<*mut c_void> {
     // SAFETY: the name ends with a zero.
     let found = unsafe { libc::dlsym(libc::RTLD_DEFAULT, name.as_ptr()) };
     (!found.is_null()).then_some(found)
@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn without_v8_there_is_nothing_to_collect() {
-        assert_eq!(enter(), None);
+        assert_eq!(register(), None);
         collect();
         assert!(heaps().is_empty());
     }

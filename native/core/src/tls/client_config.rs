@@ -1,6 +1,6 @@
 //! The TLS configuration of outgoing connections.
 
-use super::config::Settings;
+use super::config::TlsSettings;
 use super::signatures::certified_key;
 use super::verifier::Verifier;
 use rustls::ClientConfig;
@@ -11,11 +11,11 @@ use std::sync::Arc;
 
 /// What a dialer presents, and which servers it accepts.
 #[derive(Clone)]
-pub struct DialRules(pub Arc<ClientConfig>);
+pub struct DialConfig(pub Arc<ClientConfig>);
 
-impl DialRules {
+impl DialConfig {
     /// `protocols` are offered by ALPN. Errors are worded as Go's.
-    pub fn new(settings: &Settings, protocols: Vec<Vec<u8>>) -> Result<DialRules, String> {
+    pub fn new(settings: &TlsSettings, protocols: Vec<Vec<u8>>) -> Result<DialConfig, String> {
         let provider = settings.provider(vec![X25519MLKEM768, X25519, SECP256R1, SECP384R1]);
         let builder = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&settings.versions())
@@ -30,6 +30,6 @@ impl DialRules {
         };
         config.alpn_protocols = protocols;
         config.resumption = Resumption::disabled();
-        Ok(DialRules(Arc::new(config)))
+        Ok(DialConfig(Arc::new(config)))
     }
 }

@@ -36,7 +36,7 @@ static CIPHER_SUITES: LazyLock<Vec<SupportedCipherSuite>> = LazyLock::new(|| {
 });
 
 /// The contents of the TLS files, and the options.
-pub struct Settings {
+pub struct TlsSettings {
     /// PEM. A dialer presents no certificate if both are empty.
     pub certificate: Vec<u8>,
     pub key: Vec<u8>,
@@ -52,18 +52,18 @@ pub struct Settings {
     /// IANA numbers of the enabled TLS 1.2 cipher suites; empty enables all.
     pub cipher_suites: Vec<u16>,
     /// Whether a client certificate's common name identifies a user.
-    pub names_users: bool,
+    pub identifies_users: bool,
 }
 
 /// What a listener presents, and which clients it accepts.
-pub struct Rules {
+pub struct TlsConfig {
     pub config: Arc<ServerConfig>,
     /// For clients that support only slow key exchange groups; see `client_hello.rs`.
     pub slow_config: Arc<ServerConfig>,
-    pub names_users: bool,
+    pub identifies_users: bool,
 }
 
-impl Settings {
+impl TlsSettings {
     pub fn provider(&self, kx_groups: Vec<&'static dyn SupportedKxGroup>) -> Arc<CryptoProvider> {
         let mut provider = aws_lc_rs::default_provider();
         provider.cipher_suites.clone_from(&CIPHER_SUITES);
@@ -88,9 +88,9 @@ impl Settings {
     }
 }
 
-impl Rules {
+impl TlsConfig {
     /// `protocols` are offered by ALPN. Errors are worded as Go's.
-    pub fn new(settings: &Settings, protocols: &[&[u8]]) -> Result<Rules, String> {
+    pub fn new(settings: &TlsSettings, protocols: &[&[u8]]) -> Result<TlsConfig, String> {
         let own = Arc::new(OwnCertificate(certified_key(
             &settings.certificate,
             &settings.key,
@@ -111,22 +111,22 @@ impl Rules {
             config.send_tls13_tickets = 0;
             Ok::<_, String>(Arc::new(config))
         };
-        Ok(Rules {
+        Ok(TlsConfig {
             config: config(vec![X25519MLKEM768, X25519, SECP256R1])?,
             slow_config: config(vec![SECP256R1MLKEM768, SECP384R1MLKEM1024, SECP384R1])?,
-            names_users: settings.names_users,
+            identifies_users: settings.identifies_users,
         })
     }
 }
 
 thread_local! {
     /// The server name (SNI) in the ClientHello that this thread has just processed.
-    static ASKED_FOR: RefCell<Option<String>> = const { RefCell::new(None) };
+    static REQUESTED_SERVER_NAME: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
 /// Returns the server name in the bytes that this thread processed last, if they contained one.
-pub fn take_asked_for() -> Option<String> {
-    ASKED_FOR.take()
+pub fn take_server_name() -> Option<String> {
+    REQUESTED_SERVER_NAME.take()
 }
 
 /// The certificate that is presented to all clients.
@@ -135,7 +135,7 @@ struct OwnCertificate(Arc<CertifiedKey>);
 
 impl ResolvesServerCert for OwnCertificate {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        ASKED_FOR.set(hello.server_name().map(str::to_owned));
+        REQUESTED_SERVER_NAME.set(hello.server_name().map(str::to_owned));
         Some(self.0.clone())
     }
 }

@@ -1,23 +1,23 @@
 //! Why a handshake failed, in the words of Go's TLS, which operators look for in etcd's log.
 
-use super::stream::Failure;
+use super::stream::HandshakeError;
 use crate::tls::x509::Certificate;
 use rustls::{AlertDescription, Error, InvalidMessage, PeerIncompatible};
 
 /// Why a handshake has failed, and the certificate that was refused. `is_first` as below.
-pub fn reason(failure: Failure, is_first: bool) -> (String, Option<Certificate>) {
+pub fn describe_failure(failure: HandshakeError, is_first: bool) -> (String, Option<Certificate>) {
     match failure {
-        Failure::End => ("EOF".into(), None),
-        Failure::Socket(error) => (error.to_string(), None),
-        Failure::Refused(refused) => (refused.why, refused.certificate),
-        Failure::Tls(error) => (words(&error, is_first), None),
+        HandshakeError::Eof => ("EOF".into(), None),
+        HandshakeError::Socket(error) => (error.to_string(), None),
+        HandshakeError::CertificateRejected(rejection) => (rejection.why, rejection.certificate),
+        HandshakeError::Tls(error) => (describe_error(&error, is_first), None),
     }
 }
 
 /// The words for an error of rustls. `is_first` says that nothing was understood before it.
-pub fn words(error: &Error, is_first: bool) -> String {
+pub fn describe_error(error: &Error, is_first: bool) -> String {
     match error {
-        Error::AlertReceived(alert) => format!("remote error: tls: {}", alert_words(*alert)),
+        Error::AlertReceived(alert) => format!("remote error: tls: {}", alert_name(*alert)),
         Error::NoCertificatesPresented => "tls: client didn't provide a certificate".into(),
         Error::InvalidMessage(
             InvalidMessage::InvalidContentType | InvalidMessage::UnknownProtocolVersion,
@@ -40,7 +40,7 @@ pub fn words(error: &Error, is_first: bool) -> String {
 }
 
 /// RFC 8446's alerts as Go names them.
-fn alert_words(alert: AlertDescription) -> String {
+fn alert_name(alert: AlertDescription) -> String {
     let known = match alert {
         AlertDescription::CloseNotify => "close notify",
         AlertDescription::UnexpectedMessage => "unexpected message",

@@ -4,10 +4,10 @@
 //! A connection comes here when it is accepted, and goes back when it is known what the client may do, or why it may
 //! nothing. A client has `HANDSHAKE_WITHIN` for its part, whatever it sends.
 
-use super::config::{Rules, take_asked_for};
-use super::error_text::{reason, words};
-use super::host_check::{self, Answer};
-use super::stream::{Progress, TlsStream};
+use super::config::{TlsConfig, take_server_name};
+use super::error_text::{describe_error, describe_failure};
+use super::host_check::{self, HostCheck};
+use super::stream::{HandshakeProgress, TlsStream};
 use crate::edge::socket::Socket;
 use crate::tls::x509::Certificate;
 use mio::{Events, Poll, Token, Waker};
@@ -18,19 +18,20 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 /// As etcd sets it.
-pub const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
-const LOOKS_EVERY: Duration = Duration::from_millis(500);
+pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+const TIMEOUT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const WAKER: Token = Token(usize::MAX);
 /// Clients whose names are looked up at once, on a thread each; more are refused.
-const LOOK_UPS_MAX: usize = 64;
+const DNS_LOOKUPS_MAX: usize = 64;
 /// The first byte of each TLS connection.
 const HANDSHAKE_RECORD: u8 = 22;
 
 /// A connection that has been accepted.
-pub struct Arrival {
+pub struct AcceptedConnection {
     pub socket: Socket,
     pub remote: String,
-    pub door: usize,
+    /// Index of the listener that accepted the connection.
+    pub listener: usize,
     /// A client may also speak without TLS here.
     pub accepts_plain: bool,
     /// Its certificate must be good for where it comes from, see `host_check.rs`.
@@ -38,17 +39,17 @@ pub struct Arrival {
 }
 
 /// What has become of it.
-pub enum Outcome {
+pub enum HandshakeOutcome {
     Admitted(Admitted),
     Rejected(Box<Rejected>),
     /// It went before it said anything.
-    Gone,
+    Closed,
 }
 
 pub struct Admitted {
     pub socket: Socket,
     pub remote: String,
-    pub door: usize,
+    pub listener: usize,
     /// Whom the client's certificate names, if that may stand for a user.
     pub common_name: String,
 }
@@ -65,8 +66,8 @@ pub struct Rejected {
 }
 
 /// See the module.
-pub struct Handshakes {
-    common: Arc<Common>,
+pub struct HandshakePool {
+    shared: Arc<Shared>,
     workers: Vec<(Arc<Inbox>, JoinHandle<()>)>,
     next: usize,
     /// Connections that have come and are not back yet.
@@ -74,33 +75,33 @@ pub struct Handshakes {
 }
 
 /// What the threads share.
-struct Common {
-    rules: RwLock<Arc<Rules>>,
-    outcomes: Mutex<Vec<Outcome>>,
+struct Shared {
+    config: RwLock<Arc<TlsConfig>>,
+    outcomes: Mutex<Vec<HandshakeOutcome>>,
     /// Wakes whoever takes the outcomes.
     wake: Box<dyn Fn() + Send + Sync>,
     closing: AtomicBool,
-    look_ups: AtomicUsize,
+    dns_lookups: AtomicUsize,
 }
 
 struct Inbox {
-    arrivals: Mutex<Vec<Arrival>>,
+    arrivals: Mutex<Vec<AcceptedConnection>>,
     waker: Waker,
 }
 
-impl Handshakes {
+impl HandshakePool {
     /// With a thread for each core, `threads_max` at most.
     pub fn start(
-        rules: Rules,
+        config: TlsConfig,
         threads_max: usize,
         wake: Box<dyn Fn() + Send + Sync>,
-    ) -> io::Result<Handshakes> {
-        let common = Arc::new(Common {
-            rules: RwLock::new(Arc::new(rules)),
+    ) -> io::Result<HandshakePool> {
+        let shared = Arc::new(Shared {
+            config: RwLock::new(Arc::new(config)),
             outcomes: Mutex::default(),
             wake,
             closing: AtomicBool::new(false),
-            look_ups: AtomicUsize::new(0),
+            dns_lookups: AtomicUsize::new(0),
         });
         let count = std::thread::available_parallelism().map_or(1, usize::from);
         let mut workers = Vec::new();
@@ -113,18 +114,18 @@ impl Handshakes {
             let worker = Worker {
                 poll,
                 inbox: inbox.clone(),
-                common: common.clone(),
+                shared: shared.clone(),
                 pending: Vec::new(),
                 free: Vec::new(),
-                looks_at: Instant::now(),
+                next_timeout_check: Instant::now(),
             };
             let thread = std::thread::Builder::new()
                 .name("tls".into())
                 .spawn(move || worker.run())?;
             workers.push((inbox, thread));
         }
-        Ok(Handshakes {
-            common,
+        Ok(HandshakePool {
+            shared,
             workers,
             next: 0,
             pending: 0,
@@ -132,11 +133,12 @@ impl Handshakes {
     }
 
     /// Where rules for handshakes that are yet to begin go.
-    pub fn rules(&self) -> RulesDoor {
-        RulesDoor(self.common.clone())
+    pub fn config_handle(&self) -> TlsConfigHandle {
+        TlsConfigHandle(self.shared.clone())
     }
 
-    pub fn begin(&mut self, arrival: Arrival) {
+    /// Hands a connection to the next thread, round-robin.
+    pub fn submit(&mut self, arrival: AcceptedConnection) {
         self.pending += 1;
         self.next = (self.next + 1) % self.workers.len();
         let (inbox, _) = &self.workers[self.next];
@@ -146,19 +148,19 @@ impl Handshakes {
     }
 
     /// Those that have ended since the last time.
-    pub fn take(&mut self) -> Vec<Outcome> {
+    pub fn take_outcomes(&mut self) -> Vec<HandshakeOutcome> {
         if self.pending == 0 {
             return Vec::new();
         }
-        let outcomes = std::mem::take(&mut *lock(&self.common.outcomes));
+        let outcomes = std::mem::take(&mut *lock(&self.shared.outcomes));
         self.pending -= outcomes.len();
         outcomes
     }
 }
 
-impl Drop for Handshakes {
+impl Drop for HandshakePool {
     fn drop(&mut self) {
-        self.common.closing.store(true, Ordering::SeqCst);
+        self.shared.closing.store(true, Ordering::SeqCst);
         for (inbox, thread) in self.workers.drain(..) {
             let _ = inbox.waker.wake();
             thread.join().expect("a panic aborts the process");
@@ -167,44 +169,48 @@ impl Drop for Handshakes {
 }
 
 /// Takes new rules from any thread.
-pub struct RulesDoor(Arc<Common>);
+pub struct TlsConfigHandle(Arc<Shared>);
 
-impl RulesDoor {
-    pub fn set(&self, rules: Rules) {
-        *self.0.rules.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(rules);
+impl TlsConfigHandle {
+    pub fn set(&self, config: TlsConfig) {
+        *self
+            .0
+            .config
+            .write()
+            .unwrap_or_else(PoisonError::into_inner) = Arc::new(config);
     }
 }
 
 struct Worker {
     poll: Poll,
     inbox: Arc<Inbox>,
-    common: Arc<Common>,
+    shared: Arc<Shared>,
     /// By their tokens.
-    pending: Vec<Option<Pending>>,
+    pending: Vec<Option<PendingHandshake>>,
     free: Vec<usize>,
     /// When to look for clients that have had their time.
-    looks_at: Instant,
+    next_timeout_check: Instant,
 }
 
 /// A handshake under way.
-struct Pending {
+struct PendingHandshake {
     state: State,
-    about: About,
-    until: Instant,
+    client: ClientInfo,
+    deadline: Instant,
 }
 
 /// What is known of a client.
-struct About {
+struct ClientInfo {
     remote: String,
-    door: usize,
+    listener: usize,
     server_name: String,
-    names_users: bool,
+    identifies_users: bool,
     checks_host: bool,
 }
 
-impl About {
-    fn rejected(self, why: String, certificate: Option<Certificate>) -> Outcome {
-        Outcome::Rejected(Box::new(Rejected {
+impl ClientInfo {
+    fn rejected(self, why: String, certificate: Option<Certificate>) -> HandshakeOutcome {
+        HandshakeOutcome::Rejected(Box::new(Rejected {
             remote: self.remote,
             server_name: self.server_name,
             certificate,
@@ -212,11 +218,11 @@ impl About {
         }))
     }
 
-    fn admitted(self, socket: Socket, common_name: String) -> Outcome {
-        Outcome::Admitted(Admitted {
+    fn admitted(self, socket: Socket, common_name: String) -> HandshakeOutcome {
+        HandshakeOutcome::Admitted(Admitted {
             socket,
             remote: self.remote,
-            door: self.door,
+            listener: self.listener,
             common_name,
         })
     }
@@ -224,14 +230,14 @@ impl About {
 
 enum State {
     /// Nothing has come; the client may speak TLS or not.
-    Silent(Socket),
+    AwaitingFirstByte(Socket),
     Handshake(Box<TlsStream>),
 }
 
 impl Worker {
     fn run(mut self) {
         let mut events = Events::with_capacity(256);
-        while !self.common.closing.load(Ordering::SeqCst) {
+        while !self.shared.closing.load(Ordering::SeqCst) {
             let timeout = self.timeout();
             if let Err(error) = self.poll.poll(&mut events, timeout) {
                 assert!(
@@ -244,29 +250,32 @@ impl Worker {
                 if event.token() == WAKER {
                     let arrivals = std::mem::take(&mut *lock(&self.inbox.arrivals));
                     for arrival in arrivals {
-                        self.begin(arrival);
+                        self.start_handshake(arrival);
                     }
                 } else {
-                    self.go_on(event.token().0);
+                    self.drive(event.token().0);
                 }
             }
-            self.end_late();
+            self.expire_timed_out();
         }
     }
 
     fn timeout(&self) -> Option<Duration> {
         let is_idle = self.free.len() == self.pending.len();
-        (!is_idle).then(|| self.looks_at.saturating_duration_since(Instant::now()))
+        (!is_idle).then(|| {
+            self.next_timeout_check
+                .saturating_duration_since(Instant::now())
+        })
     }
 
-    fn begin(&mut self, arrival: Arrival) {
-        let rules = self.common.rules();
+    fn start_handshake(&mut self, arrival: AcceptedConnection) {
+        let config = self.shared.config();
         let mut socket = arrival.socket;
-        let about = About {
+        let client = ClientInfo {
             remote: arrival.remote,
-            door: arrival.door,
+            listener: arrival.listener,
             server_name: String::new(),
-            names_users: rules.names_users,
+            identifies_users: config.identifies_users,
             checks_host: arrival.checks_host,
         };
         let slot = self.free.pop().unwrap_or_else(|| {
@@ -275,32 +284,32 @@ impl Worker {
         });
         if let Err(error) = socket.register(self.poll.registry(), Token(slot)) {
             self.free.push(slot);
-            return self.common.finish(about.rejected(error.to_string(), None));
+            return self.shared.finish(client.rejected(error.to_string(), None));
         }
         let state = if arrival.accepts_plain {
-            Ok(State::Silent(socket))
+            Ok(State::AwaitingFirstByte(socket))
         } else {
-            TlsStream::new(socket, &rules).map(|stream| State::Handshake(Box::new(stream)))
+            TlsStream::new(socket, &config).map(|stream| State::Handshake(Box::new(stream)))
         };
         match state {
             Ok(state) => {
-                self.pending[slot] = Some(Pending {
+                self.pending[slot] = Some(PendingHandshake {
                     state,
-                    about,
-                    until: Instant::now() + HANDSHAKE_WITHIN,
+                    client,
+                    deadline: Instant::now() + HANDSHAKE_TIMEOUT,
                 });
-                self.go_on(slot);
+                self.drive(slot);
             }
             Err(error) => {
                 self.free.push(slot);
-                self.common
-                    .finish(about.rejected(words(&error, true), None));
+                self.shared
+                    .finish(client.rejected(describe_error(&error, true), None));
             }
         }
     }
 
     /// The socket has something, or takes something again.
-    fn go_on(&mut self, slot: usize) {
+    fn drive(&mut self, slot: usize) {
         let Some(pending) = self.pending[slot].take() else {
             return;
         };
@@ -309,144 +318,158 @@ impl Worker {
             Err(outcome) => {
                 self.free.push(slot);
                 if let Some(outcome) = outcome {
-                    self.common.finish(outcome);
+                    self.shared.finish(outcome);
                 }
             }
         }
     }
 
     /// One step: the handshake goes on, or this has become of it. `None`: another thread will tell.
-    fn advance(&self, mut pending: Pending) -> Result<Pending, Option<Outcome>> {
-        if let State::Silent(socket) = pending.state {
+    fn advance(
+        &self,
+        mut pending: PendingHandshake,
+    ) -> Result<PendingHandshake, Option<HandshakeOutcome>> {
+        if let State::AwaitingFirstByte(socket) = pending.state {
             match socket.peek_byte() {
                 Ok(Some(HANDSHAKE_RECORD)) => {
-                    let stream = TlsStream::new(socket, &self.common.rules());
-                    let stream = stream.map_err(|_| Some(Outcome::Gone))?;
+                    let stream = TlsStream::new(socket, &self.shared.config());
+                    let stream = stream.map_err(|_| Some(HandshakeOutcome::Closed))?;
                     pending.state = State::Handshake(Box::new(stream));
                 }
                 Ok(Some(_)) => {
-                    return Err(Some(self.admit(socket, pending.about, String::new())));
+                    return Err(Some(self.admit(socket, pending.client, String::new())));
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    pending.state = State::Silent(socket);
+                    pending.state = State::AwaitingFirstByte(socket);
                     return Ok(pending);
                 }
-                _ => return Err(Some(Outcome::Gone)),
+                _ => return Err(Some(HandshakeOutcome::Closed)),
             }
         }
         let State::Handshake(mut stream) = pending.state else {
-            unreachable!("it is one now");
+            unreachable!("the state was just set to Handshake");
         };
-        let progress = stream.shake_hands();
-        if let Some(name) = take_asked_for() {
-            pending.about.server_name = name;
+        let progress = stream.handshake();
+        if let Some(name) = take_server_name() {
+            pending.client.server_name = name;
         }
         match progress {
-            Ok(Progress::Waits) => {
+            Ok(HandshakeProgress::WouldBlock) => {
                 pending.state = State::Handshake(stream);
                 Ok(pending)
             }
-            Ok(Progress::Done) => Err(self.welcome(stream, pending.about)),
+            Ok(HandshakeProgress::Done) => Err(self.finish_handshake(stream, pending.client)),
             Err(failure) => {
-                let is_first = pending.about.server_name.is_empty();
-                let (why, certificate) = reason(failure, is_first);
-                Err(Some(pending.about.rejected(why, certificate)))
+                let is_first = pending.client.server_name.is_empty();
+                let (why, certificate) = describe_failure(failure, is_first);
+                Err(Some(pending.client.rejected(why, certificate)))
             }
         }
     }
 
     /// The handshake is over: the client may come in, unless its certificate is not good for where it comes from.
-    fn welcome(&self, stream: Box<TlsStream>, about: About) -> Option<Outcome> {
+    fn finish_handshake(
+        &self,
+        stream: Box<TlsStream>,
+        client: ClientInfo,
+    ) -> Option<HandshakeOutcome> {
         let certificate = match stream.certificate().map(Certificate::parse).transpose() {
             Ok(certificate) => certificate,
-            Err(why) => return Some(about.rejected(why, None)),
+            Err(why) => return Some(client.rejected(why, None)),
         };
         let common_name = match &certificate {
-            Some(certificate) if about.names_users => certificate.common_name.clone(),
+            Some(certificate) if client.identifies_users => certificate.common_name.clone(),
             _ => String::new(),
         };
         let socket = Socket::Tls(stream);
-        let Some(certificate) = certificate.filter(|_| about.checks_host) else {
-            return Some(self.admit(socket, about, common_name));
+        let Some(certificate) = certificate.filter(|_| client.checks_host) else {
+            return Some(self.admit(socket, client, common_name));
         };
-        match host_check::check(&certificate, &about.remote) {
-            Answer::Good => Some(self.admit(socket, about, common_name)),
-            Answer::Bad(why) => Some(about.rejected(why, Some(certificate))),
-            Answer::Names => {
+        match host_check::check(&certificate, &client.remote) {
+            HostCheck::Accepted => Some(self.admit(socket, client, common_name)),
+            HostCheck::Rejected(why) => Some(client.rejected(why, Some(certificate))),
+            HostCheck::NeedsDns => {
                 let mut socket = socket;
                 if socket.deregister(self.poll.registry()).is_err() {
-                    return Some(Outcome::Gone);
+                    return Some(HandshakeOutcome::Closed);
                 }
-                self.common.look_up(certificate, socket, about, common_name);
+                self.shared
+                    .spawn_dns_check(certificate, socket, client, common_name);
                 None
             }
         }
     }
 
-    fn admit(&self, mut socket: Socket, about: About, common_name: String) -> Outcome {
+    fn admit(
+        &self,
+        mut socket: Socket,
+        client: ClientInfo,
+        common_name: String,
+    ) -> HandshakeOutcome {
         // Whoever takes it registers it anew.
         match socket.deregister(self.poll.registry()) {
-            Err(_) => Outcome::Gone,
-            Ok(()) => about.admitted(socket, common_name),
+            Err(_) => HandshakeOutcome::Closed,
+            Ok(()) => client.admitted(socket, common_name),
         }
     }
 
-    fn end_late(&mut self) {
+    fn expire_timed_out(&mut self) {
         let now = Instant::now();
-        if now < self.looks_at {
+        if now < self.next_timeout_check {
             return;
         }
-        self.looks_at = now + LOOKS_EVERY;
+        self.next_timeout_check = now + TIMEOUT_CHECK_INTERVAL;
         for slot in 0..self.pending.len() {
-            let Some(late) = self.pending[slot].take_if(|pending| pending.until <= now) else {
+            let Some(expired) = self.pending[slot].take_if(|pending| pending.deadline <= now)
+            else {
                 continue;
             };
             self.free.push(slot);
-            let why = format!("read tcp {}: i/o timeout", late.about.remote);
-            self.common.finish(late.about.rejected(why, None));
+            let why = format!("read tcp {}: i/o timeout", expired.client.remote);
+            self.shared.finish(expired.client.rejected(why, None));
         }
     }
 }
 
-impl Common {
-    fn rules(&self) -> Arc<Rules> {
-        self.rules
+impl Shared {
+    fn config(&self) -> Arc<TlsConfig> {
+        self.config
             .read()
             .unwrap_or_else(PoisonError::into_inner)
             .clone()
     }
 
-    fn finish(&self, outcome: Outcome) {
+    fn finish(&self, outcome: HandshakeOutcome) {
         lock(&self.outcomes).push(outcome);
         (self.wake)();
     }
 
     /// Looks up whether the client comes from where its certificate says. That may take seconds, and gets a thread.
-    fn look_up(
-        self: &Arc<Common>,
+    fn spawn_dns_check(
+        self: &Arc<Shared>,
         certificate: Certificate,
         socket: Socket,
-        about: About,
+        client: ClientInfo,
         common_name: String,
     ) {
-        if self.look_ups.fetch_add(1, Ordering::SeqCst) >= LOOK_UPS_MAX {
-            self.look_ups.fetch_sub(1, Ordering::SeqCst);
-            let why = "tls: too many clients' names are being looked up".into();
-            return self.finish(about.rejected(why, Some(certificate)));
+        if self.dns_lookups.fetch_add(1, Ordering::SeqCst) >= DNS_LOOKUPS_MAX {
+            self.dns_lookups.fetch_sub(1, Ordering::SeqCst);
+            let why = "tls: too many concurrent DNS lookups for client certificates".into();
+            return self.finish(client.rejected(why, Some(certificate)));
         }
-        let common = self.clone();
+        let shared = self.clone();
         let look_up = move || {
-            let outcome = match host_check::look_up(&certificate, &about.remote) {
-                None => about.admitted(socket, common_name),
-                Some(why) => about.rejected(why, Some(certificate)),
+            let outcome = match host_check::check_with_dns(&certificate, &client.remote) {
+                None => client.admitted(socket, common_name),
+                Some(why) => client.rejected(why, Some(certificate)),
             };
-            common.look_ups.fetch_sub(1, Ordering::SeqCst);
-            common.finish(outcome);
+            shared.dns_lookups.fetch_sub(1, Ordering::SeqCst);
+            shared.finish(outcome);
         };
         let thread = std::thread::Builder::new().name("tls-names".into());
         if thread.spawn(look_up).is_err() {
-            self.look_ups.fetch_sub(1, Ordering::SeqCst);
-            self.finish(Outcome::Gone);
+            self.dns_lookups.fetch_sub(1, Ordering::SeqCst);
+            self.finish(HandshakeOutcome::Closed);
         }
     }
 }

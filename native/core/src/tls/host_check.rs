@@ -17,24 +17,24 @@ static LAST_MATCH: LazyLock<Mutex<HashMap<IpAddr, String>>> = LazyLock::new(Mute
 
 /// The result of the check without DNS.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Answer {
-    Good,
+pub enum HostCheck {
+    Accepted,
     /// The reason for the rejection.
-    Bad(String),
+    Rejected(String),
     /// `look_up` must decide.
-    Names,
+    NeedsDns,
 }
 
 /// `remote` is "ip:port". Other kinds of socket have no address to check.
-pub fn check(certificate: &Certificate, remote: &str) -> Answer {
+pub fn check(certificate: &Certificate, remote: &str) -> HostCheck {
     let Some(address) = address_in(remote) else {
-        return Answer::Good;
+        return HostCheck::Accepted;
     };
     let names = &certificate.extensions;
     match certificate.verify_address(address) {
-        Err(_) if !names.dns_names.is_empty() => Answer::Names,
-        Err(why) if !names.ip_addresses.is_empty() => Answer::Bad(why),
-        _ => Answer::Good,
+        Err(_) if !names.dns_names.is_empty() => HostCheck::NeedsDns,
+        Err(why) if !names.ip_addresses.is_empty() => HostCheck::Rejected(why),
+        _ => HostCheck::Accepted,
     }
 }
 
@@ -47,7 +47,7 @@ fn last_matches() -> MutexGuard<'static, HashMap<IpAddr, String>> {
 }
 
 /// Resolves the certificate's names, which can take seconds. Returns the reason if the client is rejected.
-pub fn look_up(certificate: &Certificate, remote: &str) -> Option<String> {
+pub fn check_with_dns(certificate: &Certificate, remote: &str) -> Option<String> {
     let address = address_in(remote)?;
     let names = &certificate.extensions.dns_names;
     let mut is_unavailable = false;
@@ -113,19 +113,27 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_is_good_for_the_hosts_that_it_names() {
+    fn accepts_a_certificate_only_from_the_hosts_that_it_names() {
         let checked = |addresses: &[&str], names: &[&str]| {
             check(&certificate(addresses, names), "127.0.0.1:1234")
         };
-        assert_eq!(checked(&[], &[]), Answer::Good);
-        assert_eq!(checked(&["10.1.1.1", "127.0.0.1"], &["a"]), Answer::Good);
-        assert_eq!(checked(&["10.1.1.1"], &["a"]), Answer::Names);
-        assert_eq!(checked(&[], &["a"]), Answer::Names);
+        assert_eq!(checked(&[], &[]), HostCheck::Accepted);
+        assert_eq!(
+            checked(&["10.1.1.1", "127.0.0.1"], &["a"]),
+            HostCheck::Accepted
+        );
+        assert_eq!(checked(&["10.1.1.1"], &["a"]), HostCheck::NeedsDns);
+        assert_eq!(checked(&[], &["a"]), HostCheck::NeedsDns);
         assert_eq!(
             checked(&["10.1.1.1", "::1"], &[]),
-            Answer::Bad("x509: certificate is valid for 10.1.1.1, ::1, not 127.0.0.1".into())
+            HostCheck::Rejected(
+                "x509: certificate is valid for 10.1.1.1, ::1, not 127.0.0.1".into()
+            )
         );
-        assert_eq!(check(&certificate(&["10.1.1.1"], &[]), "@"), Answer::Good);
+        assert_eq!(
+            check(&certificate(&["10.1.1.1"], &[]), "@"),
+            HostCheck::Accepted
+        );
     }
 
     #[test]
@@ -136,7 +144,7 @@ mod tests {
         assert!(!is_among("example.org", &names));
         assert!(!is_among("b.example.com", &names));
         assert_eq!(
-            look_up(&certificate(&[], &["localhost"]), "127.0.0.1:1"),
+            check_with_dns(&certificate(&[], &["localhost"]), "127.0.0.1:1"),
             None
         );
     }

@@ -17,10 +17,12 @@ mod tests;
 mod verifier;
 pub mod x509;
 
-pub use client_config::DialRules;
-pub(crate) use config::Rules;
-pub use config::Settings;
-pub(crate) use error_text::reason;
+pub use client_config::DialConfig;
+pub(crate) use config::TlsConfig;
+pub use config::TlsSettings;
+pub(crate) use error_text::describe_failure;
 pub use handshake_pool::Rejected;
-pub(crate) use handshake_pool::{Arrival, HANDSHAKE_WITHIN, Handshakes, Outcome, RulesDoor};
-pub(crate) use stream::{Progress, TlsStream};
+pub(crate) use handshake_pool::{
+    AcceptedConnection, HANDSHAKE_TIMEOUT, HandshakeOutcome, HandshakePool, TlsConfigHandle,
+};
+pub(crate) use stream::{HandshakeProgress, TlsStream};

@@ -4,11 +4,11 @@
 //! What was written and has been encrypted, but not taken by the socket, counts as not written: whoever writes offers it
 //! again, as after any short write, and then only the rest of its records is sent.
 
-use super::client_config::DialRules;
+use super::client_config::DialConfig;
 use super::client_hello;
-use super::config::Rules;
-use super::error_text::words;
-use super::verifier::{Refused, take_refused};
+use super::config::TlsConfig;
+use super::error_text::describe_error;
+use super::verifier::{CertificateRejection, take_rejection};
 use crate::edge::socket::Socket;
 use rustls::client::{ClientConnectionData, UnbufferedClientConnection};
 use rustls::pki_types::ServerName;
@@ -27,7 +27,7 @@ const READ_BYTES: usize = 64 << 10;
 /// The longest record, its head included; what comes of one after the handshake is kept until its rest has come.
 const RECORD_BYTES_MAX: usize = (16 << 10) + 256 + 5;
 /// Encrypted at once: four records.
-const SEAL_BYTES: usize = 64 << 10;
+const ENCRYPT_BYTES: usize = 64 << 10;
 /// More than a record adds to its bytes.
 const RECORD_OVERHEAD: usize = 64;
 
@@ -47,46 +47,46 @@ pub struct TlsStream {
     /// The start of a record whose rest has not come.
     received: Vec<u8>,
     /// Decrypted, and not read yet, from `opened_start` on.
-    opened: Vec<u8>,
-    opened_start: usize,
+    plaintext: Vec<u8>,
+    plaintext_start: usize,
     /// Encrypted, and not taken by the socket yet, from `sealed_start` on.
-    sealed: Vec<u8>,
-    sealed_start: usize,
+    ciphertext: Vec<u8>,
+    ciphertext_start: usize,
     /// Of what was to be written, so many bytes are in `sealed` or gone, and count once all of it is.
     unconfirmed: usize,
     /// The client sends no more.
-    ended: bool,
+    peer_closed: bool,
 }
 
 /// By who has begun it: rustls has a type for each, and nothing in common for them.
 enum Connection {
     Accepted(UnbufferedServerConnection),
-    Dialled(UnbufferedClientConnection),
+    Dialed(UnbufferedClientConnection),
 }
 
 impl Connection {
     fn state(&self) -> &CommonState {
         match self {
-            Connection::Accepted(one) => one,
-            Connection::Dialled(one) => one,
+            Connection::Accepted(inner) => inner,
+            Connection::Dialed(inner) => inner,
         }
     }
 }
 
 /// What both types can do.
-trait Records {
+trait RecordProcessor {
     type Data;
     fn next<'c, 'i>(&'c mut self, received: &'i mut [u8]) -> UnbufferedStatus<'c, 'i, Self::Data>;
 }
 
-impl Records for UnbufferedServerConnection {
+impl RecordProcessor for UnbufferedServerConnection {
     type Data = ServerConnectionData;
     fn next<'c, 'i>(&'c mut self, received: &'i mut [u8]) -> UnbufferedStatus<'c, 'i, Self::Data> {
         self.process_tls_records(received)
     }
 }
 
-impl Records for UnbufferedClientConnection {
+impl RecordProcessor for UnbufferedClientConnection {
     type Data = ClientConnectionData;
     fn next<'c, 'i>(&'c mut self, received: &'i mut [u8]) -> UnbufferedStatus<'c, 'i, Self::Data> {
         self.process_tls_records(received)
@@ -95,54 +95,57 @@ impl Records for UnbufferedClientConnection {
 
 /// How far a handshake is.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Progress {
+pub enum HandshakeProgress {
     Done,
     /// An event of the socket will tell.
-    Waits,
+    WouldBlock,
 }
 
 /// Why a handshake has failed.
 #[derive(Debug)]
-pub enum Failure {
+pub enum HandshakeError {
     Tls(Error),
     /// The other side's certificate is not one that may be shown here.
-    Refused(Box<Refused>),
+    CertificateRejected(Box<CertificateRejection>),
     Socket(io::Error),
     /// The client has gone.
-    End,
+    Eof,
 }
 
 impl TlsStream {
     /// Of a client that has come.
-    pub fn new(socket: Socket, rules: &Rules) -> Result<TlsStream, Error> {
-        let connection = UnbufferedServerConnection::new(rules.config.clone())?;
-        let mut stream = TlsStream::begin(socket, Connection::Accepted(connection));
-        stream.slow_config = Some(rules.slow_config.clone());
+    pub fn new(socket: Socket, config: &TlsConfig) -> Result<TlsStream, Error> {
+        let connection = UnbufferedServerConnection::new(config.config.clone())?;
+        let mut stream = TlsStream::with_connection(socket, Connection::Accepted(connection));
+        stream.slow_config = Some(config.slow_config.clone());
         Ok(stream)
     }
 
     /// To a server, which must be `name`.
     pub fn dial(
         socket: Socket,
-        rules: &DialRules,
+        config: &DialConfig,
         name: ServerName<'static>,
     ) -> Result<TlsStream, Error> {
-        let connection = UnbufferedClientConnection::new(rules.0.clone(), name)?;
-        Ok(TlsStream::begin(socket, Connection::Dialled(connection)))
+        let connection = UnbufferedClientConnection::new(config.0.clone(), name)?;
+        Ok(TlsStream::with_connection(
+            socket,
+            Connection::Dialed(connection),
+        ))
     }
 
-    fn begin(socket: Socket, connection: Connection) -> TlsStream {
+    fn with_connection(socket: Socket, connection: Connection) -> TlsStream {
         TlsStream {
             socket,
             connection,
             slow_config: None,
             received: Vec::new(),
-            opened: Vec::new(),
-            opened_start: 0,
-            sealed: Vec::new(),
-            sealed_start: 0,
+            plaintext: Vec::new(),
+            plaintext_start: 0,
+            ciphertext: Vec::new(),
+            ciphertext_start: 0,
             unconfirmed: 0,
-            ended: false,
+            peer_closed: false,
         }
     }
 
@@ -152,101 +155,103 @@ impl TlsStream {
 
     /// The client's certificate, which has been checked.
     pub fn certificate(&self) -> Option<&[u8]> {
-        let shown = self.connection.state().peer_certificates()?;
-        shown.first().map(AsRef::as_ref)
+        let presented = self.connection.state().peer_certificates()?;
+        presented.first().map(AsRef::as_ref)
     }
 
     /// Goes on with the handshake as far as what has come allows. After a failure the client has been told why, if it
     /// can be.
-    pub fn shake_hands(&mut self) -> Result<Progress, Failure> {
+    pub fn handshake(&mut self) -> Result<HandshakeProgress, HandshakeError> {
         let mut buffer = [0; 16 << 10];
         loop {
             let mut received = mem::take(&mut self.received);
-            let mut opened = Opened {
+            let mut plaintext = PlaintextSink {
                 into: &mut [],
                 filled: 0,
-                rest: &mut self.opened,
+                rest: &mut self.plaintext,
             };
-            let (taken, processed) = process(
+            let (consumed, processed) = process(
                 &mut self.connection,
                 &mut received,
-                &mut opened,
-                &mut self.sealed,
+                &mut plaintext,
+                &mut self.ciphertext,
             );
-            received.drain(..taken);
+            received.drain(..consumed);
             self.received = received;
-            let flushed = self.flush_sealed();
-            self.ended |= processed.map_err(|error| match take_refused() {
-                Some(refused) => Failure::Refused(Box::new(refused)),
-                None => Failure::Tls(error),
+            let flushed = self.flush_ciphertext();
+            self.peer_closed |= processed.map_err(|error| match take_rejection() {
+                Some(rejection) => HandshakeError::CertificateRejected(Box::new(rejection)),
+                None => HandshakeError::Tls(error),
             })?;
-            if flushed.map_err(Failure::Socket)? && !self.connection.state().is_handshaking() {
-                return Ok(Progress::Done);
+            if flushed.map_err(HandshakeError::Socket)? && !self.connection.state().is_handshaking()
+            {
+                return Ok(HandshakeProgress::Done);
             }
-            if self.ended {
-                return Err(Failure::End);
+            if self.peer_closed {
+                return Err(HandshakeError::Eof);
             }
             match self.socket.read(&mut buffer) {
-                Ok(0) => return Err(Failure::End),
+                Ok(0) => return Err(HandshakeError::Eof),
                 Ok(count) => {
                     self.received.extend_from_slice(&buffer[..count]);
                     // Until then rustls has taken nothing of it.
-                    if client_hello::is_whole(&self.received)
+                    if client_hello::is_complete(&self.received)
                         && let Some(config) = self.slow_config.take()
-                        && client_hello::knows_slow_groups_alone(&self.received)
+                        && client_hello::supports_only_slow_groups(&self.received)
                     {
-                        let anew = UnbufferedServerConnection::new(config);
-                        self.connection = Connection::Accepted(anew.map_err(Failure::Tls)?);
+                        let replacement = UnbufferedServerConnection::new(config);
+                        self.connection =
+                            Connection::Accepted(replacement.map_err(HandshakeError::Tls)?);
                     }
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    return Ok(Progress::Waits);
+                    return Ok(HandshakeProgress::WouldBlock);
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(Failure::Socket(error)),
+                Err(error) => return Err(HandshakeError::Socket(error)),
             }
         }
     }
 
     /// Whether the socket has taken all that was encrypted.
-    fn flush_sealed(&mut self) -> io::Result<bool> {
-        while self.sealed_start < self.sealed.len() {
-            match self.socket.write(&self.sealed[self.sealed_start..]) {
-                Ok(count) => self.sealed_start += count,
+    fn flush_ciphertext(&mut self) -> io::Result<bool> {
+        while self.ciphertext_start < self.ciphertext.len() {
+            match self.socket.write(&self.ciphertext[self.ciphertext_start..]) {
+                Ok(count) => self.ciphertext_start += count,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(false),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
             }
         }
-        if !self.sealed.is_empty() {
-            self.sealed_start = 0;
-            self.sealed.clear();
-            SPARE.set(mem::take(&mut self.sealed));
+        if !self.ciphertext.is_empty() {
+            self.ciphertext_start = 0;
+            self.ciphertext.clear();
+            SPARE.set(mem::take(&mut self.ciphertext));
         }
         Ok(true)
     }
 
-    fn take_opened(&mut self, into: &mut [u8]) -> usize {
-        let waiting = &self.opened[self.opened_start..];
+    fn read_buffered_plaintext(&mut self, into: &mut [u8]) -> usize {
+        let waiting = &self.plaintext[self.plaintext_start..];
         let count = waiting.len().min(into.len());
         into[..count].copy_from_slice(&waiting[..count]);
-        self.opened_start += count;
-        if self.opened_start == self.opened.len() {
-            self.opened_start = 0;
-            self.opened.clear();
+        self.plaintext_start += count;
+        if self.plaintext_start == self.plaintext.len() {
+            self.plaintext_start = 0;
+            self.plaintext.clear();
         }
         count
     }
 
     /// Encrypts, behind what rustls itself has to say.
-    fn seal(&mut self, bytes: &[u8]) -> io::Result<()> {
-        if self.sealed.capacity() == 0 {
-            self.sealed = SPARE.take();
+    fn encrypt_records(&mut self, bytes: &[u8]) -> io::Result<()> {
+        if self.ciphertext.capacity() == 0 {
+            self.ciphertext = SPARE.take();
         }
-        let (received, sealed) = (&mut self.received, &mut self.sealed);
-        self.ended |= match &mut self.connection {
-            Connection::Accepted(one) => seal(one, bytes, received, sealed)?,
-            Connection::Dialled(one) => seal(one, bytes, received, sealed)?,
+        let (received, ciphertext) = (&mut self.received, &mut self.ciphertext);
+        self.peer_closed |= match &mut self.connection {
+            Connection::Accepted(inner) => encrypt_records(inner, bytes, received, ciphertext)?,
+            Connection::Dialed(inner) => encrypt_records(inner, bytes, received, ciphertext)?,
         };
         Ok(())
     }
@@ -256,48 +261,52 @@ impl TlsStream {
         if self.unconfirmed > 0 || self.connection.state().is_handshaking() {
             return;
         }
-        let (received, sealed) = (&mut self.received, &mut self.sealed);
+        let (received, ciphertext) = (&mut self.received, &mut self.ciphertext);
         match &mut self.connection {
-            Connection::Accepted(one) => say_goodbye(one, received, sealed),
-            Connection::Dialled(one) => say_goodbye(one, received, sealed),
+            Connection::Accepted(inner) => queue_close_notify(inner, received, ciphertext),
+            Connection::Dialed(inner) => queue_close_notify(inner, received, ciphertext),
         }
         // It is the last that is written: who takes no more has gone.
-        let _ = self.flush_sealed();
+        let _ = self.flush_ciphertext();
     }
 }
 
 /// Appends `bytes`, encrypted, to `sealed`. `true`: the other side has ended meanwhile.
-fn seal(
-    connection: &mut impl Records,
+fn encrypt_records(
+    connection: &mut impl RecordProcessor,
     bytes: &[u8],
     received: &mut Vec<u8>,
-    sealed: &mut Vec<u8>,
+    ciphertext: &mut Vec<u8>,
 ) -> io::Result<bool> {
-    let room = bytes.len() + (bytes.len() / (16 << 10) + 1) * RECORD_OVERHEAD;
-    let mut ended = false;
+    let space = bytes.len() + (bytes.len() / (16 << 10) + 1) * RECORD_OVERHEAD;
+    let mut peer_closed = false;
     loop {
         let UnbufferedStatus { discard, state } = connection.next(received);
         match state {
             Ok(ConnectionState::WriteTraffic(mut traffic)) => {
-                encode(sealed, room, |out| match traffic.encrypt(bytes, out) {
+                encode(ciphertext, space, |out| match traffic.encrypt(bytes, out) {
                     Ok(count) => Ok(count),
                     Err(EncryptError::InsufficientSize(size)) => Err(size.required_size),
                     Err(EncryptError::EncryptExhausted) => Ok(0),
                 })?;
-                return Ok(ended);
+                return Ok(peer_closed);
             }
-            Ok(ConnectionState::EncodeTlsData(data)) => encode_own(sealed, data)?,
+            Ok(ConnectionState::EncodeTlsData(data)) => encode_protocol_data(ciphertext, data)?,
             Ok(ConnectionState::TransmitTlsData(data)) => data.done(),
-            Ok(ConnectionState::PeerClosed) => ended = true,
+            Ok(ConnectionState::PeerClosed) => peer_closed = true,
             _ => return Err(broken()),
         }
         received.drain(..discard);
     }
 }
 
-fn say_goodbye(connection: &mut impl Records, received: &mut [u8], sealed: &mut Vec<u8>) {
+fn queue_close_notify(
+    connection: &mut impl RecordProcessor,
+    received: &mut [u8],
+    ciphertext: &mut Vec<u8>,
+) {
     if let Ok(ConnectionState::WriteTraffic(mut traffic)) = connection.next(received).state {
-        let _ = encode(sealed, RECORD_OVERHEAD, |out| {
+        let _ = encode(ciphertext, RECORD_OVERHEAD, |out| {
             match traffic.queue_close_notify(out) {
                 Err(EncryptError::InsufficientSize(size)) => Err(size.required_size),
                 result => Ok(result.unwrap_or(0)),
@@ -307,17 +316,17 @@ fn say_goodbye(connection: &mut impl Records, received: &mut [u8], sealed: &mut 
 }
 
 /// Where decrypted bytes go: to whoever reads, and what is too much for that is kept.
-struct Opened<'a> {
+struct PlaintextSink<'a> {
     into: &'a mut [u8],
     filled: usize,
     rest: &'a mut Vec<u8>,
 }
 
-impl Opened<'_> {
+impl PlaintextSink<'_> {
     fn put(&mut self, bytes: &[u8]) {
-        let room = &mut self.into[self.filled..];
-        let (now, later) = bytes.split_at(room.len().min(bytes.len()));
-        room[..now.len()].copy_from_slice(now);
+        let space = &mut self.into[self.filled..];
+        let (now, later) = bytes.split_at(space.len().min(bytes.len()));
+        space[..now.len()].copy_from_slice(now);
         self.filled += now.len();
         self.rest.extend_from_slice(later);
     }
@@ -328,34 +337,34 @@ impl Opened<'_> {
 fn process(
     connection: &mut Connection,
     received: &mut [u8],
-    opened: &mut Opened<'_>,
-    sealed: &mut Vec<u8>,
+    plaintext: &mut PlaintextSink<'_>,
+    ciphertext: &mut Vec<u8>,
 ) -> (usize, Result<bool, Error>) {
     match connection {
-        Connection::Accepted(one) => process_records(one, received, opened, sealed),
-        Connection::Dialled(one) => process_records(one, received, opened, sealed),
+        Connection::Accepted(inner) => process_records(inner, received, plaintext, ciphertext),
+        Connection::Dialed(inner) => process_records(inner, received, plaintext, ciphertext),
     }
 }
 
 fn process_records(
-    connection: &mut impl Records,
+    connection: &mut impl RecordProcessor,
     received: &mut [u8],
-    opened: &mut Opened<'_>,
-    sealed: &mut Vec<u8>,
+    plaintext: &mut PlaintextSink<'_>,
+    ciphertext: &mut Vec<u8>,
 ) -> (usize, Result<bool, Error>) {
-    let mut taken = 0;
+    let mut consumed = 0;
     let mut result = Ok(false);
     loop {
-        let UnbufferedStatus { discard, state } = connection.next(&mut received[taken..]);
+        let UnbufferedStatus { discard, state } = connection.next(&mut received[consumed..]);
         let mut is_last = false;
         match state {
             Ok(ConnectionState::ReadTraffic(mut traffic)) => {
                 while let Some(Ok(record)) = traffic.next_record() {
-                    opened.put(record.payload);
+                    plaintext.put(record.payload);
                 }
             }
             Ok(ConnectionState::EncodeTlsData(data)) => {
-                is_last = encode_own(sealed, data).is_err();
+                is_last = encode_protocol_data(ciphertext, data).is_err();
             }
             Ok(ConnectionState::TransmitTlsData(data)) => data.done(),
             Ok(ConnectionState::PeerClosed | ConnectionState::Closed) => {
@@ -369,16 +378,19 @@ fn process_records(
                 result = Err(error);
             }
         }
-        taken += discard;
+        consumed += discard;
         if is_last {
-            return (taken, result);
+            return (consumed, result);
         }
     }
 }
 
 /// Appends what rustls itself has to say.
-fn encode_own<Data>(sealed: &mut Vec<u8>, mut data: EncodeTlsData<'_, Data>) -> io::Result<()> {
-    encode(sealed, 4096, |out| match data.encode(out) {
+fn encode_protocol_data<Data>(
+    ciphertext: &mut Vec<u8>,
+    mut data: EncodeTlsData<'_, Data>,
+) -> io::Result<()> {
+    encode(ciphertext, 4096, |out| match data.encode(out) {
         Ok(count) => Ok(count),
         Err(EncodeError::InsufficientSize(size)) => Err(size.required_size),
         Err(EncodeError::AlreadyEncoded) => Ok(0),
@@ -389,18 +401,18 @@ fn encode_own<Data>(sealed: &mut Vec<u8>, mut data: EncodeTlsData<'_, Data>) -> 
 /// the connection cannot go on.
 fn encode(
     out: &mut Vec<u8>,
-    mut room: usize,
+    mut space: usize,
     mut write: impl FnMut(&mut [u8]) -> Result<usize, usize>,
 ) -> io::Result<()> {
     let start = out.len();
     loop {
-        out.resize(start + room, 0);
+        out.resize(start + space, 0);
         match write(&mut out[start..]) {
             Ok(count) => {
                 out.truncate(start + count);
                 return if count > 0 { Ok(()) } else { Err(broken()) };
             }
-            Err(needed) => room = needed,
+            Err(needed) => space = needed,
         }
     }
 }
@@ -412,33 +424,42 @@ fn broken() -> io::Error {
 impl TlsStream {
     /// Reads the socket once and puts what was in its records into `into`: bytes of the socket, and of `into`.
     fn read_records(&mut self, into: &mut [u8], buffer: &mut [u8]) -> io::Result<(usize, usize)> {
-        let kept = self.received.len();
-        if kept > RECORD_BYTES_MAX {
+        let buffered = self.received.len();
+        if buffered > RECORD_BYTES_MAX {
             return Err(broken());
         }
-        let count = self.socket.read(&mut buffer[kept..kept + READ_BYTES])?;
+        let count = self
+            .socket
+            .read(&mut buffer[buffered..buffered + READ_BYTES])?;
         if count == 0 {
-            self.ended = true;
+            self.peer_closed = true;
             return Ok((0, 0));
         }
-        buffer[..kept].copy_from_slice(&self.received);
-        let mut opened = Opened {
+        buffer[..buffered].copy_from_slice(&self.received);
+        let mut plaintext = PlaintextSink {
             into,
             filled: 0,
-            rest: &mut self.opened,
+            rest: &mut self.plaintext,
         };
-        let records = &mut buffer[..kept + count];
-        let (taken, processed) =
-            process(&mut self.connection, records, &mut opened, &mut self.sealed);
-        let filled = opened.filled;
+        let records = &mut buffer[..buffered + count];
+        let (consumed, processed) = process(
+            &mut self.connection,
+            records,
+            &mut plaintext,
+            &mut self.ciphertext,
+        );
+        let filled = plaintext.filled;
         self.received.clear();
-        self.received.extend_from_slice(&records[taken..]);
+        self.received.extend_from_slice(&records[consumed..]);
         if self.received.is_empty() {
             self.received = Vec::new();
         }
-        self.flush_sealed()?;
-        self.ended |= processed.map_err(|error| {
-            io::Error::new(io::ErrorKind::ConnectionAborted, words(&error, false))
+        self.flush_ciphertext()?;
+        self.peer_closed |= processed.map_err(|error| {
+            io::Error::new(
+                io::ErrorKind::ConnectionAborted,
+                describe_error(&error, false),
+            )
         })?;
         Ok((count, filled))
     }
@@ -446,9 +467,9 @@ impl TlsStream {
 
 impl Read for TlsStream {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let mut filled = self.take_opened(into);
+        let mut filled = self.read_buffered_plaintext(into);
         READ_BUFFER.with_borrow_mut(|buffer| {
-            while filled < into.len() && !self.ended {
+            while filled < into.len() && !self.peer_closed {
                 match self.read_records(&mut into[filled..], buffer) {
                     Ok((count, more)) => {
                         filled += more;
@@ -470,7 +491,7 @@ impl Write for TlsStream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let mut written = 0;
         loop {
-            if !self.flush_sealed()? {
+            if !self.flush_ciphertext()? {
                 return if written > 0 {
                     Ok(written)
                 } else {
@@ -482,8 +503,8 @@ impl Write for TlsStream {
             if rest.is_empty() {
                 return Ok(written);
             }
-            let chunk = &rest[..rest.len().min(SEAL_BYTES)];
-            self.seal(chunk)?;
+            let chunk = &rest[..rest.len().min(ENCRYPT_BYTES)];
+            self.encrypt_records(chunk)?;
             self.unconfirmed = chunk.len();
         }
     }

@@ -1,8 +1,8 @@
 //! A client of rustls' own at the other end of a pair of sockets.
 
-use super::client_hello::{is_whole, knows_slow_groups_alone};
-use super::config::{Rules, Settings};
-use super::stream::{Progress, TlsStream};
+use super::client_hello::{is_complete, supports_only_slow_groups};
+use super::config::{TlsConfig, TlsSettings};
+use super::stream::{HandshakeProgress, TlsStream};
 use super::verifier::Verifier;
 use crate::edge::socket::Socket;
 use crate::tls::x509::{Certificate, RevokedSerials};
@@ -26,8 +26,8 @@ const CLIENT: &[u8] = include_bytes!("testdata/client.pem");
 const CLIENT_KEY: &[u8] = include_bytes!("testdata/client.key");
 const REVOKED: &[u8] = include_bytes!("testdata/revoked.pem");
 
-fn settings() -> Settings {
-    Settings {
+fn settings() -> TlsSettings {
+    TlsSettings {
         certificate: SERVER.into(),
         key: SERVER_KEY.into(),
         trusted_cas: Some(CA.into()),
@@ -37,7 +37,7 @@ fn settings() -> Settings {
         allows_tls12: true,
         allows_tls13: true,
         cipher_suites: vec![],
-        names_users: true,
+        identifies_users: true,
     }
 }
 
@@ -68,25 +68,25 @@ fn client(socket: UnixStream, groups: Groups) -> Client {
 fn connected<T: Send + 'static>(
     run: impl FnOnce(Client) -> T + Send + 'static,
 ) -> (TlsStream, JoinHandle<T>) {
-    connected_by(aws_lc_rs::ALL_KX_GROUPS.to_vec(), run)
+    connected_with_groups(aws_lc_rs::ALL_KX_GROUPS.to_vec(), run)
 }
 
 /// The same of a client that knows these groups.
-fn connected_by<T: Send + 'static>(
+fn connected_with_groups<T: Send + 'static>(
     groups: Groups,
     run: impl FnOnce(Client) -> T + Send + 'static,
 ) -> (TlsStream, JoinHandle<T>) {
     let (near, far) = UnixStream::pair().expect("a pair");
     near.set_nonblocking(true).expect("a socket");
-    let rules = Rules::new(&settings(), &[]).expect("good");
+    let config = TlsConfig::new(&settings(), &[]).expect("valid settings");
     let socket = Socket::Unix(mio::net::UnixStream::from_std(near));
-    let mut stream = TlsStream::new(socket, &rules).expect("a stream");
+    let mut stream = TlsStream::new(socket, &config).expect("a stream");
     let thread = std::thread::spawn(move || {
         let mut client = client(far, groups);
-        client.write_all(b"hello").expect("served");
+        client.write_all(b"write").expect("served");
         run(client)
     });
-    while stream.shake_hands().expect("a handshake") != Progress::Done {
+    while stream.handshake().expect("a handshake") != HandshakeProgress::Done {
         std::thread::yield_now();
     }
     (stream, thread)
@@ -104,7 +104,7 @@ fn read(stream: &mut TlsStream, into: &mut [u8]) -> usize {
 }
 
 #[test]
-fn what_a_full_socket_leaves_is_offered_again_and_arrives_once() {
+fn data_retried_after_a_full_socket_arrives_exactly_once() {
     let sent: Vec<u8> = (0..3_000_000u32)
         .map(|number| (number % 251) as u8)
         .collect();
@@ -115,11 +115,11 @@ fn what_a_full_socket_leaves_is_offered_again_and_arrives_once() {
     let (mut stream, reader) = connected(move |mut client| {
         let _ = was_filled.recv();
         let mut received = vec![0; expected.len()];
-        client.read_exact(&mut received).expect("all of it");
-        assert!(received == expected, "it is not what was sent");
+        client.read_exact(&mut received).expect("read");
+        assert!(received == expected, "received data differs from sent data");
         // A socket that is full takes no last word.
-        client.write_all(b"all").expect("served");
-        client.read(&mut [0; 1]).expect("an end that was told")
+        client.write_all(b"write").expect("served");
+        client.read(&mut [0; 1]).expect("close_notify")
     });
     let mut buffer = [0; 100];
     assert_eq!(read(&mut stream, &mut buffer), 5);
@@ -145,10 +145,10 @@ fn what_a_full_socket_leaves_is_offered_again_and_arrives_once() {
 }
 
 #[test]
-fn a_short_read_has_emptied_the_socket() {
+fn a_short_read_means_the_socket_is_drained() {
     let (mut stream, writer) = connected(|mut client| {
         for _ in 0..100 {
-            client.write_all(&[7; 10_000]).expect("taken");
+            client.write_all(&[7; 10_000]).expect("write");
         }
         client
     });
@@ -170,26 +170,26 @@ fn a_short_read_has_emptied_the_socket() {
 }
 
 #[test]
-fn a_quick_group_is_taken_where_the_client_has_one() {
-    let taken = |groups: Groups| {
-        let (_stream, reader) = connected_by(groups, |client| {
+fn negotiates_a_fast_group_if_the_client_supports_one() {
+    let negotiated = |groups: Groups| {
+        let (_stream, reader) = connected_with_groups(groups, |client| {
             let group = client.conn.negotiated_key_exchange_group();
-            group.expect("shaken hands").name()
+            group.expect("the handshake is complete").name()
         });
         reader.join().expect("no panic")
     };
     assert_eq!(
-        taken(aws_lc_rs::ALL_KX_GROUPS.to_vec()),
+        negotiated(aws_lc_rs::ALL_KX_GROUPS.to_vec()),
         NamedGroup::X25519MLKEM768
     );
     let classical: Groups = vec![aws_lc_rs::kx_group::SECP384R1, aws_lc_rs::kx_group::X25519];
-    assert_eq!(taken(classical), NamedGroup::X25519);
-    let alone: Groups = vec![aws_lc_rs::kx_group::SECP384R1];
-    assert_eq!(taken(alone), NamedGroup::secp384r1);
+    assert_eq!(negotiated(classical), NamedGroup::X25519);
+    let slow_only: Groups = vec![aws_lc_rs::kx_group::SECP384R1];
+    assert_eq!(negotiated(slow_only), NamedGroup::secp384r1);
 }
 
 #[test]
-fn connections_of_tls_1_2_may_be_busy_for_ever() {
+fn tls_1_2_suites_have_no_record_limit() {
     let provider = settings().provider(aws_lc_rs::ALL_KX_GROUPS.to_vec());
     let suites = provider.cipher_suites.iter();
     let limits = Vec::from_iter(suites.filter_map(|suite| match suite {
@@ -200,7 +200,7 @@ fn connections_of_tls_1_2_may_be_busy_for_ever() {
 }
 
 #[test]
-fn what_a_client_knows_is_read_from_any_bytes() {
+fn parses_supported_groups_and_survives_malformed_hellos() {
     let hello = |groups: Groups| {
         let (near, _far) = UnixStream::pair().expect("a pair");
         let mut bytes = Vec::new();
@@ -208,19 +208,19 @@ fn what_a_client_knows_is_read_from_any_bytes() {
         client.conn.write_tls(&mut bytes).expect("a hello");
         bytes
     };
-    assert!(!knows_slow_groups_alone(&hello(
+    assert!(!supports_only_slow_groups(&hello(
         aws_lc_rs::ALL_KX_GROUPS.to_vec()
     )));
     let slow = hello(vec![aws_lc_rs::kx_group::SECP384R1]);
-    assert!(knows_slow_groups_alone(&slow) && is_whole(&slow));
+    assert!(supports_only_slow_groups(&slow) && is_complete(&slow));
     for length in 0..slow.len() {
-        assert!(!is_whole(&slow[..length]));
+        assert!(!is_complete(&slow[..length]));
         let mut bytes = slow.clone();
         bytes[length] ^= 0x81;
         // Any answer will do, but there must be one.
         let _ = (
-            knows_slow_groups_alone(&slow[..length]),
-            knows_slow_groups_alone(&bytes),
+            supports_only_slow_groups(&slow[..length]),
+            supports_only_slow_groups(&bytes),
         );
     }
 }
@@ -230,18 +230,18 @@ pub(super) fn client_certificate() -> Certificate {
 }
 
 #[test]
-fn parses_certificates_and_lists_and_survives_damage() {
+fn parses_certificates_and_crls_and_survives_corruption() {
     let parsed = client_certificate();
     assert_eq!(parsed.common_name, "client");
     assert_eq!(parsed.extensions.dns_names, ["localhost", "*.example.com"]);
     assert_eq!(parsed.verify_hostname("[fd00::1]"), Ok(()));
     let revoked = RevokedSerials::parse(REVOKED).expect("a list");
     assert!(revoked.check(std::slice::from_ref(&parsed)).is_err());
-    for place in 0..parsed.der.len() {
-        assert!(Certificate::parse(&parsed.der[..place]).is_err());
-        for bits in [0x01, 0x80, 0x81, parsed.der[place]] {
+    for offset in 0..parsed.der.len() {
+        assert!(Certificate::parse(&parsed.der[..offset]).is_err());
+        for bits in [0x01, 0x80, 0x81, parsed.der[offset]] {
             let mut bytes = parsed.der.clone();
-            bytes[place] ^= bits;
+            bytes[offset] ^= bits;
             // Either result is fine, as long as nothing panics.
             let _ = (Certificate::parse(&bytes), RevokedSerials::parse(&bytes));
         }
@@ -250,7 +250,7 @@ fn parses_certificates_and_lists_and_survives_damage() {
 
 #[test]
 fn rejects_a_chain_whatever_byte_of_the_leaf_is_changed() {
-    let verifier = Verifier::new(&settings()).expect("good");
+    let verifier = Verifier::new(&settings()).expect("valid settings");
     let now = UnixTime::since_unix_epoch(Duration::from_secs(1_900_000_000));
     let der = client_certificate().der;
     assert!(
@@ -258,51 +258,53 @@ fn rejects_a_chain_whatever_byte_of_the_leaf_is_changed() {
             .verify_client_cert(&der.clone().into(), &[], now)
             .is_ok()
     );
-    for place in 0..der.len() {
+    for offset in 0..der.len() {
         let mut bytes = der.clone();
-        bytes[place] ^= 1;
+        bytes[offset] ^= 1;
         assert!(
             verifier
                 .verify_client_cert(&bytes.into(), &[], now)
                 .is_err(),
-            "byte {place}"
+            "byte {offset}"
         );
     }
 }
 
 #[test]
-fn what_cannot_be_used_is_refused_by_name() {
-    let fault = |change: &dyn Fn(&mut Settings)| {
+fn rejects_invalid_settings_with_a_specific_error() {
+    let error_for = |change: &dyn Fn(&mut TlsSettings)| {
         let mut settings = settings();
         change(&mut settings);
-        Rules::new(&settings, &[]).err().expect("refused")
+        TlsConfig::new(&settings, &[])
+            .err()
+            .expect("the settings are rejected")
     };
     assert_eq!(
-        fault(&|settings| settings.key = CLIENT_KEY.into()),
+        error_for(&|settings| settings.key = CLIENT_KEY.into()),
         "tls: private key does not match public key"
     );
     assert_eq!(
-        fault(&|settings| settings.certificate = b"none".into()),
+        error_for(&|settings| settings.certificate = b"none".into()),
         "tls: failed to find any PEM data in certificate input"
     );
     assert_eq!(
-        fault(&|settings| settings.revocation_list = Some(b"none".into())),
+        error_for(&|settings| settings.revocation_list = Some(b"none".into())),
         "x509: malformed crl"
     );
 }
 
 #[test]
-fn a_certificate_that_was_good_is_looked_at_again_later() {
-    let verifier = Verifier::new(&settings()).expect("good");
+fn reverifies_a_cached_certificate_at_a_later_time() {
+    let verifier = Verifier::new(&settings()).expect("valid settings");
     let certificate = CertificateDer::from_pem_slice(CLIENT).expect("PEM");
     let mut forged = certificate.to_vec();
     *forged.last_mut().expect("a signature") ^= 1;
-    let is_good = |certificate: &CertificateDer<'_>, year: u64| {
+    let is_valid = |certificate: &CertificateDer<'_>, year: u64| {
         let since_1970 = Duration::from_secs((year - 1970) * 31_557_600);
         let now = UnixTime::since_unix_epoch(since_1970);
         verifier.verify_client_cert(certificate, &[], now).is_ok()
     };
-    assert!(is_good(&certificate, 2030) && is_good(&certificate, 2030));
-    assert!(!is_good(&certificate, 2200));
-    assert!(is_good(&certificate, 2030) && !is_good(&forged.into(), 2030));
+    assert!(is_valid(&certificate, 2030) && is_valid(&certificate, 2030));
+    assert!(!is_valid(&certificate, 2200));
+    assert!(is_valid(&certificate, 2030) && !is_valid(&forged.into(), 2030));
 }

@@ -1,6 +1,6 @@
 //! Verifies the other side's certificates, for listeners and dialers alike: first the chain, then etcd's options.
 
-use super::config::Settings;
+use super::config::TlsSettings;
 use super::signatures::{self, Version};
 use crate::tls::x509::{Certificate, ChainError, Purpose, RevokedSerials, Roots, parse_presented};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -17,12 +17,12 @@ const BAD_CERTIFICATE: CertificateError = CertificateError::BadEncoding;
 
 thread_local! {
     /// Why the handshake that this thread is processing failed. rustls' errors cannot carry the details.
-    static REFUSED: RefCell<Option<Refused>> = const { RefCell::new(None) };
+    static REJECTION: RefCell<Option<CertificateRejection>> = const { RefCell::new(None) };
 }
 
 /// Why a certificate was rejected.
 #[derive(Debug)]
-pub struct Refused {
+pub struct CertificateRejection {
     pub why: String,
     /// Set if its chain is valid.
     pub certificate: Option<Certificate>,
@@ -31,13 +31,13 @@ pub struct Refused {
 /// Records the reason for `take_refused`, and returns the error that selects the alert.
 pub fn reject(alert: CertificateError, why: String, certificate: Option<&Certificate>) -> Error {
     let certificate = certificate.cloned();
-    REFUSED.set(Some(Refused { why, certificate }));
+    REJECTION.set(Some(CertificateRejection { why, certificate }));
     Error::InvalidCertificate(alert)
 }
 
 /// Returns why a certificate was rejected in the bytes that this thread processed last, if one was.
-pub fn take_refused() -> Option<Refused> {
-    REFUSED.take()
+pub fn take_rejection() -> Option<CertificateRejection> {
+    REJECTION.take()
 }
 
 /// A chain, and the second in which it was verified.
@@ -56,7 +56,7 @@ pub struct Verifier {
 }
 
 impl Verifier {
-    pub fn new(settings: &Settings) -> Result<Verifier, String> {
+    pub fn new(settings: &TlsSettings) -> Result<Verifier, String> {
         let roots = settings
             .trusted_cas
             .as_deref()

@@ -78,7 +78,7 @@ impl fmt::Display for WalError {
             } => {
                 write!(f, "wal: {operation} {}: {message}", path.display())?;
                 if *no_space {
-                    f.write_str("; make room and start again, what was acknowledged is kept")?;
+                    f.write_str("; free disk space and restart, no acknowledged data was lost")?;
                 }
                 Ok(())
             }
@@ -89,14 +89,14 @@ impl fmt::Display for WalError {
             } => {
                 write!(
                     f,
-                    "wal: segment {segment} is damaged at offset {offset}: {reason}"
+                    "wal: segment {segment} is corrupt at offset {offset}: {reason}"
                 )
             }
             Self::Locked { dir } => {
                 write!(f, "wal: {} is in use by another process", dir.display())
             }
-            Self::Absent { dir } => write!(f, "wal: no log in {}", dir.display()),
-            Self::Exists { dir } => write!(f, "wal: {} holds a log already", dir.display()),
+            Self::Absent { dir } => write!(f, "wal: no WAL found in {}", dir.display()),
+            Self::Exists { dir } => write!(f, "wal: {} already contains a WAL", dir.display()),
             Self::Invalid { reason } => write!(f, "wal: {reason}"),
         }
     }

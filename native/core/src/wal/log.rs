@@ -8,10 +8,10 @@ use super::codec::{BLOCK_BYTES, Chain, HardState, SnapshotMark, padded, seal};
 use super::disk::{Access, Disk};
 use super::error::WalError;
 use super::preallocate::{
-    self, OpenSegment, Plan, Spares, make_segment, open_for_writing, write_zeros,
+    self, OpenSegment, SegmentPlan, Spares, create_segment, open_for_writing, write_zeros,
 };
 use super::replay::Replay;
-use super::scan::{Cut, Scan, scan};
+use super::scan::{Scan, TornTail, scan};
 use super::segment::TEMPORARY_SUFFIX;
 use super::shared::{Notify, Options, Progress, Shared, lock};
 use super::state::LogState;
@@ -32,7 +32,7 @@ pub struct Recovered {
     /// Of the newest entry, or the mark's.
     pub last_index: u64,
     /// A torn batch that was cut: segment, offset, bytes.
-    pub cut: Option<(String, u64, u64)>,
+    pub torn_tail: Option<(String, u64, u64)>,
     /// Whether writes go past the page cache.
     pub direct: bool,
 }
@@ -46,7 +46,7 @@ pub struct Wal {
 
 struct Threads {
     writer: JoinHandle<()>,
-    preparer: JoinHandle<()>,
+    preallocator: JoinHandle<()>,
     /// Keeps other processes out.
     _lock: Box<dyn Send + Sync>,
 }
@@ -85,7 +85,7 @@ impl Wal {
             hard_state: None,
             mark: None,
             last_index: 0,
-            cut: None,
+            torn_tail: None,
             direct: current.direct,
         };
         let mut spares = Spares::default();
@@ -100,7 +100,7 @@ impl Wal {
             older,
             chain,
             state,
-            quick: 0,
+            fast_batches: 0,
         };
         Ok((Self::start(shared, writer, guard)?, recovered))
     }
@@ -122,8 +122,8 @@ impl Wal {
         let guard = lock_dir(disk.as_ref(), &options)?;
         let mut scan = scan(disk.as_ref(), &options.dir)?;
         remove_files(disk.as_ref(), &options, &scan.temporary)?;
-        if let Some(cut) = &scan.cut {
-            zero_cut(disk.as_ref(), &options, cut)?;
+        if let Some(cut) = &scan.torn_tail {
+            zero_torn_tail(disk.as_ref(), &options, cut)?;
         }
         let spares = open_spares(disk.as_ref(), &options, &mut scan)?;
         let newest = scan.segments.last().expect("a scan has a segment").clone();
@@ -141,7 +141,7 @@ impl Wal {
             older,
             chain: scan.chain,
             state: scan.state,
-            quick: 0,
+            fast_batches: 0,
         };
         Ok((Self::start(shared, writer, guard)?, recovered, replay))
     }
@@ -153,21 +153,21 @@ impl Wal {
     ) -> Result<Self, WalError> {
         let dir = shared.options.dir.clone();
         let spawn = |name: &str| thread::Builder::new().name(name.to_owned());
-        let for_preparer = shared.clone();
-        let preparer = spawn("wal-prepare")
-            .spawn(move || preallocate::run(&for_preparer))
+        let for_preallocator = shared.clone();
+        let preallocator = spawn("wal-prepare")
+            .spawn(move || preallocate::run(&for_preallocator))
             .map_err(WalError::io("start thread for", &dir))?;
-        let (for_writer, its_own) = (shared.clone(), Arc::new(Mutex::new(writer)));
-        let writer_state = its_own.clone();
+        let (for_writer, thread_state) = (shared.clone(), Arc::new(Mutex::new(writer)));
+        let writer_state = thread_state.clone();
         let writer = spawn("wal")
-            .spawn(move || writer::run(&for_writer, &its_own))
+            .spawn(move || writer::run(&for_writer, &thread_state))
             .map_err(WalError::io("start thread for", &dir))?;
         Ok(Self {
             shared,
             writer: writer_state,
             threads: Mutex::new(Some(Threads {
                 writer,
-                preparer,
+                preallocator,
                 _lock: guard,
             })),
         })
@@ -182,7 +182,7 @@ impl Wal {
     /// Like `append`, but when the log rests, its disk has been quick lately and the segment has room, this writes and
     /// syncs the records itself, which saves two changes of threads. True: they are durable, and no wake-up tells of
     /// it. A disk that stalls holds the caller once; after that it is not asked to wait until the disk is quick again.
-    pub fn append_here(&self, records: &[u8], token: u64) -> bool {
+    pub fn append_inline(&self, records: &[u8], token: u64) -> bool {
         let Some(mut chunk) = self.shared.claim(records, token) else {
             self.shared.append(records, token);
             return false;
@@ -230,7 +230,7 @@ impl Wal {
         // A thread that panicked has ended the process.
         let _ = threads.writer.join();
         self.shared.close_spares();
-        let _ = threads.preparer.join();
+        let _ = threads.preallocator.join();
     }
 }
 
@@ -272,9 +272,9 @@ fn first_segment(
     head.set_len(padded(used));
     let head = std::cell::RefCell::new(head);
     let chain = std::cell::Cell::new(Chain::default());
-    let made = make_segment(
+    let created = create_segment(
         disk,
-        &Plan {
+        &SegmentPlan {
             dir: &options.dir,
             sequence: 1,
             size,
@@ -287,7 +287,7 @@ fn first_segment(
                 chain.set(seal(
                     (*head).as_mut(),
                     used,
-                    open.segment.place(0),
+                    open.segment.location(0),
                     Chain::default(),
                 ));
                 open.file
@@ -297,12 +297,12 @@ fn first_segment(
             },
         },
     )?;
-    let current = made.expect("nobody stops the first segment");
+    let current = created.expect("creation of the first segment is never canceled");
     Ok((current, padded(used) as u64, chain.get()))
 }
 
 /// Zeroes a torn batch, durably, before anything is written behind it.
-fn zero_cut(disk: &dyn Disk, options: &Options, cut: &Cut) -> Result<(), WalError> {
+fn zero_torn_tail(disk: &dyn Disk, options: &Options, cut: &TornTail) -> Result<(), WalError> {
     let path = cut.segment.path(&options.dir);
     let file = disk
         .open(&path, Access::Buffered)
@@ -314,12 +314,12 @@ fn zero_cut(disk: &dyn Disk, options: &Options, cut: &Cut) -> Result<(), WalErro
 
 /// Spares left by the last run are used, unless segments now have another size.
 fn open_spares(disk: &dyn Disk, options: &Options, scan: &mut Scan) -> Result<Spares, WalError> {
-    let good = scan
+    let reusable = scan
         .spares
         .iter()
         .take_while(|&&(_, size)| size == options.segment_bytes)
         .count();
-    for (segment, _) in scan.spares.drain(good..).rev() {
+    for (segment, _) in scan.spares.drain(reusable..).rev() {
         remove_files(disk, options, &[segment.file_name()])?;
     }
     let mut spares = Spares::default();
@@ -346,13 +346,13 @@ fn open_newest(disk: &dyn Disk, options: &Options, scan: &Scan) -> Result<OpenSe
     let newest = scan.segments.last().expect("a scan has a segment");
     let path = newest.segment.path(&options.dir);
     // A full segment has no block for the trial write; nothing will be written to it either.
-    let room = newest.end + BLOCK_BYTES as u64 <= newest.size;
-    let (file, direct) = open_for_writing(disk, &path, options.direct && room, newest.end)?;
+    let has_space = newest.end + BLOCK_BYTES as u64 <= newest.size;
+    let (file, direct) = open_for_writing(disk, &path, options.direct && has_space, newest.end)?;
     Ok(OpenSegment {
         segment: newest.segment,
         file,
         size: newest.size,
-        direct: direct || !room,
+        direct: direct || !has_space,
     })
 }
 
@@ -362,8 +362,8 @@ fn recovered(scan: &Scan, direct: bool) -> Recovered {
         hard_state: scan.state.hard_state,
         mark: scan.state.mark.clone(),
         last_index: scan.state.last_index,
-        cut: scan
-            .cut
+        torn_tail: scan
+            .torn_tail
             .as_ref()
             .map(|cut| (cut.segment.file_name(), cut.from, cut.to - cut.from)),
         direct,

@@ -61,7 +61,7 @@ impl Shared {
         }
     }
 
-    pub fn give_released(&self, released: Released) {
+    pub fn queue_released(&self, released: Released) {
         lock(&self.spares).released.push_back(released);
         self.spares_changed.notify_all();
     }
@@ -102,7 +102,7 @@ pub(crate) fn run(shared: &Arc<Shared>) {
 /// Waits for something to do; `None` at the end. On a full disk it comes back from time to time.
 fn next_task(shared: &Shared) -> Option<Task> {
     let mut spares = lock(&shared.spares);
-    let mut rested = spares.no_space.is_none();
+    let mut retry_due = spares.no_space.is_none();
     loop {
         if shared.failed() {
             return None;
@@ -113,7 +113,7 @@ fn next_task(shared: &Shared) -> Option<Task> {
         if spares.closing {
             return None;
         }
-        let can_try = rested || !spares.pool.is_empty();
+        let can_try = retry_due || !spares.pool.is_empty();
         if spares.ready.is_empty() && can_try {
             let sequence = spares.next_sequence;
             return Some(Task::Prepare {
@@ -121,7 +121,7 @@ fn next_task(shared: &Shared) -> Option<Task> {
                 recycled: spares.pool.pop(),
             });
         }
-        if rested {
+        if retry_due {
             spares = wait(&shared.spares_changed, spares);
         } else {
             let waited = shared
@@ -129,7 +129,7 @@ fn next_task(shared: &Shared) -> Option<Task> {
                 .wait_timeout(spares, shared.options.space_retry);
             let (guard, timeout) = waited.unwrap_or_else(PoisonError::into_inner);
             spares = guard;
-            rested = timeout.timed_out();
+            retry_due = timeout.timed_out();
         }
     }
 }
@@ -156,9 +156,9 @@ fn prepare_spare(
     sequence: u64,
     recycled: Option<PathBuf>,
 ) -> Result<(), WalError> {
-    let made = make_segment(
+    let created = create_segment(
         shared.disk.as_ref(),
-        &Plan {
+        &SegmentPlan {
             dir: &shared.options.dir,
             sequence,
             size: shared.options.segment_bytes,
@@ -169,7 +169,7 @@ fn prepare_spare(
         },
     );
     let mut spares = lock(&shared.spares);
-    match made {
+    match created {
         Ok(Some(spare)) => {
             spares.ready.push_back(spare);
             spares.next_sequence = sequence + 1;
@@ -192,7 +192,7 @@ fn temporary_path(dir: &Path, segment: SegmentId) -> PathBuf {
 }
 
 /// How a segment is made.
-pub(crate) struct Plan<'a> {
+pub(crate) struct SegmentPlan<'a> {
     pub dir: &'a Path,
     pub sequence: u64,
     pub size: u64,
@@ -207,9 +207,9 @@ pub(crate) struct Plan<'a> {
 
 /// Makes a segment: zero all over and durable before it has its name. `None` if told to stop.
 /// Where it fails, it leaves no file behind, for the space is needed.
-pub(crate) fn make_segment(
+pub(crate) fn create_segment(
     disk: &dyn Disk,
-    plan: &Plan<'_>,
+    plan: &SegmentPlan<'_>,
 ) -> Result<Option<OpenSegment>, WalError> {
     let id = disk.random().map_err(WalError::io("random", plan.dir))?;
     let segment = SegmentId {
@@ -235,7 +235,7 @@ pub(crate) fn make_segment(
 
 fn fill_temporary(
     disk: &dyn Disk,
-    plan: &Plan<'_>,
+    plan: &SegmentPlan<'_>,
     segment: SegmentId,
     temporary: &Path,
 ) -> Result<Option<OpenSegment>, WalError> {

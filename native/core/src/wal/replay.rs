@@ -7,7 +7,7 @@ use super::codec::{BATCH_HEAD_BYTES, Chain, Entries, Kind, Malformed, for_each_r
 use super::disk::Disk;
 use super::error::WalError;
 use super::scan::{Position, Rewrites, UsedSegment};
-use super::segment::{Found, SegmentReader};
+use super::segment::{ReadResult, SegmentReader};
 
 /// Gives the entries behind the snapshot mark as entries records. Those of a record that were rewritten
 /// later, or lie at or below the mark, are left out of it.
@@ -34,7 +34,8 @@ impl Replay {
             && self.next_index <= self.last_index
             && self.ordinal < self.segments.len()
         {
-            if self.offset >= self.segments[self.ordinal].end || !self.matters() {
+            if self.offset >= self.segments[self.ordinal].end || !self.segment_has_needed_entries()
+            {
                 (self.ordinal, self.offset, self.chain, self.reader) =
                     (self.ordinal + 1, 0, None, None);
                 continue;
@@ -42,8 +43,8 @@ impl Replay {
             self.next_batch(into)?;
         }
         if into.is_empty() && self.next_index <= self.last_index {
-            return Err(self.damaged(format!(
-                "entry {} was there and is not any more",
+            return Err(self.corruption_error(format!(
+                "entry {} disappeared after the WAL was scanned",
                 self.next_index
             )));
         }
@@ -51,11 +52,11 @@ impl Replay {
     }
 
     /// Whether the segment can hold an entry that is still wanted.
-    fn matters(&self) -> bool {
+    fn segment_has_needed_entries(&self) -> bool {
         self.segments[self.ordinal].max_index >= self.next_index
     }
 
-    fn damaged(&self, reason: impl Into<String>) -> WalError {
+    fn corruption_error(&self, reason: impl Into<String>) -> WalError {
         let segment = self.segments.get(self.ordinal).or(self.segments.last());
         let name = segment.map_or(String::new(), |used| used.segment.file_name());
         WalError::corrupt(&name, self.offset, reason)
@@ -68,27 +69,27 @@ impl Replay {
             None => SegmentReader::open(self.disk.as_ref(), &self.dir, segment)?,
         };
         match reader.read(self.offset, self.chain)? {
-            Found::Batch {
+            ReadResult::Batch {
                 bytes,
                 next,
                 length,
             } => {
-                self.give(bytes, into)
-                    .map_err(|Malformed(reason)| self.damaged(reason))?;
+                self.append_valid_entries(bytes, into)
+                    .map_err(|Malformed(reason)| self.corruption_error(reason))?;
                 (self.offset, self.chain) = (self.offset + length, Some(next));
             }
-            Found::Damaged { at, reason } => {
+            ReadResult::Corrupt { at, reason } => {
                 return Err(WalError::corrupt(&segment.file_name(), at, reason));
             }
-            Found::End | Found::Torn { .. } => {
-                return Err(self.damaged("batch was there and is not any more"));
+            ReadResult::End | ReadResult::Torn { .. } => {
+                return Err(self.corruption_error("batch disappeared after the WAL was scanned"));
             }
         }
         self.reader = Some(reader);
         Ok(())
     }
 
-    fn give(&mut self, bytes: &[u8], into: &mut Vec<u8>) -> Result<(), Malformed> {
+    fn append_valid_entries(&mut self, bytes: &[u8], into: &mut Vec<u8>) -> Result<(), Malformed> {
         let (ordinal, offset) = (self.ordinal, self.offset + BATCH_HEAD_BYTES as u64);
         for_each_record(&bytes[BATCH_HEAD_BYTES..], |record| {
             if record.kind != Kind::Entries {

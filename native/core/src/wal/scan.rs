@@ -12,7 +12,7 @@ use super::codec::{
 };
 use super::disk::Disk;
 use super::error::WalError;
-use super::segment::{Found, SegmentId, SegmentReader, TEMPORARY_SUFFIX};
+use super::segment::{ReadResult, SegmentId, SegmentReader, TEMPORARY_SUFFIX};
 use super::state::{LogState, Rewrite};
 
 /// A segment that holds batches.
@@ -28,7 +28,7 @@ pub struct UsedSegment {
 
 /// Where a torn batch lies.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Cut {
+pub struct TornTail {
     pub segment: SegmentId,
     pub from: u64,
     pub to: u64,
@@ -49,7 +49,7 @@ pub struct Scan {
     /// Index of the first entry that the log still has, were it not for the mark.
     pub first_index: u64,
     pub rewrites: Rewrites,
-    pub cut: Option<Cut>,
+    pub torn_tail: Option<TornTail>,
 }
 
 /// Which entries were voided by a later record. Only those that matter are kept: positions and indexes
@@ -87,7 +87,7 @@ pub fn scan(disk: &dyn Disk, dir: &Path) -> Result<Scan, WalError> {
     if used == 0 {
         return Err(match found.first() {
             Some(segment) => {
-                WalError::corrupt(&segment.file_name(), 0, "the log's first segment is empty")
+                WalError::corrupt(&segment.file_name(), 0, "the first WAL segment is empty")
             }
             None => WalError::Absent {
                 dir: dir.to_path_buf(),
@@ -112,7 +112,7 @@ pub fn scan(disk: &dyn Disk, dir: &Path) -> Result<Scan, WalError> {
         return Err(WalError::corrupt(
             &found[0].file_name(),
             0,
-            "the log's first segment is empty",
+            "the first WAL segment is empty",
         ));
     }
     check_start(&scan)?;
@@ -147,7 +147,7 @@ fn list(disk: &dyn Disk, dir: &Path) -> Result<(Vec<SegmentId>, Vec<String>), Wa
     for pair in segments.windows(2) {
         if pair[1].sequence != pair[0].sequence + 1 {
             let reason = format!(
-                "the segment before it is missing, {:016x} is there",
+                "the preceding segment is missing; the last one before the gap is {:016x}",
                 pair[0].sequence
             );
             return Err(WalError::corrupt(&pair[1].file_name(), 0, reason));
@@ -170,7 +170,7 @@ fn used_count(disk: &dyn Disk, dir: &Path, segments: &[SegmentId]) -> Result<usi
             return Err(WalError::corrupt(
                 &segment.file_name(),
                 0,
-                "segment is shorter than it was made",
+                "segment is shorter than its original size",
             ));
         }
         if reader.first_nonzero(0)?.is_some() {
@@ -197,25 +197,25 @@ impl SegmentScan<'_> {
             let first_of_all = self.ordinal == 0 && offset == 0;
             let chain = (!first_of_all).then_some(self.scan.chain);
             match reader.read(offset, chain)? {
-                Found::Batch {
+                ReadResult::Batch {
                     bytes,
                     next,
                     length,
                 } => {
                     if offset == 0 {
-                        self.head(bytes, size)?;
+                        self.read_head(bytes, size)?;
                     } else {
-                        max_index = max_index.max(self.records(bytes, offset)?);
+                        max_index = max_index.max(self.apply_batch(bytes, offset)?);
                     }
                     self.scan.chain = next;
                     offset += length;
                 }
-                Found::Torn { length } => {
-                    self.torn(reader, offset, length)?;
+                ReadResult::Torn { length } => {
+                    self.handle_torn_batch(reader, offset, length)?;
                     break;
                 }
-                Found::End => break,
-                Found::Damaged { at, reason } => return Err(self.corrupt(at, reason)),
+                ReadResult::End => break,
+                ReadResult::Corrupt { at, reason } => return Err(self.corrupt(at, reason)),
             }
         }
         if offset == 0 {
@@ -236,7 +236,7 @@ impl SegmentScan<'_> {
     }
 
     /// The batch that opens the segment.
-    fn head(&mut self, bytes: &[u8], size: u64) -> Result<(), WalError> {
+    fn read_head(&mut self, bytes: &[u8], size: u64) -> Result<(), WalError> {
         let mut records: Vec<Record<'_>> = Vec::new();
         let read = for_each_record(&bytes[BATCH_HEAD_BYTES..], |record| {
             records.push(record);
@@ -246,19 +246,19 @@ impl SegmentScan<'_> {
             .and_then(|()| LogState::from_head(&records))
             .map_err(|Malformed(r)| self.corrupt(0, r))?;
         if read_segment_head(&records[0]).map_err(|Malformed(r)| self.corrupt(0, r))? != size {
-            return Err(self.corrupt(size, "segment has not the size that it was made with"));
+            return Err(self.corrupt(size, "segment size differs from the size in its head"));
         }
         if self.ordinal == 0 {
             self.scan.first_index = head.last_index + 1;
             self.scan.state = head;
-        } else if !self.scan.state.is_head(&head) {
-            return Err(self.corrupt(0, "segment head does not repeat the state of the log"));
+        } else if !self.scan.state.matches_head(&head) {
+            return Err(self.corrupt(0, "segment head does not match the preceding WAL state"));
         }
         Ok(())
     }
 
     /// A further batch; returns the highest index of its entries.
-    fn records(&mut self, bytes: &[u8], offset: u64) -> Result<u64, WalError> {
+    fn apply_batch(&mut self, bytes: &[u8], offset: u64) -> Result<u64, WalError> {
         let mut max_index = 0;
         let mut at = offset + BATCH_HEAD_BYTES as u64;
         let read = for_each_record(&bytes[BATCH_HEAD_BYTES..], |record| {
@@ -276,7 +276,7 @@ impl SegmentScan<'_> {
     }
 
     /// A sector of the batch at `offset` was never written: cut it if nothing can follow it.
-    fn torn(
+    fn handle_torn_batch(
         &mut self,
         reader: &mut SegmentReader,
         offset: u64,
@@ -294,9 +294,9 @@ impl SegmentScan<'_> {
             None => survey.valid_head.is_some(),
         };
         if follows {
-            return Err(self.corrupt(offset, "torn batch, but more follows it"));
+            return Err(self.corrupt(offset, "torn batch, but more data follows it"));
         }
-        self.scan.cut = Some(Cut {
+        self.scan.torn_tail = Some(TornTail {
             segment: self.segment,
             from: offset,
             to: survey.used_end,

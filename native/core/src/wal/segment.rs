@@ -7,8 +7,8 @@
 use std::path::{Path, PathBuf};
 
 use super::codec::{
-    BLOCK_BYTES, BatchHead, Chain, Malformed, Place, SECTOR_BYTES, is_torn, is_zero, open_batch,
-    read_batch_head,
+    BLOCK_BYTES, BatchHead, BatchLocation, Chain, Malformed, SECTOR_BYTES, is_torn, is_zero,
+    read_batch_head, verify_batch,
 };
 use super::disk::{Access, Disk, DiskFile};
 use super::error::WalError;
@@ -43,8 +43,8 @@ impl SegmentId {
         (parsed.file_name() == name).then_some(parsed)
     }
 
-    pub fn place(&self, offset: u64) -> Place {
-        Place {
+    pub fn location(&self, offset: u64) -> BatchLocation {
+        BatchLocation {
             segment_id: self.id,
             sequence: self.sequence,
             offset,
@@ -54,7 +54,7 @@ impl SegmentId {
 
 /// What is at an offset of a segment.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Found<'a> {
+pub enum ReadResult<'a> {
     /// A whole, valid batch; `bytes` are its records with the head, without the padding.
     Batch {
         bytes: &'a [u8],
@@ -66,7 +66,7 @@ pub enum Found<'a> {
     /// A batch of which at least one sector was never written; `length` is known if its head was.
     Torn { length: Option<u64> },
     /// Anything else.
-    Damaged { at: u64, reason: &'static str },
+    Corrupt { at: u64, reason: &'static str },
 }
 
 /// Reads one segment through a window, from its start on.
@@ -116,38 +116,38 @@ impl SegmentReader {
 
     /// Reads what is at `offset`, a multiple of 4096, where a batch linked to `chain` is expected;
     /// without a chain any link is right.
-    pub fn read(&mut self, offset: u64, chain: Option<Chain>) -> Result<Found<'_>, WalError> {
+    pub fn read(&mut self, offset: u64, chain: Option<Chain>) -> Result<ReadResult<'_>, WalError> {
         if offset == self.size {
-            return Ok(Found::End);
+            return Ok(ReadResult::End);
         }
         if offset + BLOCK_BYTES as u64 > self.size {
-            return Ok(Found::Damaged {
+            return Ok(ReadResult::Corrupt {
                 at: offset,
                 reason: "segment ends within a block",
             });
         }
-        let place = self.segment.place(offset);
+        let location = self.segment.location(offset);
         let sector = self.view(offset, SECTOR_BYTES)?;
         if is_zero(sector) {
             let end = self.first_nonzero(offset)?.is_none();
             return Ok(if end {
-                Found::End
+                ReadResult::End
             } else {
-                Found::Torn { length: None }
+                ReadResult::Torn { length: None }
             });
         }
-        let head = match read_batch_head(sector, place) {
+        let head = match read_batch_head(sector, location) {
             Ok(head) => head,
-            Err(Malformed(reason)) => return Ok(Found::Damaged { at: offset, reason }),
+            Err(Malformed(reason)) => return Ok(ReadResult::Corrupt { at: offset, reason }),
         };
         if chain.is_some_and(|chain| chain != head.chain) {
-            return Ok(Found::Damaged {
+            return Ok(ReadResult::Corrupt {
                 at: offset,
                 reason: "batch does not follow the one before it",
             });
         }
         if offset + head.length() as u64 > self.size {
-            return Ok(Found::Damaged {
+            return Ok(ReadResult::Corrupt {
                 at: offset,
                 reason: "batch is longer than its segment",
             });
@@ -155,19 +155,19 @@ impl SegmentReader {
         self.read_body(offset, head)
     }
 
-    fn read_body(&mut self, offset: u64, head: BatchHead) -> Result<Found<'_>, WalError> {
+    fn read_body(&mut self, offset: u64, head: BatchHead) -> Result<ReadResult<'_>, WalError> {
         let length = head.length() as u64;
         let bytes = self.view(offset, head.length())?;
         if is_torn(bytes) {
-            return Ok(Found::Torn {
+            return Ok(ReadResult::Torn {
                 length: Some(length),
             });
         }
         // The window must not be read again behind this: the batch is unmasked in place.
-        let opened = open_batch(bytes, &head);
+        let opened = verify_batch(bytes, &head);
         let bytes = &bytes[..head.used];
         Ok(match opened {
-            Ok(crc) => Found::Batch {
+            Ok(crc) => ReadResult::Batch {
                 bytes,
                 next: Chain {
                     number: head.chain.number + 1,
@@ -175,7 +175,7 @@ impl SegmentReader {
                 },
                 length,
             },
-            Err((at, Malformed(reason))) => Found::Damaged {
+            Err((at, Malformed(reason))) => ReadResult::Corrupt {
                 at: offset + at as u64,
                 reason,
             },
@@ -209,13 +209,13 @@ impl SegmentReader {
         let mut at = from;
         while at < self.size {
             let length = (BLOCK_BYTES as u64).min(self.size - at) as usize;
-            let place = self.segment.place(at);
+            let location = self.segment.location(at);
             let block = self.view(at, length)?;
             if !is_zero(block) {
                 survey.used_end = at + length as u64;
                 if survey.valid_head.is_none()
                     && length == BLOCK_BYTES
-                    && read_batch_head(block, place).is_ok()
+                    && read_batch_head(block, location).is_ok()
                 {
                     survey.valid_head = Some(at);
                 }
@@ -238,7 +238,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_read_back() {
+    fn file_names_round_trip() {
         let segment = SegmentId {
             sequence: 0x1f,
             id: 0xdead_beef,

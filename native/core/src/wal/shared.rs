@@ -54,8 +54,8 @@ impl Options {
     }
 
     pub(crate) fn check(&self) -> Result<(), WalError> {
-        let whole = self.segment_bytes.is_multiple_of(BLOCK_BYTES as u64);
-        if !whole || self.segment_bytes < 4 * BLOCK_BYTES as u64 {
+        let is_aligned = self.segment_bytes.is_multiple_of(BLOCK_BYTES as u64);
+        if !is_aligned || self.segment_bytes < 4 * BLOCK_BYTES as u64 {
             return Err(WalError::Invalid {
                 reason: "segment size must be a multiple of 4096, at least 16384",
             });
@@ -160,20 +160,20 @@ impl Shared {
             return queue.queued_bytes;
         }
         queue.push(records, token, self.options.batch_bytes_max);
-        let waiting = queue.queued_bytes;
+        let queued = queue.queued_bytes;
         self.wake_writer(queue);
-        waiting
+        queued
     }
 
     /// A chunk for a caller who writes `records` itself. None: the log has something else to do first.
     pub fn claim(&self, records: &[u8], token: u64) -> Option<Chunk> {
         let mut queue = lock(&self.queue);
-        if !queue.rests() || self.failed() {
+        if !queue.is_idle() || self.failed() {
             return None;
         }
         queue.busy = true;
         queue.push(records, token, self.options.batch_bytes_max);
-        match queue.take() {
+        match queue.pop_work() {
             Some(Work::Write(chunk)) => Some(chunk),
             _ => unreachable!("a chunk was pushed"),
         }
@@ -187,7 +187,7 @@ impl Shared {
         let mut queue = lock(&self.queue);
         queue.busy = false;
         if done {
-            queue.keep(chunk.buffer, self.options.batch_bytes_max);
+            queue.recycle_buffer(chunk.buffer, self.options.batch_bytes_max);
         } else {
             queue.queued_bytes += chunk.buffer.len() - BATCH_HEAD_BYTES;
             queue.chunks.push_front(chunk);
@@ -230,7 +230,7 @@ impl Shared {
         loop {
             // What a caller has claimed comes before all else.
             if !queue.busy
-                && let Some(work) = queue.take()
+                && let Some(work) = queue.pop_work()
             {
                 queue.busy = true;
                 return work;
@@ -266,7 +266,7 @@ impl Shared {
         let mut queue = lock(&self.queue);
         queue.busy = false;
         if let Some(chunk) = chunk {
-            queue.keep(chunk.buffer, self.options.batch_bytes_max);
+            queue.recycle_buffer(chunk.buffer, self.options.batch_bytes_max);
             drop(queue);
             self.wake_caller();
         }
@@ -325,20 +325,20 @@ impl Shared {
 
 impl Queue {
     fn push(&mut self, records: &[u8], token: u64, batch_bytes_max: usize) {
-        let room = batch_bytes_max.saturating_sub(records.len());
+        let space = batch_bytes_max.saturating_sub(records.len());
         if let Some(chunk) = self
             .chunks
             .back_mut()
-            .filter(|chunk| chunk.buffer.len() <= room)
+            .filter(|chunk| chunk.buffer.len() <= space)
         {
             chunk.buffer.extend(records);
             chunk.token = token;
         } else {
-            let room = BATCH_HEAD_BYTES + records.len();
+            let space = BATCH_HEAD_BYTES + records.len();
             let mut buffer = self
                 .free
                 .pop()
-                .unwrap_or_else(|| AlignedBuffer::new(room.max(BUFFER_BYTES_MIN)));
+                .unwrap_or_else(|| AlignedBuffer::new(space.max(BUFFER_BYTES_MIN)));
             buffer.set_len(BATCH_HEAD_BYTES);
             buffer.extend(records);
             self.chunks.push_back(Chunk { buffer, token });
@@ -347,17 +347,17 @@ impl Queue {
     }
 
     /// Nothing waits and nothing is under way.
-    fn rests(&self) -> bool {
+    fn is_idle(&self) -> bool {
         !self.busy && !self.closing && self.chunks.is_empty() && self.release.is_none()
     }
 
-    fn keep(&mut self, buffer: AlignedBuffer, bytes_max: usize) {
+    fn recycle_buffer(&mut self, buffer: AlignedBuffer, bytes_max: usize) {
         if self.free.len() < BUFFERS_KEPT_MAX && buffer.capacity() <= bytes_max {
             self.free.push(buffer);
         }
     }
 
-    fn take(&mut self) -> Option<Work> {
+    fn pop_work(&mut self) -> Option<Work> {
         if let Some(chunk) = self.chunks.pop_front() {
             self.queued_bytes -= chunk.buffer.len() - BATCH_HEAD_BYTES;
             return Some(Work::Write(chunk));

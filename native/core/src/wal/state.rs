@@ -37,7 +37,7 @@ impl LogState {
             Kind::HardState => self.apply_hard_state(read_hard_state(record)?)?,
             Kind::SnapshotMark => return self.apply_mark(read_snapshot_mark(record)?),
             Kind::BatchHead | Kind::SegmentHead | Kind::Metadata => {
-                return Err(Malformed("record out of place"));
+                return Err(Malformed("unexpected record type"));
             }
         }
         Ok(None)
@@ -49,7 +49,7 @@ impl LogState {
             return Err(Malformed("entries leave a gap in the log"));
         }
         if first <= self.commit() || first <= self.mark_index() {
-            return Err(Malformed("entries rewrite what is committed"));
+            return Err(Malformed("entries overwrite committed entries"));
         }
         let rewrite = (first <= self.last_index).then_some(Rewrite { first });
         self.last_index = entries.last_index();
@@ -59,10 +59,12 @@ impl LogState {
     fn apply_hard_state(&mut self, state: HardState) -> Result<(), Malformed> {
         let old = self.hard_state.unwrap_or_default();
         if state.term < old.term || state.commit < old.commit {
-            return Err(Malformed("hard state goes back"));
+            return Err(Malformed("hard state term or commit index decreases"));
         }
         if state.commit > self.last_index {
-            return Err(Malformed("hard state commits entries that the log has not"));
+            return Err(Malformed(
+                "hard state commit index is beyond the last entry",
+            ));
         }
         self.hard_state = Some(state);
         Ok(())
@@ -70,7 +72,7 @@ impl LogState {
 
     fn apply_mark(&mut self, mark: SnapshotMark) -> Result<Option<Rewrite>, Malformed> {
         if mark.index < self.mark_index() {
-            return Err(Malformed("snapshot mark goes back"));
+            return Err(Malformed("snapshot mark index decreases"));
         }
         let rewrite = if mark.install {
             self.last_index = mark.index;
@@ -81,7 +83,7 @@ impl LogState {
             None
         };
         if mark.index > self.last_index {
-            return Err(Malformed("snapshot mark beyond the log"));
+            return Err(Malformed("snapshot mark is beyond the last entry"));
         }
         // Only what is committed is ever marked, but the commit index may not have been written yet.
         let state = self.hard_state.get_or_insert(HardState {
@@ -115,7 +117,7 @@ impl LogState {
     /// Reads a segment head's records, the state that the log had there.
     pub fn from_head(records: &[Record<'_>]) -> Result<Self, Malformed> {
         let [head, metadata, rest @ ..] = records else {
-            return Err(Malformed("segment head cut short"));
+            return Err(Malformed("truncated segment head"));
         };
         if head.kind != Kind::SegmentHead || metadata.kind != Kind::Metadata {
             return Err(Malformed("no segment head"));
@@ -135,7 +137,7 @@ impl LogState {
     }
 
     /// Whether a segment head's state is this one; an installed snapshot is a plain mark in the copy.
-    pub fn is_head(&self, head: &Self) -> bool {
+    pub fn matches_head(&self, head: &Self) -> bool {
         let mark = |state: &Self| {
             state.mark.clone().map(|mark| SnapshotMark {
                 install: false,

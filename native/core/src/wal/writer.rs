@@ -18,9 +18,9 @@ use super::shared::{Chunk, Shared, Work, lock};
 use super::state::LogState;
 
 /// A batch that was written and synced within this is a quick one.
-const QUICK: Duration = Duration::from_millis(1);
+const FAST_BATCH_TIME: Duration = Duration::from_millis(1);
 /// So many quick batches in a row, and a caller may wait for the disk itself.
-pub(crate) const QUICK_BATCHES: u32 = 16;
+pub(crate) const FAST_BATCHES_MIN: u32 = 16;
 
 /// A larger segment, for a batch that needs one, is a multiple of this.
 const LARGE_SEGMENT_STEP: u64 = 1 << 20;
@@ -37,25 +37,25 @@ pub(crate) struct Writer {
     pub chain: Chain,
     pub state: LogState,
     /// Batches since the last one that was not quick.
-    pub quick: u32,
+    pub fast_batches: u32,
 }
 
 /// The writer's thread: runs until the log is closed or something fails.
 pub(crate) fn run(shared: &Shared, writer: &Mutex<Writer>) {
     loop {
         let work = shared.next_work();
-        let mut held = lock(writer);
+        let mut guard = lock(writer);
         let done = match work {
             // What was queued when something failed is not written any more.
             Work::Write(_) if shared.failed() => Ok(None),
-            Work::Write(chunk) => held.write_chunk(chunk),
+            Work::Write(chunk) => guard.write_chunk(chunk),
             Work::Release(index) => {
-                held.release(index);
+                guard.release(index);
                 Ok(None)
             }
             Work::Close => return,
         };
-        drop(held);
+        drop(guard);
         match done {
             Ok(durable) => shared.end_work(durable),
             Err(error) => {
@@ -70,7 +70,7 @@ impl Writer {
     /// Writes a claimed chunk on the caller's thread; false: not now, and nothing was done.
     pub fn write_claimed(&mut self, chunk: &mut Chunk) -> Result<bool, WalError> {
         let fits = self.offset + padded(chunk.buffer.len()) as u64 <= self.current.size;
-        if !fits || self.quick < QUICK_BATCHES {
+        if !fits || self.fast_batches < FAST_BATCHES_MIN {
             return Ok(false);
         }
         self.apply(&chunk.buffer.as_ref()[BATCH_HEAD_BYTES..])?;
@@ -112,8 +112,8 @@ impl Writer {
     fn write_batch(&mut self, buffer: &mut AlignedBuffer) -> Result<(), WalError> {
         let used = buffer.len();
         buffer.set_len(padded(used));
-        let place = self.current.segment.place(self.offset);
-        let chain = seal(buffer.as_mut(), used, place, self.chain);
+        let location = self.current.segment.location(self.offset);
+        let chain = seal(buffer.as_mut(), used, location, self.chain);
         let stats = &self.shared.stats;
         let start = Instant::now();
         self.current
@@ -132,9 +132,9 @@ impl Writer {
                 .map_err(|e| WalError::io("sync", &self.path())(e))?;
             stats.fsync.observe(written.elapsed());
         }
-        let is_quick = start.elapsed() <= QUICK;
-        self.quick = if is_quick {
-            self.quick.saturating_add(1)
+        let is_fast = start.elapsed() <= FAST_BATCH_TIME;
+        self.fast_batches = if is_fast {
+            self.fast_batches.saturating_add(1)
         } else {
             0
         };
@@ -194,7 +194,7 @@ impl Writer {
             .is_some_and(|oldest| oldest.max_index <= index)
         {
             if let Some(UsedSegment { segment, size, .. }) = self.older.pop_front() {
-                self.shared.give_released(Released { segment, size });
+                self.shared.queue_released(Released { segment, size });
             }
         }
     }

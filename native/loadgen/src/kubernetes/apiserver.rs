@@ -80,7 +80,9 @@ impl Apiserver {
                 GRANT,
                 messages::grant(self.event_ttl + LEASE_USED_FOR / SECOND),
             ),
-            Task::AskProgress => unreachable!("the watches are asked"),
+            Task::RequestProgress => {
+                unreachable!("progress requests are sent on the watch streams")
+            }
         }
     }
 
@@ -95,13 +97,13 @@ impl Apiserver {
     }
 
     /// A new list begins: a compaction may have taken the revision of the present one.
-    pub fn list_anew(&mut self) {
+    pub fn restart_list(&mut self) {
         self.page_revision = 0;
     }
 
     /// Takes an answer. None: the object had another revision than it must have.
-    pub fn answered(&mut self, task: Task, answer: &[u8]) -> Option<Answered> {
-        let revision = number(bytes(answer, 1), 3);
+    pub fn handle_response(&mut self, task: Task, response: &[u8]) -> Option<TaskOutcome> {
+        let revision = number(bytes(response, 1), 3);
         let mut next = None;
         match task {
             Task::RenewLease { .. }
@@ -109,7 +111,7 @@ impl Apiserver {
             | Task::ChangePod { .. }
             | Task::PutEvent { .. }
             | Task::TakeCompactionTurn
-                if number(answer, 2) == 0 =>
+                if number(response, 2) == 0 =>
             {
                 return None;
             }
@@ -121,15 +123,15 @@ impl Apiserver {
                 self.compactions += 1;
                 self.compaction_revision = revision;
             }
-            Task::ListPage => self.take_page(answer, revision),
-            Task::GrantLease => self.event_lease = number(answer, 2),
+            Task::ListPage => self.advance_page(response, revision),
+            Task::GrantLease => self.event_lease = number(response, 2),
             _ => {}
         }
-        Some(Answered { revision, next })
+        Some(TaskOutcome { revision, next })
     }
 
-    fn take_page(&mut self, answer: &[u8], revision: u64) {
-        let has_more = number(answer, 3) != 0;
+    fn advance_page(&mut self, response: &[u8], revision: u64) {
+        let has_more = number(response, 3) != 0;
         if !has_more {
             self.page_revision = 0;
             return;
@@ -137,7 +139,7 @@ impl Apiserver {
         if self.page_revision == 0 {
             self.page_revision = revision;
         }
-        let last = Fields(answer).fold(&[][..], |last, field| match field {
+        let last = Fields(response).fold(&[][..], |last, field| match field {
             (2, Value::Bytes(object)) => object,
             _ => last,
         });
@@ -146,7 +148,7 @@ impl Apiserver {
     }
 }
 
-pub struct Answered {
+pub struct TaskOutcome {
     /// Of the store, and so of an object that was written.
     pub revision: u64,
     /// What is to be done at once.

@@ -9,7 +9,7 @@ use std::collections::{BinaryHeap, VecDeque};
 pub const SECOND: u64 = 1_000_000_000;
 
 /// Of each node.
-const PODS: u64 = 10;
+const PODS_PER_NODE: u64 = 10;
 const LEASE_EVERY: u64 = 10 * SECOND;
 /// A kubelet reports so often what has not changed.
 const STATUS_EVERY: u64 = 300 * SECOND;
@@ -38,7 +38,7 @@ const POD_CHANGES: [u64; 8] = [
     SECOND / 10,
 ];
 const READY: usize = 4;
-const TO_END: usize = 5;
+const TERMINATING: usize = 5;
 pub const DELETED: usize = 7;
 
 /// What the apiserver is to do. `revision` is that of the object, 0 before it is there.
@@ -61,7 +61,7 @@ pub enum Task {
         number: u64,
     },
     LearnRevision,
-    AskProgress,
+    RequestProgress,
     Count {
         number: u64,
     },
@@ -103,7 +103,7 @@ impl Cluster {
         };
         for task in [
             Task::LearnRevision,
-            Task::AskProgress,
+            Task::RequestProgress,
             Task::Count { number: 0 },
             Task::ListPage,
         ] {
@@ -119,7 +119,7 @@ impl Cluster {
         for node in self.nodes..nodes {
             tasks.push(Task::RenewLease { node, revision: 0 });
             tasks.push(Task::UpdateNode { node, revision: 0 });
-            for _ in 0..PODS {
+            for _ in 0..PODS_PER_NODE {
                 tasks.push(Task::ChangePod {
                     pod: self.pods,
                     change: READY,
@@ -162,7 +162,7 @@ impl Cluster {
     fn repeat(&mut self, at: u64, task: Task) {
         let (pause, next) = match task {
             Task::LearnRevision => (CONSISTENT_LIST_EVERY / self.nodes, task),
-            Task::AskProgress => (PROGRESS_EVERY, task),
+            Task::RequestProgress => (PROGRESS_EVERY, task),
             Task::Count { number } => (COUNT_EVERY, Task::Count { number: number + 1 }),
             _ => return,
         };
@@ -174,7 +174,7 @@ impl Cluster {
         self.pods += 1;
         self.change_pod(at, pod, 0, 0);
         if let Some((oldest, revision)) = self.ready.pop_front() {
-            self.change_pod(at, oldest, TO_END, revision);
+            self.change_pod(at, oldest, TERMINATING, revision);
         }
     }
 
@@ -210,7 +210,7 @@ impl Cluster {
                 } else if change != DELETED {
                     self.change_pod(now, pod, change + 1, at_revision);
                 }
-                if revision > 0 && change <= TO_END {
+                if revision > 0 && change <= TERMINATING {
                     let number = self.events;
                     self.events += 1;
                     self.plan(now, Plan::Do(Task::PutEvent { number }));

@@ -9,10 +9,10 @@ mod cluster;
 mod messages;
 mod objects;
 
-use crate::connection::{Connection, End};
+use crate::connection::{Completion, Connection};
 use crate::cpu_time;
 use crate::protobuf::watch_response;
-use crate::streams::{Streams, WIDE};
+use crate::streams::{Streams, WINDOW_MAX};
 use apiserver::Apiserver;
 use cluster::{Cluster, SECOND, Task};
 use mio::{Events, Interest, Poll, Token};
@@ -62,7 +62,7 @@ type Times = Vec<(u64, u64)>;
 
 /// What a step has seen.
 #[derive(Default)]
-struct Seen {
+struct StepStats {
     writes: Times,
     pages: Times,
     /// From when a change was due until the watch told of it.
@@ -84,9 +84,9 @@ struct Run {
     pid: u32,
     origin: Instant,
     /// Time that has passed since, while the cluster stood still.
-    rested: u64,
+    paused_total: u64,
     /// Of the cluster, while it rests.
-    resting_at: Option<u64>,
+    paused_at: Option<u64>,
     cluster: Cluster,
     apiserver: Apiserver,
     poll: Poll,
@@ -94,9 +94,9 @@ struct Run {
     /// For each connection: what is due and not yet sent.
     waiting: Vec<VecDeque<(u64, Task)>>,
     watches: Vec<Watch>,
-    under_way: HashMap<u64, Task>,
+    in_flight: HashMap<u64, Task>,
     sent: u64,
-    seen: Seen,
+    stats: StepStats,
 }
 
 fn connection_of(task: Task) -> usize {
@@ -106,7 +106,7 @@ fn connection_of(task: Task) -> usize {
         Task::ChangePod { .. } | Task::LearnRevision | Task::ListPage | Task::Count { .. } => 2,
         Task::PutEvent { .. } | Task::GrantLease => 3,
         Task::TakeCompactionTurn | Task::Compact { .. } => 4,
-        Task::AskProgress => unreachable!("the watches are asked"),
+        Task::RequestProgress => unreachable!("progress requests are sent on the watch streams"),
     }
 }
 
@@ -124,11 +124,11 @@ impl Run {
         let poll = Poll::new().expect("poll");
         let interest = Interest::READABLE | Interest::WRITABLE;
         let mut connections: Vec<Connection> = (0..CONNECTIONS)
-            .map(|_| Connection::open_with_answers(settings.address))
+            .map(|_| Connection::open_with_responses(settings.address))
             .collect();
         let mut watches: Vec<Watch> = WATCHED
             .map(|resource| {
-                let mut stream = Streams::open(settings.address, messages::WATCH, 1, WIDE);
+                let mut stream = Streams::open(settings.address, messages::WATCH, 1, WINDOW_MAX);
                 stream.send(0, &messages::watch(resource));
                 Watch {
                     stream,
@@ -148,17 +148,17 @@ impl Run {
         let mut run = Run {
             pid: settings.pid,
             origin: Instant::now(),
-            rested: 0,
-            resting_at: Some(0),
+            paused_total: 0,
+            paused_at: Some(0),
             cluster: Cluster::new(settings.seed),
             apiserver: Apiserver::new(settings.event_ttl),
             poll,
             connections,
             waiting: vec![VecDeque::new(); CONNECTIONS],
             watches,
-            under_way: HashMap::new(),
+            in_flight: HashMap::new(),
             sent: 0,
-            seen: Seen::default(),
+            stats: StepStats::default(),
         };
         // An apiserver that starts takes its turn, too, but has nothing to compact yet.
         run.submit(run.now(), Task::TakeCompactionTurn);
@@ -166,7 +166,7 @@ impl Run {
         run.drain();
         assert!(
             run.is_idle() && run.watches.iter().all(|watch| watch.revision > 0),
-            "the watches were not made"
+            "the watches were not created"
         );
         run
     }
@@ -177,17 +177,18 @@ impl Run {
 
     /// The cluster's time, which stands still while it rests.
     fn cluster_now(&self) -> u64 {
-        self.resting_at.unwrap_or_else(|| self.now() - self.rested)
+        self.paused_at
+            .unwrap_or_else(|| self.now() - self.paused_total)
     }
 
     fn step(&mut self, nodes: u64, steady: u64, compacting: u64) -> String {
         let begun = self.now();
         self.grow(nodes);
         let grown = self.now() - begun;
-        self.seen = Seen::default();
-        self.apiserver.list_anew();
-        self.rested = self.now() - self.cluster_now();
-        self.resting_at = None;
+        self.stats = StepStats::default();
+        self.apiserver.restart_list();
+        self.paused_total = self.now() - self.cluster_now();
+        self.paused_at = None;
         let begin = self.now() + SETTLE;
         self.run_until(begin);
         let (server, own) = self.cpu_seconds();
@@ -197,15 +198,15 @@ impl Run {
         self.submit(compaction, Task::TakeCompactionTurn);
         let end = compaction + compacting;
         self.run_until(end);
-        self.resting_at = Some(self.cluster_now());
+        self.paused_at = Some(self.cluster_now());
         self.drain();
-        let Seen {
+        let StepStats {
             writes,
             pages,
             watched,
             unsent,
             failed,
-        } = &self.seen;
+        } = &self.stats;
         let of = |times: &Times| quantiles(times, begin, compaction);
         format!(
             "{{\"nodes\":{nodes},\"growSeconds\":{},\"seconds\":{},\"writes\":{},\"pages\":{},\"watched\":{},\"unsent\":{},\
@@ -218,7 +219,7 @@ impl Run {
             of(unsent),
             quantiles(writes, compaction, end),
             self.unfinished(),
-            self.untold(),
+            self.undelivered(),
             cpu.0 - server,
             cpu.1 - own,
         )
@@ -234,24 +235,24 @@ impl Run {
     fn grow(&mut self, nodes: u64) {
         let mut tasks = self.cluster.grow(nodes).into_iter();
         loop {
-            let room = IN_FLIGHT.saturating_sub(self.under_way.len());
+            let capacity = IN_FLIGHT.saturating_sub(self.in_flight.len());
             let now = self.now();
-            for task in tasks.by_ref().take(room) {
+            for task in tasks.by_ref().take(capacity) {
                 self.submit(now, task);
             }
             if self.is_idle() {
                 return;
             }
-            self.turn(now + POLL);
+            self.poll_once(now + POLL);
         }
     }
 
     fn run_until(&mut self, end: u64) {
         while self.now() < end {
             while let Some((due, task)) = self.cluster.due(self.cluster_now()) {
-                self.submit(due + self.rested, task);
+                self.submit(due + self.paused_total, task);
             }
-            self.turn(end.min(self.cluster.next().saturating_add(self.rested)));
+            self.poll_once(end.min(self.cluster.next().saturating_add(self.paused_total)));
         }
     }
 
@@ -259,17 +260,17 @@ impl Run {
     fn drain(&mut self) {
         let end = self.now() + DRAIN;
         while !self.is_idle() && self.now() < end {
-            self.turn(end);
+            self.poll_once(end);
         }
     }
 
     fn unfinished(&self) -> usize {
         let waiting = self.waiting.iter().map(VecDeque::len).sum::<usize>();
-        self.under_way.len() + waiting
+        self.in_flight.len() + waiting
     }
 
     /// Changes that watches have yet to tell of.
-    fn untold(&self) -> u64 {
+    fn undelivered(&self) -> u64 {
         let of = |watch: &Watch| watch.changes.saturating_sub(watch.events);
         self.watches.iter().map(of).sum()
     }
@@ -277,11 +278,11 @@ impl Run {
     /// All is answered, and the watches have told of it.
     fn is_idle(&self) -> bool {
         let has_begun = |watch: &Watch| watch.revision > 0;
-        self.unfinished() == 0 && self.untold() == 0 && self.watches.iter().all(has_begun)
+        self.unfinished() == 0 && self.undelivered() == 0 && self.watches.iter().all(has_begun)
     }
 
     fn submit(&mut self, due: u64, task: Task) {
-        if task == Task::AskProgress {
+        if task == Task::RequestProgress {
             for watch in &mut self.watches {
                 watch.stream.send(0, &messages::progress());
                 watch.stream.flush();
@@ -304,16 +305,16 @@ impl Run {
                 break;
             }
             self.waiting[at].pop_front();
-            self.under_way.insert(self.sent, task);
+            self.in_flight.insert(self.sent, task);
             self.sent += 1;
             let now = self.now();
-            self.seen.unsent.push((due, now.saturating_sub(due)));
+            self.stats.unsent.push((due, now.saturating_sub(due)));
         }
         self.connections[at].wire.flush();
     }
 
     /// Handles what has come, after waiting for it until then at the latest.
-    fn turn(&mut self, latest: u64) {
+    fn poll_once(&mut self, latest: u64) {
         let pause = latest.saturating_sub(self.now()).min(POLL);
         let mut events = Events::with_capacity(64);
         if let Err(error) = self
@@ -337,39 +338,39 @@ impl Run {
                 self.connections[at].receive(&mut ended);
             }
             for end in ended.drain(..) {
-                self.answered(end);
+                self.handle_response(end);
             }
             self.send(at);
         }
     }
 
-    fn answered(&mut self, end: End) {
+    fn handle_response(&mut self, end: Completion) {
         let now = self.now();
-        let task = self.under_way.remove(&end.key).expect("a call");
-        let answered = (end.code == GRPC_OK)
-            .then(|| self.apiserver.answered(task, &end.answer))
+        let task = self.in_flight.remove(&end.key).expect("a call");
+        let outcome = (end.code == GRPC_OK)
+            .then(|| self.apiserver.handle_response(task, &end.response))
             .flatten();
         // Nobody goes on with what has failed; the step has failed as well.
-        let Some(answered) = answered else {
-            self.seen.failed += 1;
+        let Some(outcome) = outcome else {
+            self.stats.failed += 1;
             return;
         };
         let time = (end.begin, now - end.begin);
         match task {
-            Task::ListPage => self.seen.pages.push(time),
+            Task::ListPage => self.stats.pages.push(time),
             Task::RenewLease { .. }
             | Task::UpdateNode { .. }
             | Task::ChangePod { .. }
-            | Task::PutEvent { .. } => self.seen.writes.push(time),
+            | Task::PutEvent { .. } => self.stats.writes.push(time),
             _ => {}
         }
         if let Some(watch) = watch_of(task) {
             self.watches[watch].changes += 1;
         }
-        let due = end.begin.saturating_sub(self.rested);
+        let due = end.begin.saturating_sub(self.paused_total);
         self.cluster
-            .done(task, due, self.cluster_now(), answered.revision);
-        if let Some(next) = answered.next {
+            .done(task, due, self.cluster_now(), outcome.revision);
+        if let Some(next) = outcome.next {
             self.submit(now, next);
         }
     }
@@ -382,12 +383,12 @@ impl Run {
             revision,
             ..
         } = &mut self.watches[at];
-        let watched = &mut self.seen.watched;
+        let watched = &mut self.stats.watched;
         stream.receive(&mut |_, message| {
             let head = watch_response(message, |_, event| {
                 assert!(
                     event.mod_revision > *revision,
-                    "an event came again or out of order"
+                    "duplicate or out-of-order event"
                 );
                 *revision = event.mod_revision;
                 *events += 1;
@@ -397,7 +398,7 @@ impl Run {
                     watched.push((due, now.saturating_sub(due)));
                 }
             });
-            assert!(!head.canceled, "a watch was cancelled");
+            assert!(!head.canceled, "a watch was canceled");
             if head.created {
                 *revision = head.revision;
             }
@@ -412,9 +413,9 @@ fn quantiles(times: &Times, from: u64, to: u64) -> String {
     let mut sorted: Vec<u64> = within.map(|&(_, took)| took).collect();
     sorted.sort_unstable();
     let at = |share: f64| -> f64 {
-        let place = (sorted.len() as f64 * share).ceil() as usize;
+        let rank = (sorted.len() as f64 * share).ceil() as usize;
         sorted
-            .get(place.max(1) - 1)
+            .get(rank.max(1) - 1)
             .map_or(0.0, |&took| took as f64 / 1e6)
     };
     format!(

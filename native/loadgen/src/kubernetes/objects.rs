@@ -62,9 +62,9 @@ impl Resource {
         let mut at = 0;
         while value.len() < bytes {
             value.extend_from_slice(&TEXT[at..at + TEXT_BYTES]);
-            let own = splitmix(number ^ (value.len() as u64) << 32) as u32;
+            let unique = splitmix(number ^ (value.len() as u64) << 32) as u32;
             value.extend(
-                (0..8).map(|digit| b"0123456789abcdef"[(own >> (4 * digit)) as usize & 15]),
+                (0..8).map(|digit| b"0123456789abcdef"[(unique >> (4 * digit)) as usize & 15]),
             );
             at = (at + TEXT_BYTES) % (TEXT.len() - TEXT_BYTES);
         }

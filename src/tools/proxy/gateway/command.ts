@@ -2,27 +2,37 @@
 import { lookup } from "node:dns/promises";
 import { createServer, type AddressInfo, type Server } from "node:net";
 import { systemReason } from "../../../platform/base/index.js";
-import { command, CommandError, duration, ExitCode, print, quoted, text, texts, truth } from "../../cli/index.js";
+import {
+  command,
+  CommandError,
+  durationFlag,
+  ExitCode,
+  print,
+  quoted,
+  stringFlag,
+  stringListFlag,
+  boolFlag,
+} from "../../cli/index.js";
 import type { Command, Values } from "../../cli/index.js";
 import { discoverEndpoints } from "../discovery.js";
 import { splitHostPort, type HostPort } from "../host-port.js";
-import { Refusal, type Surroundings } from "../surroundings.js";
+import { ProxyStartError, type ProxyDependencies } from "../surroundings.js";
 import { addressOf, socketOptions, TcpProxy, type Remote } from "./tcp-proxy.js";
 
 const flags = {
-  "listen-addr": text("listen address", "127.0.0.1:23790"),
-  "discovery-srv": text("DNS domain used to bootstrap initial cluster"),
-  "discovery-srv-name": text("service name to query when using DNS discovery"),
-  "insecure-discovery": truth("accept insecure SRV records"),
-  "trusted-ca-file": text(
+  "listen-addr": stringFlag("listen address", "127.0.0.1:23790"),
+  "discovery-srv": stringFlag("DNS domain used to bootstrap initial cluster"),
+  "discovery-srv-name": stringFlag("service name to query when using DNS discovery"),
+  "insecure-discovery": boolFlag("accept insecure SRV records"),
+  "trusted-ca-file": stringFlag(
     "path to the client server TLS CA file for verifying the discovered endpoints when discovery-srv is provided.",
   ),
-  endpoints: texts("comma separated etcd cluster endpoints", ["127.0.0.1:2379"]),
-  "retry-delay": duration("duration of delay before retrying failed endpoints", 60_000, "1m0s"),
+  endpoints: stringListFlag("comma separated etcd cluster endpoints", ["127.0.0.1:2379"]),
+  "retry-delay": durationFlag("duration of delay before retrying failed endpoints", 60_000, "1m0s"),
 };
 
 /** Ends the command with a text on stdout, where etcd has these. */
-function give(message: string): never {
+function failOnStdout(message: string): never {
   print(message);
   throw new CommandError(ExitCode.Error);
 }
@@ -31,24 +41,24 @@ function give(message: string): never {
 function remoteOf(endpoint: string): Remote {
   const authority = /^[a-z][a-z0-9+.-]*:\/\/(?:[^/?#]*@)?([^/?#]+)/i.exec(endpoint)?.[1] ?? endpoint;
   const address = splitHostPort(authority);
-  if (address === undefined) return give(`error parsing endpoint ${quoted(authority)}`);
+  if (address === undefined) return failOnStdout(`error parsing endpoint ${quoted(authority)}`);
   return { ...address, priority: 0, weight: 0 };
 }
 
 async function addressesOf(host: string, what: string): Promise<readonly string[]> {
   const found = host === "" ? [] : await lookup(host, { all: true }).catch(() => []);
-  if (found.length === 0) give(`failed to resolve ${what} host: ${host}\n`);
+  if (found.length === 0) failOnStdout(`failed to resolve ${what} host: ${host}\n`);
   return found.map(({ address }) => address);
 }
 
 /** An endpoint that leads back here would have each connection make others without end. */
-async function refuseLoops(address: string, { host, port }: HostPort, remotes: readonly Remote[]): Promise<void> {
+async function rejectLoops(address: string, { host, port }: HostPort, remotes: readonly Remote[]): Promise<void> {
   const own = await addressesOf(host, "listen");
   for (const remote of remotes) {
     const loop = (await addressesOf(remote.host, "endpoint")).find((one) => own.includes(one));
     if (loop === undefined || remote.port !== port) continue;
     const route = `${remote.host}:${remote.port}->${loop}:${remote.port}`;
-    give(`SRV or endpoint (${route}) should not resolve to the gateway listen addr (${address})\n`);
+    failOnStdout(`SRV or endpoint (${route}) should not resolve to the gateway listen addr (${address})\n`);
   }
 }
 
@@ -56,13 +66,13 @@ function listen(address: string, { host, port }: HostPort): Promise<Server> {
   return new Promise((resolve, reject) => {
     const server = createServer(socketOptions);
     server.once("error", ({ code = "", message }: NodeJS.ErrnoException) => {
-      reject(new Refusal(`listen tcp ${address}: bind: ${systemReason(code, message)}`));
+      reject(new ProxyStartError(`listen tcp ${address}: bind: ${systemReason(code, message)}`));
     });
     server.listen({ host, port }, () => resolve(server));
   });
 }
 
-export function gatewayCommand({ commandLine, openLogger, ready, stopped }: Surroundings): Command {
+export function gatewayCommand({ commandLine, openLogger, ready, stopped }: ProxyDependencies): Command {
   const start = async (values: Values<typeof flags>): Promise<void> => {
     const logger = openLogger("info");
     logger.info("Running: ", { args: commandLine });
@@ -74,9 +84,9 @@ export function gatewayCommand({ commandLine, openLogger, ready, stopped }: Surr
     const found = await discoverEndpoints(discovery, logger);
     const remotes = found.length > 0 ? found : values.endpoints.map(remoteOf);
     const address = values["listen-addr"];
-    const own = splitHostPort(address) ?? give(`failed to validate listen address: ${address}\n`);
-    await refuseLoops(address, own, remotes);
-    if (remotes.length === 0) give("no endpoints found\n");
+    const own = splitHostPort(address) ?? failOnStdout(`failed to validate listen address: ${address}\n`);
+    await rejectLoops(address, own, remotes);
+    if (remotes.length === 0) failOnStdout("no endpoints found\n");
     const server = await listen(address, own);
     const { address: host, port } = server.address() as AddressInfo;
     logger.info("listening for gateway client requests", { address: addressOf({ host, port }) });
@@ -87,6 +97,8 @@ export function gatewayCommand({ commandLine, openLogger, ready, stopped }: Surr
   return command({
     use: "gateway <subcommand>",
     short: "gateway related command",
-    commands: [command({ use: "start", short: "start the gateway", flags, run: (call) => start(call.flags) })],
+    commands: [
+      command({ use: "start", short: "start the gateway", flags, run: (invocation) => start(invocation.flags) }),
+    ],
   });
 }

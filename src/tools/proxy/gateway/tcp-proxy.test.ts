@@ -31,22 +31,25 @@ const echo = (name: string): Promise<Remote> =>
     createServer({ allowHalfOpen: true }, (socket) => void received(socket).then((got) => socket.end(name + got))),
   );
 
-async function ask({ host, port }: Remote, question: string): Promise<string> {
+async function roundTrip({ host, port }: Remote, request: string): Promise<string> {
   const socket = connect({ host, port, allowHalfOpen: true });
-  socket.end(question);
+  socket.end(request);
   return received(socket);
 }
 
-const front = async (proxy: TcpProxy): Promise<Remote> => {
+const startProxy = async (proxy: TcpProxy): Promise<Remote> => {
   const server = createServer({ allowHalfOpen: true });
   proxy.serve(server);
   return listening(server);
 };
 
 test("forwards round-robin and delivers every byte after a half-close", async () => {
-  const proxy = await front(new TcpProxy([await echo("a"), await echo("b")], 60_000, silentLogger));
+  const proxy = await startProxy(new TcpProxy([await echo("a"), await echo("b")], 60_000, silentLogger));
   const long = "x".repeat(1_000_000);
-  assert.deepEqual([await ask(proxy, "1"), await ask(proxy, long), await ask(proxy, "3")], ["a1", `b${long}`, "a3"]);
+  assert.deepEqual(
+    [await roundTrip(proxy, "1"), await roundTrip(proxy, long), await roundTrip(proxy, "3")],
+    ["a1", `b${long}`, "a3"],
+  );
 });
 
 test("skips an unreachable endpoint until it accepts connections again", async () => {
@@ -64,27 +67,27 @@ test("skips an unreachable endpoint until it accepts connections again", async (
   const remote = await listening(gone);
   gone.close();
   await once(gone, "close");
-  const proxy = await front(new TcpProxy([remote, await echo("b")], 20, logger));
-  assert.deepEqual([await ask(proxy, "1"), await ask(proxy, "2")], ["b1", "b2"]);
+  const proxy = await startProxy(new TcpProxy([remote, await echo("b")], 20, logger));
+  assert.deepEqual([await roundTrip(proxy, "1"), await roundTrip(proxy, "2")], ["b1", "b2"]);
   assert.equal(lines.filter((line) => line === "deactivated endpoint").length, 1);
   const activated = new Promise<void>((resolve) => (wake = () => lines.at(-1) === "activated" && resolve()));
   gone.listen(remote.port, remote.host);
   await activated;
-  assert.deepEqual([await ask(proxy, "1"), await ask(proxy, "2")].toSorted(), ["b1", "back"].toSorted());
+  assert.deepEqual([await roundTrip(proxy, "1"), await roundTrip(proxy, "2")].toSorted(), ["b1", "back"].toSorted());
 });
 
 test("closes the client's connection when no endpoint is reachable", async () => {
   const none = createServer();
   const remote = await listening(none);
   none.close();
-  const proxy = await front(new TcpProxy([remote], 60_000, silentLogger));
-  assert.equal(await ask(proxy, "").catch(() => "reset"), "");
+  const proxy = await startProxy(new TcpProxy([remote], 60_000, silentLogger));
+  assert.equal(await roundTrip(proxy, "").catch(() => "reset"), "");
 });
 
 test("picks among the records of the lowest priority in proportion to their weights", () => {
   const record = (port: number, priority: number, weight: number): Remote => ({ host: "h", port, priority, weight });
   const records = [record(1, 10, 3), record(2, 10, 1), record(3, 10, 0), record(4, 20, 9)];
   const proxy = new TcpProxy(records, 0, silentLogger);
-  const picked = (...chances: number[]): number => proxy.pick(() => chances.shift()!)!.port;
+  const picked = (...randomValues: number[]): number => proxy.pick(() => randomValues.shift()!)!.port;
   assert.deepEqual([picked(0.5, 0), picked(0.5, 0.74), picked(0.5, 0.76), picked(0.001)], [1, 1, 2, 3]);
 });

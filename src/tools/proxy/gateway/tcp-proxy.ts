@@ -27,7 +27,7 @@ export class TcpProxy {
   readonly #inactive = new Set<Remote>();
   readonly #retryMs: number;
   readonly #logger: Logger;
-  #turn = 0;
+  #roundRobinIndex = 0;
 
   /** `retryMs`: how long an endpoint that failed is left alone. */
   constructor(remotes: readonly Remote[], retryMs: number, logger: Logger) {
@@ -52,7 +52,7 @@ export class TcpProxy {
     const weighted = best.filter(({ weight }) => weight > 0);
     const unweighted = best.filter(({ weight }) => weight === 0);
     if (weighted.length === 0 || (unweighted.length > 0 && random() < unweightedShare))
-      return unweighted[this.#turn++ % unweighted.length];
+      return unweighted[this.#roundRobinIndex++ % unweighted.length];
     let chosen = random() * weighted.reduce((sum, { weight }) => sum + weight, 0);
     return weighted.find(({ weight }) => (chosen -= weight) < 0);
   }
@@ -62,10 +62,10 @@ export class TcpProxy {
     client.on("error", () => client.destroy());
     for (let remote = this.pick(); remote !== undefined && !client.destroyed; remote = this.pick()) {
       try {
-        return join(client, await dial(remote));
+        return splice(client, await dial(remote));
       } catch (error) {
         this.#inactive.add(remote);
-        this.#logger.warn("deactivated endpoint", { ...this.#about(remote), error });
+        this.#logger.warn("deactivated endpoint", { ...this.#logFields(remote), error });
       }
     }
     client.destroy();
@@ -81,14 +81,14 @@ export class TcpProxy {
         },
         (error: unknown) =>
           this.#logger.warn("failed to activate endpoint (stay inactive for another interval)", {
-            ...this.#about(remote),
+            ...this.#logFields(remote),
             error,
           }),
       );
     }
   }
 
-  #about(remote: Remote): LogFields {
+  #logFields(remote: Remote): LogFields {
     return { address: addressOf(remote), interval: durationText(this.#retryMs) };
   }
 }
@@ -109,7 +109,7 @@ function dial({ host, port }: Remote): Promise<Socket> {
   });
 }
 
-function join(client: Socket, server: Socket): void {
+function splice(client: Socket, server: Socket): void {
   if (client.destroyed) return void server.destroy();
   for (const [from, to] of [
     [client, server],

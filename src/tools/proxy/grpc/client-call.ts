@@ -19,9 +19,9 @@ export interface ReplyOutput {
 }
 
 /** After so many bytes a stream asks to be told when the client has taken them. */
-const askAfterBytes = 1 << 18;
+const notifyAfterBytes = 1 << 18;
 
-interface CallFacts {
+interface CallInfo {
   readonly callId: number;
   /** The request of a unary or server-streaming call; empty for others. */
   readonly request: Uint8Array;
@@ -40,13 +40,13 @@ export class ClientCall {
   readonly #callId: number;
   readonly #output: ReplyOutput;
   #abort: AbortController | null = null;
-  #isOver = false;
+  #isEnded = false;
   /** Bytes since the client was last known to have taken nearly all, and since that was last asked. */
   #unsentBytes = 0;
-  #unaskedBytes = 0;
-  #writable: (() => void)[] = [];
+  #bytesSinceNotifyRequest = 0;
+  #writableWaiters: (() => void)[] = [];
 
-  constructor({ callId, request, token, needsLeader }: CallFacts, output: ReplyOutput) {
+  constructor({ callId, request, token, needsLeader }: CallInfo, output: ReplyOutput) {
     this.#callId = callId;
     this.request = request;
     this.token = token;
@@ -54,14 +54,14 @@ export class ClientCall {
     this.#output = output;
   }
 
-  get isOver(): boolean {
-    return this.#isOver;
+  get isEnded(): boolean {
+    return this.#isEnded;
   }
 
   /** Aborts when the client gives up. */
   get signal(): AbortSignal {
     this.#abort ??= new AbortController();
-    if (this.#isOver) this.#abort.abort();
+    if (this.#isEnded) this.#abort.abort();
     return this.#abort.signal;
   }
 
@@ -76,27 +76,27 @@ export class ClientCall {
   }
 
   /** The answer of a unary call. */
-  answer(message: Uint8Array): void {
-    if (this.#isOver) return;
+  respond(message: Uint8Array): void {
+    if (this.#isEnded) return;
     this.#output.writer.message(this.#callId, ReplyKind.MessageAndEnd, message);
     this.#end();
   }
 
   /** One message of a stream. */
   send(message: Uint8Array): void {
-    if (this.#isOver) return;
+    if (this.#isEnded) return;
     this.#unsentBytes += message.length;
-    this.#unaskedBytes += message.length;
-    const asks = this.#unaskedBytes >= askAfterBytes;
-    if (asks) this.#unaskedBytes = 0;
-    this.#output.writer.message(this.#callId, ReplyKind.Message, message, asks);
+    this.#bytesSinceNotifyRequest += message.length;
+    const requestsNotification = this.#bytesSinceNotifyRequest >= notifyAfterBytes;
+    if (requestsNotification) this.#bytesSinceNotifyRequest = 0;
+    this.#output.writer.message(this.#callId, ReplyKind.Message, message, requestsNotification);
     this.#output.flushSoon();
   }
 
   /** Returns when the client has taken so much that more may be sent. */
   async writable(): Promise<void> {
-    if (this.#unsentBytes < askAfterBytes || this.#isOver) return;
-    await new Promise<void>((resolve) => this.#writable.push(resolve));
+    if (this.#unsentBytes < notifyAfterBytes || this.#isEnded) return;
+    await new Promise<void>((resolve) => this.#writableWaiters.push(resolve));
   }
 
   /** Ends the call well. */
@@ -110,28 +110,28 @@ export class ClientCall {
   }
 
   /** The client has taken nearly all. */
-  taken(): void {
-    this.#unsentBytes = this.#unaskedBytes;
+  handleWritable(): void {
+    this.#unsentBytes = this.#bytesSinceNotifyRequest;
     this.#wake();
   }
 
   /** The client has gone, or has given the call up. */
   cancel(): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
+    if (this.#isEnded) return;
+    this.#isEnded = true;
     this.#abort?.abort(new ErrContextCanceled());
     this.#wake();
     for (const listener of this.#endListeners) listener();
   }
 
   #status(code: number, text: string): void {
-    if (this.#isOver) return;
+    if (this.#isEnded) return;
     this.#output.writer.status(this.#callId, code, text);
     this.#end();
   }
 
   #end(): void {
-    this.#isOver = true;
+    this.#isEnded = true;
     this.#output.forget(this.#callId);
     this.#output.flushSoon();
     this.#wake();
@@ -139,6 +139,6 @@ export class ClientCall {
   }
 
   #wake(): void {
-    for (const resolve of this.#writable.splice(0)) resolve();
+    for (const resolve of this.#writableWaiters.splice(0)) resolve();
   }
 }

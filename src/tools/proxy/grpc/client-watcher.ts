@@ -24,16 +24,16 @@ export class ClientWatcher {
   }
 
   /** Takes a response of the shared watch, which may have events that this one has had already. */
-  take(response: WatchResponse): void {
+  handleResponse(response: WatchResponse): void {
     const { header, created, canceled, compactRevision } = response;
-    const isNews = created || canceled || compactRevision !== 0;
-    if (response.events.length === 0 && !isNews && !this.request.progressNotify) return;
+    const isStateChange = created || canceled || compactRevision !== 0;
+    if (response.events.length === 0 && !isStateChange && !this.request.progressNotify) return;
     if (this.nextRevision === 0) this.nextRevision = (header?.revision ?? 0) + 1;
-    const events = response.events.filter((event) => this.#wants(event)).map((event) => this.#shown(event));
+    const events = response.events.filter((event) => this.#wants(event)).map((event) => this.#stripPrevKv(event));
     // Events of one revision come in one response.
     const last = response.events.at(-1)?.kv?.modRevision ?? 0;
     this.nextRevision = Math.max(this.nextRevision, last + 1);
-    if (events.length === 0 && response.events.length > 0 && !isNews) return;
+    if (events.length === 0 && response.events.length > 0 && !isStateChange) return;
     this.owner.respond({ ...response, watchId: this.id, events });
   }
 
@@ -42,7 +42,7 @@ export class ClientWatcher {
     return (kv?.modRevision ?? 0) >= this.nextRevision && !this.request.filters.includes(unwanted);
   }
 
-  #shown(event: Event): Event {
+  #stripPrevKv(event: Event): Event {
     return this.request.prevKv ? event : { ...event, prevKv: undefined };
   }
 }

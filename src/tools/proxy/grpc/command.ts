@@ -1,18 +1,18 @@
 /** `etcd grpc-proxy start`: puts the proxy together as etcd's etcdmain/grpc_proxy.go does. */
 import { hostname } from "node:os";
 import type { RootLogger } from "../../../platform/base/index.js";
-import { command, type Call, type Command } from "../../cli/index.js";
-import { clientText, EtcdClient, tlsOptionsFault, type TlsOptions } from "../../../client/index.js";
+import { command, type Invocation, type Command } from "../../cli/index.js";
+import { clientText, EtcdClient, tlsOptionsError, type TlsOptions } from "../../../client/index.js";
 import { grpcCodeNames } from "../../../proto/errors/index.js";
 import { GrpcSeries, registry as metrics } from "../../../platform/metrics/index.js";
 import { edgeCounters, EdgeListenError, type EdgeListener } from "../../../platform/native/index.js";
 import { decodeMemberListResponse, encodeMemberListRequest } from "../../../proto/index.js";
-import { listenRules, type TlsFiles } from "../../../platform/tls/index.js";
+import { listenConfig, type TlsFiles } from "../../../platform/tls/index.js";
 import { discoverEndpoints } from "../discovery.js";
 import { splitHostPort } from "../host-port.js";
-import { Refusal, type Surroundings } from "../surroundings.js";
+import { ProxyStartError, type ProxyDependencies } from "../surroundings.js";
 import { flags, type GrpcProxyOptions } from "./flags.js";
-import { Front, type ServedMethod } from "./front.js";
+import { Frontend, type ServedMethod } from "./front.js";
 import { httpServer, listenForEdge } from "./http.js";
 import { ClusterKv, type KvStore } from "./kv-store.js";
 import { LeasingKv } from "./leasing.js";
@@ -28,7 +28,7 @@ const receiveBytesMax = 4 << 20;
 
 function addressOf(text: string, scheme = "tcp"): { host: string; port: number } {
   const address = splitHostPort(text);
-  if (address === undefined) throw new Refusal(`listen ${scheme}: address ${text}: missing port in address`);
+  if (address === undefined) throw new ProxyStartError(`listen ${scheme}: address ${text}: missing port in address`);
   return { host: address.host === "" ? "::" : address.host, port: address.port };
 }
 
@@ -37,8 +37,8 @@ async function clusterClient(
   tls: TlsOptions | undefined,
   logger: RootLogger,
 ): Promise<EtcdClient> {
-  const fault = await tlsOptionsFault(tls);
-  if (fault !== undefined) throw new Refusal(fault);
+  const problem = await tlsOptionsError(tls);
+  if (problem !== undefined) throw new ProxyStartError(problem);
   const discovery = {
     domain: options["discovery-srv"],
     service: options["discovery-srv-name"],
@@ -50,7 +50,7 @@ async function clusterClient(
     tls,
     keepAlive: { everyMs: options["dial-keepalive-time"], timeoutMs: options["dial-keepalive-timeout"] },
     requestBytesMax: options["max-send-bytes"] || undefined,
-    answerBytesMax: options["max-recv-bytes"] || undefined,
+    responseBytesMax: options["max-recv-bytes"] || undefined,
   });
   const syncMs = options["endpoints-auto-sync-interval"];
   if (syncMs > 0) setInterval(() => void syncEndpoints(client, logger), syncMs);
@@ -62,8 +62,11 @@ async function syncEndpoints(client: EtcdClient, logger: RootLogger): Promise<vo
   try {
     const request = encodeMemberListRequest({ linearizable: true });
     const deadline = performance.now() + 5000;
-    const answer = await client.call("/etcdserverpb.Cluster/MemberList", request, { deadline, isRepeatable: true });
-    const { members } = decodeMemberListResponse(answer);
+    const responseBytes = await client.call("/etcdserverpb.Cluster/MemberList", request, {
+      deadline,
+      isRepeatable: true,
+    });
+    const { members } = decodeMemberListResponse(responseBytes);
     // One that has not started, or learns, cannot serve.
     const endpoints = members
       .filter(({ name, isLearner }) => name !== "" && !isLearner)
@@ -81,36 +84,39 @@ function selfClient({ "advertise-client-url": address }: GrpcProxyOptions, files
   if (address === "") return null;
   if (files === null) return new EtcdClient({ endpoints: [address] });
   const { certificate: cert, key, trustedCas } = files.material;
-  const tls = { cert, key, ca: trustedCas ?? undefined, skipVerify: files.settings.isSelfMade };
+  const tls = { cert, key, ca: trustedCas ?? undefined, skipVerify: files.settings.isSelfSigned };
   return new EtcdClient({ endpoints: [address], tls });
 }
 
 /** What stands between clients and the cluster's keys; null: nothing. */
-async function layers(
+async function buildKvLayers(
   options: GrpcProxyOptions,
-  { client, namespace: outer, logger }: { client: EtcdClient; namespace: Namespace | null; logger: RootLogger },
+  { client, namespace, logger }: { client: EtcdClient; namespace: Namespace | null; logger: RootLogger },
 ): Promise<KvStore | null> {
   const { "experimental-leasing-prefix": prefix, "experimental-serializable-ordering": isOrdered } = options;
-  if (!isOrdered && outer === null && prefix === "") return null;
+  if (!isOrdered && namespace === null && prefix === "") return null;
   let store: KvStore = new ClusterKv(new Upstream(client));
   if (isOrdered) {
     const ordered = new OrderedKv(store, client);
     await ordered.recover(logger);
     store = ordered;
   }
-  if (outer !== null) store = new NamespacedKv(store, outer);
-  return prefix === "" ? store : new LeasingKv(store, { client, outer, prefix, logger });
+  if (namespace !== null) store = new NamespacedKv(store, namespace);
+  return prefix === "" ? store : new LeasingKv(store, { client, namespace, prefix, logger });
 }
 
-async function start({ flags: options, cleanups }: Call<typeof flags>, surroundings: Surroundings): Promise<void> {
-  const { openLogger, ready, stopped } = surroundings;
+async function start(
+  { flags: options, cleanups }: Invocation<typeof flags>,
+  dependencies: ProxyDependencies,
+): Promise<void> {
+  const { openLogger, ready, stopped } = dependencies;
   checkOptions(options);
   const logger = openLogger(options.debug ? "debug" : "info");
   const files = listenTls(options, logger);
   const tls = clusterTls(options, logger);
   const client = await clusterClient(options, tls, logger);
   const namespace = options.namespace === "" ? null : new Namespace(options.namespace);
-  const store = await layers(options, { client, namespace, logger });
+  const store = await buildKvLayers(options, { client, namespace, logger });
   const registration = {
     prefix: options["resolver-prefix"] === "" ? "" : options.namespace + options["resolver-prefix"],
     address: options["advertise-client-url"],
@@ -124,10 +130,10 @@ async function start({ flags: options, cleanups }: Call<typeof flags>, surroundi
   const httpSocketPath = await listenForEdge(http, cleanups);
 
   const served = servedMethods({ client, store, namespace, registration, registry, logger });
-  const front = open(options, files, httpSocketPath, served);
-  addGrpcMetrics(front, served);
-  files?.onChange((material) => front.edge.setTls(listenRules(files.settings, material)));
-  const [clients = "", metricsAddress = ""] = front.edge.addresses;
+  const frontend = openFrontend(options, files, httpSocketPath, served);
+  addGrpcMetrics(frontend, served);
+  files?.onChange((material) => frontend.edge.setTls(listenConfig(files.settings, material)));
+  const [clients = "", metricsAddress = ""] = frontend.edge.addresses;
   const address = withBoundPort(options["listen-addr"], clients);
   logger.info("listening for gRPC proxy client requests", { address });
   if (options["metrics-addr"] !== "")
@@ -144,7 +150,7 @@ function withBoundPort(given: string, bound: string): string {
   return given.replace(/:0$/, bound.slice(bound.lastIndexOf(":")));
 }
 
-function addGrpcMetrics({ edge }: Front, served: readonly ServedMethod[]): void {
+function addGrpcMetrics({ edge }: Frontend, served: readonly ServedMethod[]): void {
   const methods = served.map(({ method }) => method);
   const series = new GrpcSeries(metrics, { methods, layout: edgeCounters, codeNames: grpcCodeNames, bounds: null });
   const counts = edge.counterBuffer();
@@ -154,12 +160,12 @@ function addGrpcMetrics({ edge }: Front, served: readonly ServedMethod[]): void 
   });
 }
 
-function open(
+function openFrontend(
   options: GrpcProxyOptions,
   files: TlsFiles | null,
   httpSocketPath: string,
   served: readonly ServedMethod[],
-): Front {
+): Frontend {
   const security = files === null ? {} : ({ tls: "only" } as const);
   const listeners: EdgeListener[] = [
     { address: addressOf(options["listen-addr"]), grpc: true, httpSocketPath, ...security },
@@ -167,17 +173,17 @@ function open(
   const metricsUrl = options["metrics-addr"];
   if (metricsUrl !== "") {
     const match = /^(https?):\/\/([^/?#]*)/.exec(metricsUrl);
-    if (match === null) throw new Refusal(`cannot parse ${JSON.stringify(metricsUrl)}`);
+    if (match === null) throw new ProxyStartError(`cannot parse ${JSON.stringify(metricsUrl)}`);
     const isSecure = match[1] === "https";
     if (isSecure && files === null)
-      throw new Refusal(`cannot listen on TLS for ${match[2]}: KeyFile and CertFile are not presented`);
+      throw new ProxyStartError(`cannot listen on TLS for ${match[2]}: KeyFile and CertFile are not presented`);
     listeners.push({ address: addressOf(match[2]!), grpc: false, httpSocketPath, ...(isSecure ? security : {}) });
   }
   try {
-    return new Front(
+    return new Frontend(
       {
         listeners,
-        ...(files !== null && { tls: listenRules(files.settings, files.material) }),
+        ...(files !== null && { tls: listenConfig(files.settings, files.material) }),
         receiveBytesMax,
         maxConcurrentStreams: options["max-concurrent-streams"],
         keepalive: {
@@ -189,12 +195,12 @@ function open(
       served,
     );
   } catch (error) {
-    if (error instanceof EdgeListenError) throw new Refusal(error.message);
+    if (error instanceof EdgeListenError) throw new ProxyStartError(error.message);
     throw error;
   }
 }
 
-export function grpcProxyCommand(surroundings: Surroundings): Command {
+export function grpcProxyCommand(dependencies: ProxyDependencies): Command {
   return command({
     use: "grpc-proxy <subcommand>",
     short: "grpc-proxy related command",
@@ -203,7 +209,7 @@ export function grpcProxyCommand(surroundings: Surroundings): Command {
         use: "start",
         short: "start the grpc proxy",
         flags,
-        run: (call) => start(call, surroundings),
+        run: (invocation) => start(invocation, dependencies),
       }),
     ],
   });

@@ -31,14 +31,14 @@ const blockingPaths = new Set(["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Ca
 const kindOf = ({ clientStreams, serverStreams }: MethodDescriptor): MethodKind =>
   clientStreams ? MethodKind.Bidi : serverStreams ? MethodKind.ServerStream : MethodKind.Unary;
 
-export class Front implements ReplyOutput {
+export class Frontend implements ReplyOutput {
   readonly edge: Edge;
   readonly writer = new ReplyBatchWriter();
   readonly #served: readonly ServedMethod[];
   readonly #calls = new Map<number, ClientCall>();
   readonly #inbox = new InboxBuffer();
   readonly #reader = new CallBatchReader();
-  #isFlushPlanned = false;
+  #isFlushScheduled = false;
 
   /** Throws EdgeListenError. */
   constructor(options: Omit<EdgeOptions, "methods">, served: readonly ServedMethod[]) {
@@ -52,10 +52,10 @@ export class Front implements ReplyOutput {
   }
 
   flushSoon(): void {
-    if (this.#isFlushPlanned) return;
-    this.#isFlushPlanned = true;
+    if (this.#isFlushScheduled) return;
+    this.#isFlushScheduled = true;
     setImmediate(() => {
-      this.#isFlushPlanned = false;
+      this.#isFlushScheduled = false;
       replyBatch(this.writer.bytes, this.writer.length);
       this.writer.clear();
     });
@@ -70,20 +70,20 @@ export class Front implements ReplyOutput {
       const length = this.#inbox.receive((into) => this.edge.drain(into));
       if (length === 0) return;
       this.#reader.reset(this.#inbox.bytes, length);
-      while (this.#reader.next()) this.#take(this.#reader);
+      while (this.#reader.next()) this.#handleRecord(this.#reader);
       this.#inbox.done(length);
     }
   }
 
-  #take(reader: CallBatchReader): void {
+  #handleRecord(reader: CallBatchReader): void {
     const { kind, callId } = reader;
     const call = kind === CallKind.Call ? this.#open(reader) : this.#calls.get(callId);
     if (call === undefined) return;
     try {
-      if (kind === CallKind.Call) this.#begin(call, reader);
-      else if (kind === CallKind.Message) this.#message(call, reader);
+      if (kind === CallKind.Call) this.#startCall(call, reader);
+      else if (kind === CallKind.Message) this.#handleMessage(call, reader);
       else if (kind === CallKind.HalfClose) call.events?.halfClose();
-      else if (kind === CallKind.Writable) call.taken();
+      else if (kind === CallKind.Writable) call.handleWritable();
       else if (kind === CallKind.Cancel) {
         this.#calls.delete(callId);
         call.cancel();
@@ -97,29 +97,29 @@ export class Front implements ReplyOutput {
   #open(reader: CallBatchReader): ClientCall {
     const { callId, flags } = reader;
     const token = reader.metadata(MetadataTag.Token);
-    const facts = {
+    const info = {
       callId,
       request: messageOf(reader),
       token: token === undefined ? undefined : Buffer.from(token).toString("latin1"),
       needsLeader: (flags & CallFlag.RequireLeader) !== 0,
     };
-    const call = new ClientCall(facts, this);
+    const call = new ClientCall(info, this);
     this.#calls.set(callId, call);
     return call;
   }
 
-  #begin(call: ClientCall, { method: index }: CallBatchReader): void {
+  #startCall(call: ClientCall, { method: index }: CallBatchReader): void {
     const { method, serve } = this.#served[index]!;
-    const text = method.clientStreams ? undefined : validate(method.request, call.request);
-    if (text === undefined) return serve(call);
-    call.fail(method.serverStreams ? unmarshalMessageError(text) : unmarshalRequestError(text));
+    const problem = method.clientStreams ? undefined : validate(method.request, call.request);
+    if (problem === undefined) return serve(call);
+    call.fail(method.serverStreams ? unmarshalMessageError(problem) : unmarshalRequestError(problem));
   }
 
-  #message(call: ClientCall, reader: CallBatchReader): void {
+  #handleMessage(call: ClientCall, reader: CallBatchReader): void {
     const message = messageOf(reader);
-    const text = validate(this.#served[reader.method]!.method.request, message);
-    if (text === undefined) call.events?.message(message);
-    else call.fail(unmarshalMessageError(text));
+    const problem = validate(this.#served[reader.method]!.method.request, message);
+    if (problem === undefined) call.events?.message(message);
+    else call.fail(unmarshalMessageError(problem));
   }
 }
 

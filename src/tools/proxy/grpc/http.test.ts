@@ -11,13 +11,13 @@ import { ErrPermissionDenied, ErrUserEmpty, type EtcdError } from "../../../prot
 import { httpServer, listenForEdge } from "./http.js";
 
 /** A client whose user is refused. */
-function refused(read: EtcdError, watch: EtcdError): EtcdClient {
+function failingClient(read: EtcdError, watch: EtcdError): EtcdClient {
   const client = { call: () => Promise.reject(read), open: () => Promise.reject(watch) };
   // The real one would need a cluster with users.
   return client as unknown as EtcdClient;
 }
 
-async function answerOf(server: Server, path: string, t: TestContext): Promise<string> {
+async function httpGet(server: Server, path: string, t: TestContext): Promise<string> {
   const cleanups: (() => void)[] = [];
   const socketPath = await listenForEdge(server, cleanups);
   t.after(() => {
@@ -28,7 +28,7 @@ async function answerOf(server: Server, path: string, t: TestContext): Promise<s
     get({ socketPath, path }, (response) => {
       let body = "";
       response.setEncoding("utf8");
-      response.on("data", (piece: string) => (body += piece));
+      response.on("data", (chunk: string) => (body += chunk));
       response.on("end", () => resolve(`${response.statusCode} ${body.trimEnd()}`));
     }).on("error", reject);
   });
@@ -38,24 +38,27 @@ test("/proxy/health accepts a rejected watch, but no read error other than permi
   const denied = new ErrPermissionDenied();
   const healthOf = (self: EtcdClient): Promise<string> => {
     const server = httpServer({ cluster: self, tls: undefined, self, logger: silentLogger });
-    return answerOf(server, "/proxy/health", t);
+    return httpGet(server, "/proxy/health", t);
   };
-  assert.equal(await healthOf(refused(denied, denied)), '200 {"health":"true","reason":""}');
+  assert.equal(await healthOf(failingClient(denied, denied)), '200 {"health":"true","reason":""}');
   const reason = "GET ERROR:etcdserver: user name is empty";
-  assert.equal(await healthOf(refused(new ErrUserEmpty(), denied)), `503 {"health":"false","reason":"${reason}"}`);
+  assert.equal(
+    await healthOf(failingClient(new ErrUserEmpty(), denied)),
+    `503 {"health":"false","reason":"${reason}"}`,
+  );
 });
 
 test("the socket leaves no file behind", { skip: !existsSync("/proc/self/fd") }, async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), "etcd-ts-proxy-http-"));
+  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-proxy-http-"));
   const { TMPDIR: before } = process.env;
-  process.env["TMPDIR"] = folder;
+  process.env["TMPDIR"] = dir;
   t.after(() => {
     if (before === undefined) delete process.env["TMPDIR"];
     else process.env["TMPDIR"] = before;
-    rmSync(folder, { recursive: true });
+    rmSync(dir, { recursive: true });
   });
-  const cluster = refused(new ErrPermissionDenied(), new ErrPermissionDenied());
+  const cluster = failingClient(new ErrPermissionDenied(), new ErrPermissionDenied());
   const server = httpServer({ cluster, tls: undefined, self: null, logger: silentLogger });
-  assert.match(await answerOf(server, "/health", t), /^200 /);
-  assert.deepEqual(readdirSync(folder), []);
+  assert.match(await httpGet(server, "/health", t), /^200 /);
+  assert.deepEqual(readdirSync(dir), []);
 });

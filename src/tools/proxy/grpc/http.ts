@@ -26,7 +26,7 @@ interface HttpOptions {
 }
 
 /** Why a key cannot be read; "" when it can. */
-async function readFault(client: EtcdClient): Promise<string> {
+async function checkRead(client: EtcdClient): Promise<string> {
   const request = encodeRangeRequest({ key: anyKey });
   const deadline = performance.now() + readMsMax;
   try {
@@ -37,14 +37,14 @@ async function readFault(client: EtcdClient): Promise<string> {
   }
 }
 
-async function proxyFault(client: EtcdClient | null): Promise<string> {
+async function checkProxy(client: EtcdClient | null): Promise<string> {
   if (client === null) return "no connection to proxy";
-  const fault = await readFault(client);
-  if (fault !== "") return fault;
+  const reason = await checkRead(client);
+  if (reason !== "") return reason;
   const watch = new Watch(client, { key: anyKey }, { needsLeader: false });
-  let isLate = false;
+  let isTimedOut = false;
   const timer = setTimeout(() => {
-    isLate = true;
+    isTimedOut = true;
     watch.cancel();
   }, watchMsMax);
   try {
@@ -55,7 +55,7 @@ async function proxyFault(client: EtcdClient | null): Promise<string> {
   } finally {
     clearTimeout(timer);
   }
-  return isLate ? "WATCH TIMEOUT" : "";
+  return isTimedOut ? "WATCH TIMEOUT" : "";
 }
 
 class HttpService {
@@ -66,13 +66,13 @@ class HttpService {
     this.#options = options;
   }
 
-  async answer({ method = "", url = "" }: IncomingMessage, response: ServerResponse): Promise<void> {
+  async handleRequest({ method = "", url = "" }: IncomingMessage, response: ServerResponse): Promise<void> {
     const { cluster, self } = this.#options;
     switch (url.replace(/[?#].*$/, "")) {
       case "/health":
-        return this.#health(method, response, () => readFault(cluster));
+        return this.#health(method, response, () => checkRead(cluster));
       case "/proxy/health":
-        return this.#health(method, response, () => proxyFault(self));
+        return this.#health(method, response, () => checkProxy(self));
       case "/metrics":
         return send(response, 200, await this.#clusterMetrics(), metricsType);
       case "/proxy/metrics":
@@ -82,14 +82,14 @@ class HttpService {
     }
   }
 
-  async #health(method: string, response: ServerResponse, fault: () => Promise<string>): Promise<void> {
+  async #health(method: string, response: ServerResponse, check: () => Promise<string>): Promise<void> {
     const { logger } = this.#options;
     if (method !== "GET") {
       response.setHeader("Allow", "GET");
       send(response, 405, "Method Not Allowed\n");
       return logger.warn("/health error", { "status-code": 405 });
     }
-    const reason = await fault();
+    const reason = await check();
     const output = `{"health":"${reason === ""}","reason":${goJsonString(reason)}}`;
     if (reason === "") return send(response, 200, output);
     send(response, 503, `${output}\n`);
@@ -116,7 +116,7 @@ const serverOptions = { headersTimeout: 0, requestTimeout: 0, keepAliveTimeout: 
 export function httpServer(options: HttpOptions): Server {
   const service = new HttpService(options);
   return createServer(serverOptions, (request, response) => {
-    service.answer(request, response).catch((error: unknown) => {
+    service.handleRequest(request, response).catch((error: unknown) => {
       options.logger.warn("failed to handle an HTTP request", { path: request.url, error });
       if (response.headersSent) response.destroy();
       else send(response, 500, "Internal server error\n");
@@ -133,15 +133,15 @@ const O_PATH = 0o10000000;
  * a process which is killed leaves no file behind; elsewhere `cleanups` gets what removes it.
  */
 export async function listenForEdge(server: Server, cleanups: (() => void)[]): Promise<string> {
-  const folder = mkdtempSync(join(tmpdir(), "etcd-proxy-"));
-  const removeFolder = (): void => rmSync(folder, { recursive: true, force: true });
-  const path = join(folder, "http.sock");
+  const dir = mkdtempSync(join(tmpdir(), "etcd-proxy-"));
+  const removeDir = (): void => rmSync(dir, { recursive: true, force: true });
+  const path = join(dir, "http.sock");
   await new Promise<void>((resolve) => server.listen(path, resolve));
   if (!existsSync(descriptors)) {
-    cleanups.push(removeFolder);
+    cleanups.push(removeDir);
     return path;
   }
   const descriptor = openSync(path, O_PATH);
-  removeFolder();
+  removeDir();
   return `${descriptors}/${descriptor}`;
 }

@@ -19,14 +19,14 @@ import type {
   TxnRequestInit,
   TxnResponse,
 } from "../../../proto/index.js";
-import type { Asker, Upstream } from "./upstream.js";
+import type { Caller, Upstream } from "./upstream.js";
 
 /** All throw EtcdError. */
 export interface KvStore {
-  range(request: RangeRequestInit, asker: Asker): Promise<RangeResponse>;
-  put(request: PutRequestInit, asker: Asker): Promise<PutResponse>;
-  deleteRange(request: DeleteRangeRequestInit, asker: Asker): Promise<DeleteRangeResponse>;
-  txn(request: TxnRequestInit, asker: Asker): Promise<TxnResponse>;
+  range(request: RangeRequestInit, caller: Caller): Promise<RangeResponse>;
+  put(request: PutRequestInit, caller: Caller): Promise<PutResponse>;
+  deleteRange(request: DeleteRangeRequestInit, caller: Caller): Promise<DeleteRangeResponse>;
+  txn(request: TxnRequestInit, caller: Caller): Promise<TxnResponse>;
 }
 
 /** The cluster itself. */
@@ -37,20 +37,22 @@ export class ClusterKv implements KvStore {
     this.#upstream = upstream;
   }
 
-  async range(request: RangeRequestInit, asker: Asker): Promise<RangeResponse> {
-    return decodeRangeResponse(await this.#upstream.ask("/etcdserverpb.KV/Range", encodeRangeRequest(request), asker));
+  async range(request: RangeRequestInit, caller: Caller): Promise<RangeResponse> {
+    return decodeRangeResponse(
+      await this.#upstream.call("/etcdserverpb.KV/Range", encodeRangeRequest(request), caller),
+    );
   }
 
-  async put(request: PutRequestInit, asker: Asker): Promise<PutResponse> {
-    return decodePutResponse(await this.#upstream.ask("/etcdserverpb.KV/Put", encodePutRequest(request), asker));
+  async put(request: PutRequestInit, caller: Caller): Promise<PutResponse> {
+    return decodePutResponse(await this.#upstream.call("/etcdserverpb.KV/Put", encodePutRequest(request), caller));
   }
 
-  async deleteRange(request: DeleteRangeRequestInit, asker: Asker): Promise<DeleteRangeResponse> {
+  async deleteRange(request: DeleteRangeRequestInit, caller: Caller): Promise<DeleteRangeResponse> {
     const bytes = encodeDeleteRangeRequest(request);
-    return decodeDeleteRangeResponse(await this.#upstream.ask("/etcdserverpb.KV/DeleteRange", bytes, asker));
+    return decodeDeleteRangeResponse(await this.#upstream.call("/etcdserverpb.KV/DeleteRange", bytes, caller));
   }
 
-  async txn(request: TxnRequestInit, asker: Asker): Promise<TxnResponse> {
-    return decodeTxnResponse(await this.#upstream.ask("/etcdserverpb.KV/Txn", encodeTxnRequest(request), asker));
+  async txn(request: TxnRequestInit, caller: Caller): Promise<TxnResponse> {
+    return decodeTxnResponse(await this.#upstream.call("/etcdserverpb.KV/Txn", encodeTxnRequest(request), caller));
   }
 }

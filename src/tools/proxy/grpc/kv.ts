@@ -22,15 +22,15 @@ import type { Upstream } from "./upstream.js";
 const noEnd = new Uint8Array();
 
 /** What a transaction may write, whichever way it goes. */
-function* written({ success, failure }: TxnRequest): Generator<KeySpan> {
+function* writtenSpans({ success, failure }: TxnRequest): Generator<KeySpan> {
   for (const { request } of [...success, ...failure] as readonly RequestOp[]) {
     if (request?.case === "requestPut") yield { key: request.value.key, rangeEnd: noEnd };
     if (request?.case === "requestDeleteRange") yield request.value;
-    if (request?.case === "requestTxn") yield* written(request.value);
+    if (request?.case === "requestTxn") yield* writtenSpans(request.value);
   }
 }
 
-type Ask = () => Promise<Uint8Array>;
+type SendUpstream = () => Promise<Uint8Array>;
 
 export class KvProxy {
   readonly #upstream: Upstream;
@@ -49,56 +49,56 @@ export class KvProxy {
     const request = decodeRangeRequest(call.request);
     const canonical = encodeRangeRequest({ ...request, serializable: true });
     // Who may not read a key must not find it here either.
-    const name = `${call.token ?? ""}\0${Buffer.from(canonical).toString("latin1")}`;
+    const cacheKey = `${call.token ?? ""}\0${Buffer.from(canonical).toString("latin1")}`;
     if (request.serializable) {
-      const known = this.#cache.get(name);
-      if (known !== undefined) {
+      const cached = this.#cache.get(cacheKey);
+      if (cached !== undefined) {
         this.#hits.inc();
-        return call.answer(known);
+        return call.respond(cached);
       }
       this.#misses.inc();
     }
-    const { moment } = this.#cache;
-    const ask = this.#asking(call, "/etcdserverpb.KV/Range", async (store) =>
+    const { generation } = this.#cache;
+    const send = this.#upstreamSender(call, "/etcdserverpb.KV/Range", async (store) =>
       encodeRangeResponse(await store.range(request, call)),
     );
-    this.#answer(call, async () => {
-      const answer = await ask();
-      this.#cache.add(name, request, answer, moment);
-      return answer;
+    this.#respond(call, async () => {
+      const response = await send();
+      this.#cache.add(cacheKey, request, response, generation);
+      return response;
     });
   }
 
   put(call: ClientCall): void {
     const request = decodePutRequest(call.request);
-    const ask = this.#asking(call, "/etcdserverpb.KV/Put", async (store) =>
+    const send = this.#upstreamSender(call, "/etcdserverpb.KV/Put", async (store) =>
       encodePutResponse(await store.put(request, call)),
     );
-    this.#write(call, [{ key: request.key, rangeEnd: noEnd }], ask);
+    this.#write(call, [{ key: request.key, rangeEnd: noEnd }], send);
   }
 
   deleteRange(call: ClientCall): void {
     const request = decodeDeleteRangeRequest(call.request);
-    const ask = this.#asking(call, "/etcdserverpb.KV/DeleteRange", async (store) =>
+    const send = this.#upstreamSender(call, "/etcdserverpb.KV/DeleteRange", async (store) =>
       encodeDeleteRangeResponse(await store.deleteRange(request, call)),
     );
-    this.#write(call, [request], ask);
+    this.#write(call, [request], send);
   }
 
   txn(call: ClientCall): void {
     const request = decodeTxnRequest(call.request);
-    const ask = this.#asking(call, "/etcdserverpb.KV/Txn", async (store) =>
+    const send = this.#upstreamSender(call, "/etcdserverpb.KV/Txn", async (store) =>
       encodeTxnResponse(await store.txn(request, call)),
     );
-    this.#write(call, [...written(request)], ask);
+    this.#write(call, [...writtenSpans(request)], send);
   }
 
   compact(call: ClientCall): void {
     const { revision } = decodeCompactionRequest(call.request);
-    this.#answer(call, async () => {
-      const answer = await this.#upstream.ask("/etcdserverpb.KV/Compact", call.request, call);
+    this.#respond(call, async () => {
+      const response = await this.#upstream.call("/etcdserverpb.KV/Compact", call.request, call);
       this.#cache.compact(revision);
-      return answer;
+      return response;
     });
   }
 
@@ -107,25 +107,29 @@ export class KvProxy {
   }
 
   /** Keys may be gone that nobody has named. */
-  forget(): void {
+  clearCache(): void {
     this.#cache.clear();
   }
 
-  #asking(call: ClientCall, path: string, throughLayers: (store: KvStore) => Promise<Uint8Array>): Ask {
+  #upstreamSender(
+    call: ClientCall,
+    path: string,
+    throughLayers: (store: KvStore) => Promise<Uint8Array>,
+  ): SendUpstream {
     const store = this.#store;
-    return store === null ? () => this.#upstream.ask(path, call.request, call) : () => throughLayers(store);
+    return store === null ? () => this.#upstream.call(path, call.request, call) : () => throughLayers(store);
   }
 
   /** A range that was asked for before the write's answer may have been read before the write. */
-  #write(call: ClientCall, spans: readonly KeySpan[], ask: Ask): void {
-    const drop = (): void => spans.forEach((span) => this.#cache.drop(span));
+  #write(call: ClientCall, spans: readonly KeySpan[], send: SendUpstream): void {
+    const drop = (): void => spans.forEach((span) => this.#cache.invalidate(span));
     drop();
-    this.#answer(call, () => ask().finally(drop));
+    this.#respond(call, () => send().finally(drop));
   }
 
-  #answer(call: ClientCall, ask: Ask): void {
-    ask().then(
-      (answer) => call.answer(answer),
+  #respond(call: ClientCall, send: SendUpstream): void {
+    send().then(
+      (response) => call.respond(response),
       (error: unknown) => call.fail(error),
     );
   }

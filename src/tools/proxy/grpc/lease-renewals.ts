@@ -12,10 +12,10 @@ import {
 import type { ClientCall } from "./client-call.js";
 
 /** A client's stream, with how many answers it still waits for. */
-interface Renewing {
+interface KeepAliveClient {
   readonly call: ClientCall;
-  waits: number;
-  hasEnded: boolean;
+  pendingCount: number;
+  isHalfClosed: boolean;
 }
 
 export class LeaseRenewals {
@@ -45,7 +45,7 @@ class SharedStream {
   readonly #client: EtcdClient;
   readonly #headers: Readonly<Record<string, string>>;
   /** The clients that wait for a response about each lease, once per request. */
-  readonly #waiting = new Map<bigint, Renewing[]>();
+  readonly #waiting = new Map<bigint, KeepAliveClient[]>();
   #stream: Promise<GrpcStream> | null = null;
 
   constructor(client: EtcdClient, token: string | undefined) {
@@ -62,21 +62,21 @@ class SharedStream {
 
   add(call: ClientCall): void {
     this.callCount++;
-    const renewing: Renewing = { call, waits: 0, hasEnded: false };
+    const downstream: KeepAliveClient = { call, pendingCount: 0, isHalfClosed: false };
     call.events = {
-      message: (message) => this.#renew(decodeLeaseKeepAliveRequest(message).ID, renewing),
+      message: (message) => this.#renew(decodeLeaseKeepAliveRequest(message).ID, downstream),
       halfClose: () => {
-        renewing.hasEnded = true;
-        if (renewing.waits === 0) call.finish();
+        downstream.isHalfClosed = true;
+        if (downstream.pendingCount === 0) call.finish();
       },
     };
   }
 
-  #renew(ID: bigint, renewing: Renewing): void {
-    renewing.waits++;
+  #renew(ID: bigint, downstream: KeepAliveClient): void {
+    downstream.pendingCount++;
     const waiting = this.#waiting.get(ID);
-    if (waiting !== undefined) return void waiting.push(renewing);
-    this.#waiting.set(ID, [renewing]);
+    if (waiting !== undefined) return void waiting.push(downstream);
+    this.#waiting.set(ID, [downstream]);
     this.#stream ??= this.#open();
     this.#stream.then(
       (stream) => stream.send(encodeLeaseKeepAliveRequest({ ID })),
@@ -101,15 +101,15 @@ class SharedStream {
         const { ID } = decodeLeaseKeepAliveResponse(message);
         const waiting = this.#waiting.get(ID) ?? [];
         this.#waiting.delete(ID);
-        for (const renewing of waiting) {
-          renewing.call.send(message);
-          if (--renewing.waits === 0 && renewing.hasEnded) renewing.call.finish();
+        for (const downstream of waiting) {
+          downstream.call.send(message);
+          if (--downstream.pendingCount === 0 && downstream.isHalfClosed) downstream.call.finish();
         }
       }
       this.#fail(new Error("the cluster closed the keepalive stream"));
     } catch (error) {
       const isBroken = this.callCount > 0 && error instanceof EtcdError && error.code === GrpcCode.Unavailable;
-      if (isBroken) this.#client.leave(stream.endpoint);
+      if (isBroken) this.#client.failOver(stream.endpoint);
       this.#fail(error);
     }
   }

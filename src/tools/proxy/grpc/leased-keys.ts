@@ -8,9 +8,9 @@ import type { KeyValue, RangeRequestInit, RangeResponse } from "../../../proto/i
 const keysMax = 4096;
 const valueBytesMax = 1 << 16;
 /** A key that others wanted is left alone for so long. */
-const restMs = 2000;
+const cooldownMs = 2000;
 /** An answer that tells of a lease may be so late that it was asked back before. */
-const rememberedMs = 60_000;
+const releaseRetentionMs = 60_000;
 
 export class LeasedKey {
   /** When the lease's key was made. */
@@ -21,57 +21,57 @@ export class LeasedKey {
   response: RangeResponse | undefined;
   /** Writes of our own, which are under way or were since a read began. */
   writes = 0;
-  writesUnderWay = 0;
+  writesInFlight = 0;
 
   constructor(revision: number) {
     this.revision = revision;
   }
 
   /** A key that has got a lease of its own may end without a word to us. */
-  keep(response: RangeResponse): void {
+  cache(response: RangeResponse): void {
     const { value, lease = 0n } = response.kvs[0] ?? {};
     this.response = (value?.length ?? 0) <= valueBytesMax && lease === 0n ? response : undefined;
   }
 }
 
-interface Return {
+interface Release {
   readonly atMs: number;
   readonly revision: number;
 }
 
 export class LeasedKeys {
   readonly #keys = new Map<string, LeasedKey>();
-  readonly #returned = new Map<string, Return>();
+  readonly #releases = new Map<string, Release>();
 
   get(key: string): LeasedKey | undefined {
     return this.#keys.get(key);
   }
 
   mayLease(key: string): boolean {
-    const returned = this.#returned.get(key);
-    return this.#keys.size < keysMax && (returned === undefined || performance.now() - returned.atMs > restMs);
+    const release = this.#releases.get(key);
+    return this.#keys.size < keysMax && (release === undefined || performance.now() - release.atMs > cooldownMs);
   }
 
   /** Undefined: the key was asked back before we heard that it was leased. */
   add(key: string, revision: number): LeasedKey | undefined {
-    if ((this.#returned.get(key)?.revision ?? 0) > revision) return undefined;
+    if ((this.#releases.get(key)?.revision ?? 0) > revision) return undefined;
     const known = this.#keys.get(key) ?? new LeasedKey(revision);
     this.#keys.set(key, known);
     return known;
   }
 
   /** The key was asked back at `revision`; false if that was about a former lease. */
-  giveBack(key: string, revision: number): boolean {
+  release(key: string, revision: number): boolean {
     if ((this.#keys.get(key)?.revision ?? 0) > revision) return false;
     this.#keys.delete(key);
     const atMs = performance.now();
-    for (const [old, returned] of this.#returned) {
-      if (atMs - returned.atMs < rememberedMs) break;
-      this.#returned.delete(old);
+    for (const [old, release] of this.#releases) {
+      if (atMs - release.atMs < releaseRetentionMs) break;
+      this.#releases.delete(old);
     }
     // The latest stand last.
-    this.#returned.delete(key);
-    this.#returned.set(key, { atMs, revision });
+    this.#releases.delete(key);
+    this.#releases.set(key, { atMs, revision });
     return true;
   }
 
@@ -89,7 +89,7 @@ export class LeasedKeys {
 }
 
 /** What a request for the key gets of all that is known of it. */
-export function shownTo(request: RangeRequestInit, response: RangeResponse): RangeResponse {
+export function filterResponse(request: RangeRequestInit, response: RangeResponse): RangeResponse {
   const [kv] = response.kvs;
   const { minModRevision = 0, maxModRevision = 0, minCreateRevision = 0, maxCreateRevision = 0 } = request;
   const isBetween = (revision: number, min: number, max: number): boolean =>

@@ -13,7 +13,7 @@ import type { KvStore } from "./kv-store.js";
 import { LeasingKv } from "./leasing.js";
 
 /** A cluster that grants leases and says nothing on streams, but for `watched`. */
-class Cluster {
+class FakeCluster {
   granted = 0n;
   readonly revoked: bigint[] = [];
   renewals = 0;
@@ -47,13 +47,13 @@ class Cluster {
     // A lease that lives for a minute would hold the process for as long.
     t.mock.timers.enable({ apis: ["setTimeout"] });
     const client = this as unknown as EtcdClient;
-    const below = { range } as KvStore;
-    new LeasingKv(below, { client, outer: null, prefix: "leases/", logger: silentLogger });
+    const inner = { range } as KvStore;
+    new LeasingKv(inner, { client, namespace: null, prefix: "leases/", logger: silentLogger });
   }
 }
 
 test("stops renewing a lease when the rest of the session setup fails", async (t) => {
-  const cluster = new Cluster();
+  const cluster = new FakeCluster();
   cluster.serve(t, async () => {
     if (cluster.granted < 2n) throw new Error("not now");
     return newRangeResponse();
@@ -64,7 +64,7 @@ test("stops renewing a lease when the rest of the session setup fails", async (t
 });
 
 test("revokes its lease when the watch for release requests is canceled", async (t) => {
-  const cluster = new Cluster();
+  const cluster = new FakeCluster();
   const cancelReason = "etcdserver: mvcc: required revision has been compacted";
   cluster.watched.push(encodeWatchResponse({ canceled: true, compactRevision: 7, cancelReason }));
   cluster.serve(t, async () => newRangeResponse());

@@ -32,10 +32,10 @@ import type {
   TxnResponse,
 } from "../../../proto/index.js";
 import type { KvStore } from "./kv-store.js";
-import { LeasedKeys, shownTo, type LeasedKey } from "./leased-keys.js";
+import { LeasedKeys, filterResponse, type LeasedKey } from "./leased-keys.js";
 import { Namespace } from "./namespace.js";
 import type { KeySpan } from "./range-cache.js";
-import type { Asker } from "./upstream.js";
+import type { Caller } from "./upstream.js";
 
 const ttlSeconds = 60;
 const retryMs = 1000;
@@ -61,10 +61,10 @@ const isWithin = ({ key, rangeEnd }: KeySpan, one: string): boolean => {
 };
 
 export class LeasingKv implements KvStore {
-  readonly #below: KvStore;
+  readonly #inner: KvStore;
   readonly #client: EtcdClient;
-  readonly #outer: Namespace | null;
-  readonly #leases: Namespace;
+  readonly #namespace: Namespace | null;
+  readonly #leasingKeys: Namespace;
   readonly #logger: Logger;
   readonly #keys = new LeasedKeys();
   /** Settles when there is a lease by which keys can be held. */
@@ -73,56 +73,61 @@ export class LeasingKv implements KvStore {
 
   /** `outer` is the namespace that `below` puts keys into. */
   constructor(
-    below: KvStore,
-    { client, outer, prefix, logger }: { client: EtcdClient; outer: Namespace | null; prefix: string; logger: Logger },
+    inner: KvStore,
+    {
+      client,
+      namespace,
+      prefix,
+      logger,
+    }: { client: EtcdClient; namespace: Namespace | null; prefix: string; logger: Logger },
   ) {
-    this.#below = below;
+    this.#inner = inner;
     this.#client = client;
-    this.#outer = outer;
-    this.#leases = new Namespace(prefix);
+    this.#namespace = namespace;
+    this.#leasingKeys = new Namespace(prefix);
     this.#logger = logger;
-    this.#ready = this.#open();
+    this.#ready = this.#openSession();
   }
 
-  async range(request: RangeRequestInit, asker: Asker): Promise<RangeResponse> {
+  async range(request: RangeRequestInit, caller: Caller): Promise<RangeResponse> {
     const { key = noEnd, rangeEnd = noEnd, revision = 0, serializable = false } = request;
     const session = this.#session;
-    const ask = (): Promise<RangeResponse> => this.#below.range(request, asker);
-    if (rangeEnd.length > 0 || revision > 0 || session?.isAlive !== true) return ask();
+    const readUncached = (): Promise<RangeResponse> => this.#inner.range(request, caller);
+    if (rangeEnd.length > 0 || revision > 0 || session?.isAlive !== true) return readUncached();
     const name = textOf(key);
     const leased = this.#keys.get(name);
-    if (leased !== undefined) return shownTo(request, await this.#read(leased, key, asker));
-    if (serializable || !this.#keys.mayLease(name)) return ask();
-    return shownTo(request, await this.#lease(key, session, asker));
+    if (leased !== undefined) return filterResponse(request, await this.#read(leased, key, caller));
+    if (serializable || !this.#keys.mayLease(name)) return readUncached();
+    return filterResponse(request, await this.#lease(key, session, caller));
   }
 
-  async put(request: PutRequestInit, asker: Asker): Promise<PutResponse> {
+  async put(request: PutRequestInit, caller: Caller): Promise<PutResponse> {
     const op: RequestOpInit = { request: { case: "requestPut", value: request } };
-    const { header, responses } = await this.#change(request.key ?? noEnd, op, asker);
+    const { header, responses } = await this.#writeKey(request.key ?? noEnd, op, caller);
     const response = responses[0]?.response;
     return { ...(response?.case === "responsePut" ? response.value : newPutResponse()), header };
   }
 
-  async deleteRange(request: DeleteRangeRequestInit, asker: Asker): Promise<DeleteRangeResponse> {
+  async deleteRange(request: DeleteRangeRequestInit, caller: Caller): Promise<DeleteRangeResponse> {
     const op: RequestOpInit = { request: { case: "requestDeleteRange", value: request } };
     const isRange = (request.rangeEnd ?? noEnd).length > 0;
     const { header, responses } = isRange
-      ? await this.txn({ success: [op] }, asker)
-      : await this.#change(request.key ?? noEnd, op, asker);
+      ? await this.txn({ success: [op] }, caller)
+      : await this.#writeKey(request.key ?? noEnd, op, caller);
     const response = responses[0]?.response;
     return { ...(response?.case === "responseDeleteRange" ? response.value : newDeleteRangeResponse()), header };
   }
 
-  async txn(request: TxnRequestInit, asker: Asker): Promise<TxnResponse> {
+  async txn(request: TxnRequestInit, caller: Caller): Promise<TxnResponse> {
     const spans = [...writesOf([...(request.success ?? []), ...(request.failure ?? [])])];
-    if (spans.length === 0) return this.#below.txn(request, asker);
+    if (spans.length === 0) return this.#inner.txn(request, caller);
     const session = await this.#ready;
     const success: RequestOpInit[] = [{ request: { case: "requestTxn", value: request } }];
     for (;;) {
       const compare: CompareInit[] = [];
-      for (const span of spans) compare.push(await this.#freed(span, session, asker));
-      const { header, succeeded, responses } = await this.#writing(spans, () =>
-        this.#below.txn({ compare, success }, asker),
+      for (const span of spans) compare.push(await this.#revokeSpan(span, session, caller));
+      const { header, succeeded, responses } = await this.#withInvalidation(spans, () =>
+        this.#inner.txn({ compare, success }, caller),
       );
       const response = responses[0]?.response;
       if (succeeded && response?.case === "responseTxn") return { ...response.value, header };
@@ -130,81 +135,81 @@ export class LeasingKv implements KvStore {
   }
 
   /** Has others give back what they have leased of a span. The comparison holds while nobody leases it anew. */
-  async #freed(span: KeySpan, session: LeaseSession, asker: Asker): Promise<CompareInit> {
-    const leases = this.#leases.inside(span);
+  async #revokeSpan(span: KeySpan, session: LeaseSession, caller: Caller): Promise<CompareInit> {
+    const leases = this.#leasingKeys.addPrefix(span);
     let revision = 0;
-    for (const kv of (await this.#below.range(leases, asker)).kvs) {
+    for (const kv of (await this.#inner.range(leases, caller)).kvs) {
       if (kv.lease === session.id) revision = Math.max(revision, kv.createRevision);
-      else await this.#askBack(kv, asker);
+      else await this.#requestRelease(kv, caller);
     }
     return { ...createdBefore(leases.key, revision + 1), rangeEnd: leases.rangeEnd };
   }
 
-  async #askBack({ key, createRevision }: KeyValue, asker: Asker): Promise<void> {
+  async #requestRelease({ key, createRevision }: KeyValue, caller: Caller): Promise<void> {
     const value = { key, value: revoke, ignoreLease: true };
-    const { header, succeeded } = await this.#below.txn(
+    const { header, succeeded } = await this.#inner.txn(
       {
         compare: [{ ...createdBefore(key, createRevision), result: CompareResult.EQUAL }],
         success: [{ request: { case: "requestPut", value } }],
       },
-      asker,
+      caller,
     );
-    if (succeeded) await this.#deleted(key, header?.revision ?? 0, asker);
+    if (succeeded) await this.#waitForDeletion(key, header?.revision ?? 0, caller);
   }
 
   /** Changes one key, which nobody else may have leased. */
-  async #change(key: Uint8Array, op: RequestOpInit, asker: Asker): Promise<TxnResponse> {
+  async #writeKey(key: Uint8Array, op: RequestOpInit, caller: Caller): Promise<TxnResponse> {
     await this.#ready;
-    const lease = this.#leases.inside({ key }).key;
-    const askBack = { key: lease, value: revoke, ignoreLease: true };
+    const lease = this.#leasingKeys.addPrefix({ key }).key;
+    const revokeRequest = { key: lease, value: revoke, ignoreLease: true };
     for (;;) {
       const own = this.#keys.get(textOf(key));
-      const response = await this.#writing([{ key, rangeEnd: noEnd }], () =>
-        this.#below.txn(
+      const response = await this.#withInvalidation([{ key, rangeEnd: noEnd }], () =>
+        this.#inner.txn(
           {
             compare: [createdBefore(lease, (own?.revision ?? 0) + 1)],
             success: [op],
-            failure: own === undefined ? [{ request: { case: "requestPut", value: askBack } }] : [],
+            failure: own === undefined ? [{ request: { case: "requestPut", value: revokeRequest } }] : [],
           },
-          asker,
+          caller,
         ),
       );
       if (response.succeeded) return response;
-      if (own === undefined) await this.#deleted(lease, response.header?.revision ?? 0, asker);
+      if (own === undefined) await this.#waitForDeletion(lease, response.header?.revision ?? 0, caller);
       else this.#keys.forget(textOf(key));
     }
   }
 
   /** What was known of the keys is not used again before they are read anew. */
-  async #writing<T>(spans: readonly KeySpan[], write: () => Promise<T>): Promise<T> {
+  async #withInvalidation<T>(spans: readonly KeySpan[], write: () => Promise<T>): Promise<T> {
     const touched = [...this.#keys.within((key) => spans.some((span) => isWithin(span, key)))];
     for (const leased of touched) {
       leased.response = undefined;
       leased.writes++;
-      leased.writesUnderWay++;
+      leased.writesInFlight++;
     }
     try {
       return await write();
     } finally {
-      for (const leased of touched) leased.writesUnderWay--;
+      for (const leased of touched) leased.writesInFlight--;
     }
   }
 
-  async #read(leased: LeasedKey, key: Uint8Array, asker: Asker): Promise<RangeResponse> {
-    if (leased.response !== undefined && leased.readers.has(asker.token)) return leased.response;
+  async #read(leased: LeasedKey, key: Uint8Array, caller: Caller): Promise<RangeResponse> {
+    if (leased.response !== undefined && leased.readers.has(caller.token)) return leased.response;
     const { writes } = leased;
-    const response = await this.#below.range({ key }, asker);
-    leased.readers.add(asker.token);
-    if (leased.writes === writes && leased.writesUnderWay === 0) leased.keep(response);
+    const response = await this.#inner.range({ key }, caller);
+    leased.readers.add(caller.token);
+    if (leased.writes === writes && leased.writesInFlight === 0) leased.cache(response);
     return response;
   }
 
   /** Reads a key and leases it, if nobody has; one with a lease of its own may end at any time, and is not. */
-  async #lease(key: Uint8Array, session: LeaseSession, asker: Asker): Promise<RangeResponse> {
-    const lease = this.#leases.inside({ key }).key;
+  async #lease(key: Uint8Array, session: LeaseSession, caller: Caller): Promise<RangeResponse> {
+    const lease = this.#leasingKeys.addPrefix({ key }).key;
     const get = (value: RangeRequestInit): RequestOpInit => ({ request: { case: "requestRange", value } });
     const hold = { key: lease, lease: session.id };
-    const { header, succeeded, responses } = await this.#below.txn(
+    const { header, succeeded, responses } = await this.#inner.txn(
       {
         compare: [
           { ...createdBefore(lease, 0), result: CompareResult.EQUAL },
@@ -213,20 +218,20 @@ export class LeasingKv implements KvStore {
         success: [get({ key }), { request: { case: "requestPut", value: hold } }],
         failure: [get({ key })],
       },
-      asker,
+      caller,
     );
     const found = responses[0]?.response;
     if (found?.case !== "responseRange") throw new Error("the transaction response has no range response");
     const response = { ...found.value, header };
     const leased =
       succeeded && session === this.#session ? this.#keys.add(textOf(key), header?.revision ?? 0) : undefined;
-    if (leased?.writes === 0) leased.keep(response);
-    leased?.readers.add(asker.token);
+    if (leased?.writes === 0) leased.cache(response);
+    leased?.readers.add(caller.token);
     return response;
   }
 
   /** Returns when a key was deleted after `revision`. */
-  async #deleted(key: Uint8Array, revision: number, { token, signal }: Asker): Promise<void> {
+  async #waitForDeletion(key: Uint8Array, revision: number, { token, signal }: Caller): Promise<void> {
     const watch = this.#watch({ key, rangeEnd: noEnd }, revision + 1, token);
     const stop = (): void => watch.cancel();
     signal.addEventListener("abort", stop);
@@ -240,26 +245,26 @@ export class LeasingKv implements KvStore {
   }
 
   #watch(span: KeySpan, startRevision: number, token?: string): Watch {
-    const inside = this.#outer?.inside(span) ?? span;
+    const inside = this.#namespace?.addPrefix(span) ?? span;
     return new Watch(this.#client, { ...inside, startRevision }, { token });
   }
 
   /** Gets a lease, and another one whenever it has ended. */
-  async #open(): Promise<LeaseSession> {
+  async #openSession(): Promise<LeaseSession> {
     for (;;) {
       let opened: LeaseSession | undefined;
       try {
         const session = (opened = await LeaseSession.open(this.#client, ttlSeconds));
-        const asker = { token: undefined, signal: new AbortController().signal };
-        const { header } = await this.#below.range(this.#leases.inside({ key: noEnd }), asker);
-        const watch = this.#watch(this.#leases.inside({ rangeEnd: Buffer.of(0) }), (header?.revision ?? 0) + 1);
+        const caller = { token: undefined, signal: new AbortController().signal };
+        const { header } = await this.#inner.range(this.#leasingKeys.addPrefix({ key: noEnd }), caller);
+        const watch = this.#watch(this.#leasingKeys.addPrefix({ rangeEnd: Buffer.of(0) }), (header?.revision ?? 0) + 1);
         this.#session = session;
-        void this.#giveBack(session, watch, asker);
+        void this.#serveReleaseRequests(session, watch, caller);
         void session.ended.then(() => {
           watch.cancel();
           this.#session = null;
           this.#keys.clear();
-          this.#ready = this.#open();
+          this.#ready = this.#openSession();
         });
         return session;
       } catch (error) {
@@ -271,16 +276,16 @@ export class LeasingKv implements KvStore {
   }
 
   /** Gives keys back as others ask for them. */
-  async #giveBack(session: LeaseSession, watch: Watch, asker: Asker): Promise<void> {
+  async #serveReleaseRequests(session: LeaseSession, watch: Watch, caller: Caller): Promise<void> {
     try {
       for await (const { events, canceled, cancelReason } of watch.responses()) {
         // As when a connection is back and all since its last event is compacted.
         if (canceled) throw new Error(cancelReason);
         for (const { kv } of events) {
           if (kv === undefined || kv.lease !== session.id || !revoke.equals(kv.value)) continue;
-          const lease = this.#outer?.outside(kv.key) ?? kv.key;
-          if (this.#keys.giveBack(textOf(this.#leases.outside(lease)), kv.modRevision))
-            await this.#release(lease, kv.modRevision, asker);
+          const lease = this.#namespace?.removePrefix(kv.key) ?? kv.key;
+          if (this.#keys.release(textOf(this.#leasingKeys.removePrefix(lease)), kv.modRevision))
+            await this.#release(lease, kv.modRevision, caller);
         }
       }
     } catch (error) {
@@ -295,7 +300,7 @@ export class LeasingKv implements KvStore {
     }
   }
 
-  async #release(lease: Uint8Array, revision: number, asker: Asker): Promise<void> {
+  async #release(lease: Uint8Array, revision: number, caller: Caller): Promise<void> {
     const value = { key: lease };
     const request: TxnRequestInit = {
       compare: [createdBefore(lease, revision)],
@@ -303,7 +308,7 @@ export class LeasingKv implements KvStore {
     };
     while (this.#session !== null) {
       try {
-        await this.#below.txn(request, asker);
+        await this.#inner.txn(request, caller);
         return;
       } catch (error) {
         this.#logger.warn("failed to release a leased key", { key: Buffer.from(lease).toString(), error });

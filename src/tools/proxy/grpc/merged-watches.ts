@@ -12,17 +12,17 @@ import type { ClientWatcher } from "./client-watcher.js";
 import type { Namespace } from "./namespace.js";
 
 /** In whose name a watch is. Those of different tokens are never shared: their rights may differ. */
-interface Watching {
+interface WatchIdentity {
   readonly token: string | undefined;
   readonly needsLeader: boolean;
 }
 
 /** A watch with so many clients is not given up for another one. */
-const movedMax = 5;
+const coalesceClientsMax = 5;
 
 class MergedWatch {
   /** What is watched, and in whose name. */
-  readonly subject: string;
+  readonly groupKey: string;
   readonly watch: Watch;
   readonly receivers = new Set<ClientWatcher>();
   /** Of the last response; undefined until the cluster has said that the watch is there. */
@@ -30,25 +30,25 @@ class MergedWatch {
   /** All before it was passed on. */
   nextRevision: number;
 
-  constructor(subject: string, watch: Watch, startRevision: number) {
-    this.subject = subject;
+  constructor(groupKey: string, watch: Watch, startRevision: number) {
+    this.groupKey = groupKey;
     this.watch = watch;
     this.nextRevision = startRevision;
   }
 
   /** It passes on what happens, not what has happened. */
-  get isCurrent(): boolean {
+  get isSynced(): boolean {
     return this.header !== undefined && this.nextRevision > this.header.revision;
   }
 
   /** Whether a watcher that joins now misses nothing, and waits for nothing but its own events. */
-  fits({ nextRevision }: ClientWatcher): boolean {
+  canServe({ nextRevision }: ClientWatcher): boolean {
     if (this.header === undefined) return this.nextRevision === nextRevision;
-    return this.isCurrent && nextRevision > 0 && this.nextRevision <= nextRevision;
+    return this.isSynced && nextRevision > 0 && this.nextRevision <= nextRevision;
   }
 
-  give(response: WatchResponse): void {
-    for (const receiver of this.receivers) receiver.take(response);
+  broadcast(response: WatchResponse): void {
+    for (const receiver of this.receivers) receiver.handleResponse(response);
     this.header = response.header ?? this.header;
     this.nextRevision = this.watch.nextRevision;
   }
@@ -57,7 +57,7 @@ class MergedWatch {
 export class MergedWatches {
   readonly #client: EtcdClient;
   readonly #namespace: Namespace | null;
-  readonly #bySubject = new Map<string, Set<MergedWatch>>();
+  readonly #byGroupKey = new Map<string, Set<MergedWatch>>();
   readonly #shared = registry.gauge("etcd_grpc_proxy_watchers_coalescing_total");
   readonly #sharedEvents = registry.counter("etcd_grpc_proxy_events_coalescing_total");
 
@@ -67,32 +67,33 @@ export class MergedWatches {
   }
 
   /** Serves a watcher until the function that is returned is called. */
-  add(watcher: ClientWatcher, by: Watching): () => void {
+  add(watcher: ClientWatcher, identity: WatchIdentity): () => void {
     const { key, rangeEnd } = watcher.request;
     const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
-    const subject = `${hex(key)} ${hex(rangeEnd)} ${by.needsLeader} ${by.token ?? ""}`;
-    let merged = this.#others(subject).find((one) => one.fits(watcher));
-    if (merged === undefined) merged = this.#open(subject, watcher, by);
+    const groupKey = `${hex(key)} ${hex(rangeEnd)} ${identity.needsLeader} ${identity.token ?? ""}`;
+    let merged = this.#watchesOf(groupKey).find((one) => one.canServe(watcher));
+    if (merged === undefined) merged = this.#open(groupKey, watcher, identity);
     else this.#shared.inc();
     merged.receivers.add(watcher);
-    if (merged.header !== undefined) watcher.take({ ...newWatchResponse(), header: merged.header, created: true });
+    if (merged.header !== undefined)
+      watcher.handleResponse({ ...newWatchResponse(), header: merged.header, created: true });
     return () => {
-      const left = this.#others(subject).find(({ receivers }) => receivers.delete(watcher));
+      const left = this.#watchesOf(groupKey).find(({ receivers }) => receivers.delete(watcher));
       if (left?.receivers.size === 0) this.#close(left);
       else if (left !== undefined) this.#shared.dec();
     };
   }
 
-  #others(subject: string): readonly MergedWatch[] {
-    return [...(this.#bySubject.get(subject) ?? [])];
+  #watchesOf(groupKey: string): readonly MergedWatch[] {
+    return [...(this.#byGroupKey.get(groupKey) ?? [])];
   }
 
-  #open(subject: string, watcher: ClientWatcher, by: Watching): MergedWatch {
+  #open(groupKey: string, watcher: ClientWatcher, identity: WatchIdentity): MergedWatch {
     const { key, rangeEnd } = watcher.request;
-    const span = this.#namespace?.inside({ key, rangeEnd }) ?? { key, rangeEnd };
+    const span = this.#namespace?.addPrefix({ key, rangeEnd }) ?? { key, rangeEnd };
     const request = { ...span, startRevision: watcher.nextRevision, progressNotify: true, prevKv: true };
-    const merged = new MergedWatch(subject, new Watch(this.#client, request, by), watcher.nextRevision);
-    this.#bySubject.set(subject, new Set([...this.#others(subject), merged]));
+    const merged = new MergedWatch(groupKey, new Watch(this.#client, request, identity), watcher.nextRevision);
+    this.#byGroupKey.set(groupKey, new Set([...this.#watchesOf(groupKey), merged]));
     void this.#run(merged);
     return merged;
   }
@@ -104,9 +105,9 @@ export class MergedWatches {
           this.#namespace!.strip(kv);
           this.#namespace!.strip(prevKv);
         }
-        merged.give(response);
+        merged.broadcast(response);
         this.#sharedEvents.inc(Math.max(0, merged.receivers.size - 1));
-        this.#move(merged);
+        this.#coalesce(merged);
       }
     } catch (error) {
       for (const receiver of merged.receivers) receiver.owner.fail(error);
@@ -115,11 +116,11 @@ export class MergedWatches {
   }
 
   /** Gives a watch up whose clients another one can serve as well. */
-  #move(merged: MergedWatch): void {
-    const { receivers, nextRevision, subject } = merged;
-    if (receivers.size === 0 || receivers.size >= movedMax || !merged.isCurrent) return;
-    const fits = (one: MergedWatch): boolean => one !== merged && one.isCurrent && one.nextRevision <= nextRevision;
-    const other = this.#others(subject).find(fits);
+  #coalesce(merged: MergedWatch): void {
+    const { receivers, nextRevision, groupKey } = merged;
+    if (receivers.size === 0 || receivers.size >= coalesceClientsMax || !merged.isSynced) return;
+    const fits = (one: MergedWatch): boolean => one !== merged && one.isSynced && one.nextRevision <= nextRevision;
+    const other = this.#watchesOf(groupKey).find(fits);
     if (other === undefined) return;
     for (const receiver of receivers) other.receivers.add(receiver);
     receivers.clear();
@@ -128,9 +129,9 @@ export class MergedWatches {
   }
 
   #close(merged: MergedWatch): void {
-    const group = this.#bySubject.get(merged.subject);
+    const group = this.#byGroupKey.get(merged.groupKey);
     group?.delete(merged);
-    if (group?.size === 0) this.#bySubject.delete(merged.subject);
+    if (group?.size === 0) this.#byGroupKey.delete(merged.groupKey);
     this.#shared.dec(Math.max(0, merged.receivers.size - 1));
     merged.receivers.clear();
     merged.watch.cancel();

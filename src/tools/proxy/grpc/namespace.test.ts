@@ -5,18 +5,18 @@ import { Namespace } from "./namespace.js";
 const bytes = (text: string): Buffer => Buffer.from(text, "latin1");
 
 test("keeps a client's key span within the namespace", () => {
-  const inside = (prefix: string, key: string, end: string): string => {
-    const span = new Namespace(prefix).inside({ key: bytes(key), rangeEnd: bytes(end) });
+  const prefixed = (prefix: string, key: string, end: string): string => {
+    const span = new Namespace(prefix).addPrefix({ key: bytes(key), rangeEnd: bytes(end) });
     return [span.key, span.rangeEnd].map((one) => Buffer.from(one).toString("latin1")).join(" ");
   };
-  assert.equal(inside("n/", "a", ""), "n/a ");
-  assert.equal(inside("n/", "a", "b"), "n/a n/b");
-  assert.equal(inside("n/", "a", "\0"), "n/a n0");
-  assert.equal(inside("n/", "", "\0"), "n/ n0");
+  assert.equal(prefixed("n/", "a", ""), "n/a ");
+  assert.equal(prefixed("n/", "a", "b"), "n/a n/b");
+  assert.equal(prefixed("n/", "a", "\0"), "n/a n0");
+  assert.equal(prefixed("n/", "", "\0"), "n/ n0");
 });
 
 test("computes the range end for a namespace that is the highest code point", () => {
   // A prefix is text, whose bytes are never 0xff.
-  const { rangeEnd } = new Namespace("\u{10ffff}").inside({ key: bytes("a"), rangeEnd: Buffer.of(0) });
+  const { rangeEnd } = new Namespace("\u{10ffff}").addPrefix({ key: bytes("a"), rangeEnd: Buffer.of(0) });
   assert.deepEqual(rangeEnd, Buffer.from([0xf4, 0x8f, 0xbf, 0xc0]));
 });

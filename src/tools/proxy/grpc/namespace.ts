@@ -15,7 +15,7 @@ import type {
 } from "../../../proto/index.js";
 import type { KvStore } from "./kv-store.js";
 import type { KeySpan } from "./range-cache.js";
-import type { Asker } from "./upstream.js";
+import type { Caller } from "./upstream.js";
 
 type Span = Partial<{ readonly [K in keyof KeySpan]: KeySpan[K] | undefined }>;
 
@@ -38,7 +38,7 @@ export class Namespace {
   }
 
   /** Of a client's span the cluster's. */
-  inside({ key = new Uint8Array(), rangeEnd = new Uint8Array() }: Span): KeySpan {
+  addPrefix({ key = new Uint8Array(), rangeEnd = new Uint8Array() }: Span): KeySpan {
     const isOpen = rangeEnd.length === 1 && rangeEnd[0] === 0;
     const end = isOpen ? this.#end : rangeEnd.length === 0 ? rangeEnd : Buffer.concat([this.#prefix, rangeEnd]);
     return { key: Buffer.concat([this.#prefix, key]), rangeEnd: end };
@@ -48,77 +48,77 @@ export class Namespace {
     return this.#prefix.equals(key.subarray(0, this.#prefix.length));
   }
 
-  outside(key: Uint8Array): Uint8Array {
+  removePrefix(key: Uint8Array): Uint8Array {
     return key.subarray(this.#prefix.length);
   }
 
   /** Changes the record itself. */
   strip(kv: KeyValue | undefined): void {
-    if (kv !== undefined) kv.key = this.outside(kv.key);
+    if (kv !== undefined) kv.key = this.removePrefix(kv.key);
   }
 }
 
-function refuseEmpty({ key }: Span): void {
+function rejectEmptyKey({ key }: Span): void {
   if (key === undefined || key.length === 0) throw new ErrEmptyKey();
 }
 
 export class NamespacedKv implements KvStore {
-  readonly #below: KvStore;
+  readonly #inner: KvStore;
   readonly #namespace: Namespace;
 
-  constructor(below: KvStore, namespace: Namespace) {
-    this.#below = below;
+  constructor(inner: KvStore, namespace: Namespace) {
+    this.#inner = inner;
     this.#namespace = namespace;
   }
 
-  async range(request: RangeRequestInit, asker: Asker): Promise<RangeResponse> {
-    refuseEmpty(request);
-    const response = await this.#below.range({ ...request, ...this.#namespace.inside(request) }, asker);
+  async range(request: RangeRequestInit, caller: Caller): Promise<RangeResponse> {
+    rejectEmptyKey(request);
+    const response = await this.#inner.range({ ...request, ...this.#namespace.addPrefix(request) }, caller);
     this.#stripRange(response);
     return response;
   }
 
-  async put(request: PutRequestInit, asker: Asker): Promise<PutResponse> {
-    refuseEmpty(request);
-    const response = await this.#below.put({ ...request, key: this.#namespace.inside(request).key }, asker);
+  async put(request: PutRequestInit, caller: Caller): Promise<PutResponse> {
+    rejectEmptyKey(request);
+    const response = await this.#inner.put({ ...request, key: this.#namespace.addPrefix(request).key }, caller);
     this.#namespace.strip(response.prevKv);
     return response;
   }
 
-  async deleteRange(request: DeleteRangeRequestInit, asker: Asker): Promise<DeleteRangeResponse> {
-    refuseEmpty(request);
-    const response = await this.#below.deleteRange({ ...request, ...this.#namespace.inside(request) }, asker);
+  async deleteRange(request: DeleteRangeRequestInit, caller: Caller): Promise<DeleteRangeResponse> {
+    rejectEmptyKey(request);
+    const response = await this.#inner.deleteRange({ ...request, ...this.#namespace.addPrefix(request) }, caller);
     for (const kv of response.prevKvs) this.#namespace.strip(kv);
     return response;
   }
 
-  async txn(request: TxnRequestInit, asker: Asker): Promise<TxnResponse> {
-    const response = await this.#below.txn(this.#txnInside(request), asker);
+  async txn(request: TxnRequestInit, caller: Caller): Promise<TxnResponse> {
+    const response = await this.#inner.txn(this.#prefixTxn(request), caller);
     this.#stripTxn(response);
     return response;
   }
 
-  #txnInside({ compare = [], success = [], failure = [] }: TxnRequestInit): TxnRequestInit {
+  #prefixTxn({ compare = [], success = [], failure = [] }: TxnRequestInit): TxnRequestInit {
     return {
-      compare: compare.map((one): CompareInit => ({ ...one, ...this.#namespace.inside(one) })),
-      success: success.map((op) => this.#opInside(op)),
-      failure: failure.map((op) => this.#opInside(op)),
+      compare: compare.map((one): CompareInit => ({ ...one, ...this.#namespace.addPrefix(one) })),
+      success: success.map((op) => this.#prefixOp(op)),
+      failure: failure.map((op) => this.#prefixOp(op)),
     };
   }
 
-  #opInside({ request }: RequestOpInit): RequestOpInit {
+  #prefixOp({ request }: RequestOpInit): RequestOpInit {
     switch (request?.case) {
       case "requestRange":
       case "requestDeleteRange": {
-        const value = { ...request.value, ...this.#namespace.inside(request.value) };
+        const value = { ...request.value, ...this.#namespace.addPrefix(request.value) };
         return { request: { case: request.case, value } };
       }
       case "requestPut": {
-        const value = { ...request.value, key: this.#namespace.inside(request.value).key };
+        const value = { ...request.value, key: this.#namespace.addPrefix(request.value).key };
         return { request: { case: request.case, value } };
       }
       case "requestTxn":
-        return { request: { case: request.case, value: this.#txnInside(request.value) } };
+        return { request: { case: request.case, value: this.#prefixTxn(request.value) } };
       case undefined:
         return {};
     }

@@ -3,7 +3,7 @@ import { openErrorText, type RootLogger } from "../../../platform/base/index.js"
 import type { TlsOptions } from "../../../client/index.js";
 import {
   cipherSuiteIds,
-  cipherSuitesFault,
+  cipherSuitesError,
   unsupportedCipherSuites,
   unsupportedCipherSuitesMessage,
 } from "../../../platform/config/index.js";
@@ -12,12 +12,12 @@ import { autoTls, CertificateExpiry, TlsError, TlsFiles, type TlsSettings } from
 import { X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { quoted } from "../../cli/index.js";
-import { Refusal } from "../surroundings.js";
+import { ProxyStartError } from "../surroundings.js";
 import type { GrpcProxyOptions } from "./flags.js";
 
 const versions = ["TLS1.2", "TLS1.3"];
 
-function versionFault(name: string): string | undefined {
+function tlsVersionError(name: string): string | undefined {
   if (name === "" || versions.includes(name)) return undefined;
   return `unexpected TLS version ${quoted(name)} (must be one of: ${versions.join(", ")})`;
 }
@@ -26,29 +26,29 @@ function versionFault(name: string): string | undefined {
 export function checkOptions(options: GrpcProxyOptions): void {
   const { "resolver-prefix": prefix, "resolver-ttl": ttl, "advertise-client-url": address } = options;
   const { "tls-min-version": min, "tls-max-version": max, "listen-cipher-suites": suites } = options;
-  if (prefix !== "" && ttl < 1) throw new Refusal(`invalid resolver-ttl ${ttl}`);
-  if (prefix === "" && ttl > 0) throw new Refusal(`invalid resolver-prefix ${quoted(prefix)}`);
-  if (prefix !== "" && address === "") throw new Refusal(`invalid advertise-client-url ${quoted(address)}`);
+  if (prefix !== "" && ttl < 1) throw new ProxyStartError(`invalid resolver-ttl ${ttl}`);
+  if (prefix === "" && ttl > 0) throw new ProxyStartError(`invalid resolver-prefix ${quoted(prefix)}`);
+  if (prefix !== "" && address === "") throw new ProxyStartError(`invalid advertise-client-url ${quoted(address)}`);
   if (options["auto-tls"] && options["self-signed-cert-validity"] === 0)
-    throw new Refusal("selfSignedCertValidity is invalid,it should be greater than 0");
-  const [minFault, maxFault] = [versionFault(min), versionFault(max)];
-  if (minFault !== undefined) throw new Refusal(`tls-min-version is invalid: ${minFault}`);
-  if (maxFault !== undefined) throw new Refusal(`tls-max-version is invalid: ${maxFault}`);
+    throw new ProxyStartError("selfSignedCertValidity is invalid,it should be greater than 0");
+  const [minError, maxError] = [tlsVersionError(min), tlsVersionError(max)];
+  if (minError !== undefined) throw new ProxyStartError(`tls-min-version is invalid: ${minError}`);
+  if (maxError !== undefined) throw new ProxyStartError(`tls-max-version is invalid: ${maxError}`);
   if (min === "TLS1.3" && max === "TLS1.2")
-    throw new Refusal(`min version (${min}) is greater than max version (${max})`);
+    throw new ProxyStartError(`min version (${min}) is greater than max version (${max})`);
   if (min === "TLS1.3" && suites.length > 0)
-    throw new Refusal("cipher suites cannot be configured when only TLS1.3 is enabled");
-  const fault = cipherSuitesFault(suites);
-  if (fault !== undefined) throw new Refusal(fault);
+    throw new ProxyStartError("cipher suites cannot be configured when only TLS1.3 is enabled");
+  const problem = cipherSuitesError(suites);
+  if (problem !== undefined) throw new ProxyStartError(problem);
   if (options["experimental-enable-grpc-logging"])
-    throw new Refusal("--experimental-enable-grpc-logging is not supported by this version; remove the flag");
+    throw new ProxyStartError("--experimental-enable-grpc-logging is not supported by this version; remove the flag");
 }
 
 /** What clients of the proxy are shown; null: they come without TLS. Throws Refusal. */
 export function listenTls(options: GrpcProxyOptions, logger: RootLogger): TlsFiles | null {
   const { "cert-file": certFile, "key-file": keyFile, "trusted-ca-file": trustedCaFile } = options;
-  const isSelfMade = certFile + keyFile + trustedCaFile === "";
-  if (isSelfMade && !options["auto-tls"]) return null;
+  const isSelfSigned = certFile + keyFile + trustedCaFile === "";
+  if (isSelfSigned && !options["auto-tls"]) return null;
   const suites = unsupportedCipherSuites(options["listen-cipher-suites"]);
   if (suites.length > 0) logger.warn(unsupportedCipherSuitesMessage, { "cipher-suites": suites });
   const settings: TlsSettings = {
@@ -62,22 +62,22 @@ export function listenTls(options: GrpcProxyOptions, logger: RootLogger): TlsFil
     crlFile: options["client-crl-file"],
     allowedCommonNames: [],
     allowedHostnames: [],
-    isSelfMade,
-    skipsHosts: true,
+    isSelfSigned,
+    skipsSanVerification: true,
     allowsTls12: options["tls-min-version"] !== "TLS1.3",
     allowsTls13: options["tls-max-version"] !== "TLS1.2",
     cipherSuites: cipherSuiteIds(options["listen-cipher-suites"]),
   };
   try {
-    const made = isSelfMade ? selfMade(options, logger) : {};
-    return new TlsFiles({ ...settings, ...made }, { logger, expiry: new CertificateExpiry(registry) });
+    const generated = isSelfSigned ? selfSignedFiles(options, logger) : {};
+    return new TlsFiles({ ...settings, ...generated }, { logger, expiry: new CertificateExpiry(registry) });
   } catch (error) {
-    if (error instanceof TlsError) throw new Refusal(error.message);
+    if (error instanceof TlsError) throw new ProxyStartError(error.message);
     throw error;
   }
 }
 
-function selfMade(options: GrpcProxyOptions, logger: RootLogger): ReturnType<typeof autoTls> {
+function selfSignedFiles(options: GrpcProxyOptions, logger: RootLogger): ReturnType<typeof autoTls> {
   const { "data-dir": dataDir, "self-signed-cert-validity": years, "listen-addr": address } = options;
   const hostname = address.replace(/:\d*$/, "").replace(/^\[|\]$/g, "");
   return autoTls({ dataDir, side: "proxy", hosts: [hostname], years, logger });
@@ -88,7 +88,7 @@ export function clusterTls(options: GrpcProxyOptions, logger: RootLogger): TlsOp
   const { cert, key, cacert, "insecure-skip-tls-verify": skipVerify } = options;
   if (cert + key + cacert === "" && !skipVerify) return undefined;
   if ((cert === "") !== (key === ""))
-    throw new Refusal(`KeyFile and CertFile must both be present[key: ${key}, cert: ${cert}]`);
+    throw new ProxyStartError(`KeyFile and CertFile must both be present[key: ${key}, cert: ${cert}]`);
   if (skipVerify) {
     logger.warn(
       "--insecure-skip-tls-verify was given, this grpc proxy process skips authentication of etcd server TLS certificates. This option should be enabled only for testing purposes.",
@@ -99,12 +99,12 @@ export function clusterTls(options: GrpcProxyOptions, logger: RootLogger): TlsOp
     try {
       return readFileSync(path);
     } catch (error) {
-      throw new Refusal(openErrorText(path, error));
+      throw new ProxyStartError(openErrorText(path, error));
     }
   };
   const certificate = read(cert);
   const name = certificate === undefined ? undefined : commonName(certificate, cert);
-  if (name !== undefined) throw new Refusal(`cert has non empty Common Name (${name}): ${cert}`);
+  if (name !== undefined) throw new ProxyStartError(`cert has non empty Common Name (${name}): ${cert}`);
   return { cert: certificate, key: read(key), ca: read(cacert), skipVerify };
 }
 
@@ -113,6 +113,6 @@ function commonName(certificate: Buffer, path: string): string | undefined {
   try {
     return /^CN=(.+)$/m.exec(new X509Certificate(certificate).subject ?? "")?.[1];
   } catch (error) {
-    throw new Refusal(`${path}: ${(error as Error).message}`);
+    throw new ProxyStartError(`${path}: ${(error as Error).message}`);
   }
 }

@@ -14,7 +14,7 @@ import type {
   TxnResponse,
 } from "../../../proto/index.js";
 import type { KvStore } from "./kv-store.js";
-import type { Asker } from "./upstream.js";
+import type { Caller } from "./upstream.js";
 
 /** So often every member may be asked for something newer. */
 const roundsMax = 5;
@@ -23,16 +23,16 @@ const retryMs = 1000;
 export class OrderedKv implements KvStore {
   readonly put;
   readonly deleteRange;
-  readonly #below: KvStore;
+  readonly #inner: KvStore;
   readonly #client: EtcdClient;
   /** The newest one that an answer has shown. */
   #revision = 0;
 
-  constructor(below: KvStore, client: EtcdClient) {
-    this.#below = below;
+  constructor(inner: KvStore, client: EtcdClient) {
+    this.#inner = inner;
     this.#client = client;
-    this.put = below.put.bind(below);
-    this.deleteRange = below.deleteRange.bind(below);
+    this.put = inner.put.bind(inner);
+    this.deleteRange = inner.deleteRange.bind(inner);
   }
 
   /** Before the first client is served: what former proxies have shown is older than this. */
@@ -50,24 +50,24 @@ export class OrderedKv implements KvStore {
     }
   }
 
-  range(request: RangeRequestInit, asker: Asker): Promise<RangeResponse> {
-    return this.#inOrder(() => this.#below.range(request, asker));
+  range(request: RangeRequestInit, caller: Caller): Promise<RangeResponse> {
+    return this.#inOrder(() => this.#inner.range(request, caller));
   }
 
-  txn(request: TxnRequestInit, asker: Asker): Promise<TxnResponse> {
-    return this.#inOrder(() => this.#below.txn(request, asker));
+  txn(request: TxnRequestInit, caller: Caller): Promise<TxnResponse> {
+    return this.#inOrder(() => this.#inner.txn(request, caller));
   }
 
-  async #inOrder<T extends { readonly header: ResponseHeader | undefined }>(ask: () => Promise<T>): Promise<T> {
-    const shown = this.#revision;
+  async #inOrder<T extends { readonly header: ResponseHeader | undefined }>(send: () => Promise<T>): Promise<T> {
+    const revisionMin = this.#revision;
     for (let tries = 0; tries <= roundsMax * this.#client.endpoints.length; tries++) {
-      const response = await ask();
+      const response = await send();
       const revision = response.header?.revision ?? 0;
-      if (revision >= shown) {
+      if (revision >= revisionMin) {
         this.#revision = Math.max(this.#revision, revision);
         return response;
       }
-      this.#client.leave();
+      this.#client.failOver();
     }
     throw new Error("etcdclient: no cluster members have a revision higher than the previously received revision");
   }

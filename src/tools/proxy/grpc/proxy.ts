@@ -43,31 +43,31 @@ export function servedMethods({
   const renewals = new LeaseRenewals(client);
 
   const revoke = async (call: ClientCall): Promise<void> => {
-    const answer = await upstream.ask("/etcdserverpb.Lease/LeaseRevoke", call.request, call);
-    kv.forget();
-    call.answer(answer);
+    const responseBytes = await upstream.call("/etcdserverpb.Lease/LeaseRevoke", call.request, call);
+    kv.clearCache();
+    call.respond(responseBytes);
   };
   const timeToLive = async (call: ClientCall): Promise<void> => {
-    const answer = await upstream.ask("/etcdserverpb.Lease/LeaseTimeToLive", call.request, call);
-    if (namespace === null) return call.answer(answer);
-    const response = decodeLeaseTimeToLiveResponse(answer);
-    const keys = response.keys.filter((key) => namespace.has(key)).map((key) => namespace.outside(key));
-    call.answer(encodeLeaseTimeToLiveResponse({ ...response, keys }));
+    const responseBytes = await upstream.call("/etcdserverpb.Lease/LeaseTimeToLive", call.request, call);
+    if (namespace === null) return call.respond(responseBytes);
+    const response = decodeLeaseTimeToLiveResponse(responseBytes);
+    const keys = response.keys.filter((key) => namespace.has(key)).map((key) => namespace.removePrefix(key));
+    call.respond(encodeLeaseTimeToLiveResponse({ ...response, keys }));
   };
   const memberList = (call: ClientCall): void => {
     const { address, hostname } = registration;
     if (address === "") return upstream.forward("/etcdserverpb.Cluster/MemberList", call);
     const known = registry?.known ?? [];
-    const shown = known.length > 0 ? known : [{ name: hostname, address }];
-    const members = shown.map((one) => ({ name: one.name, clientURLs: [one.address] }));
-    call.answer(encodeMemberListResponse({ members }));
+    const listed = known.length > 0 ? known : [{ name: hostname, address }];
+    const members = listed.map((one) => ({ name: one.name, clientURLs: [one.address] }));
+    call.respond(encodeMemberListResponse({ members }));
   };
-  const waited =
+  const asyncHandler =
     (body: (call: ClientCall) => Promise<void>) =>
     (call: ClientCall): void =>
       void body(call).catch((error: unknown) => call.fail(error));
 
-  const own: Readonly<Record<string, (call: ClientCall) => void>> = {
+  const handlers: Readonly<Record<string, (call: ClientCall) => void>> = {
     "/etcdserverpb.KV/Range": (call) => kv.range(call),
     "/etcdserverpb.KV/RangeStream": (call) => kv.rangeStream(call),
     "/etcdserverpb.KV/Put": (call) => kv.put(call),
@@ -76,8 +76,8 @@ export function servedMethods({
     "/etcdserverpb.KV/Compact": (call) => kv.compact(call),
     "/etcdserverpb.Watch/Watch": (call) => void new WatchStream(call, watches, logger),
     "/etcdserverpb.Lease/LeaseKeepAlive": (call) => renewals.open(call),
-    "/etcdserverpb.Lease/LeaseRevoke": waited(revoke),
-    "/etcdserverpb.Lease/LeaseTimeToLive": waited(timeToLive),
+    "/etcdserverpb.Lease/LeaseRevoke": asyncHandler(revoke),
+    "/etcdserverpb.Lease/LeaseTimeToLive": asyncHandler(timeToLive),
     "/etcdserverpb.Cluster/MemberList": memberList,
   };
   return methods
@@ -86,6 +86,6 @@ export function servedMethods({
       const { path, serverStreams } = method;
       const forward = (call: ClientCall): void =>
         serverStreams ? void upstream.forwardStream(path, call) : upstream.forward(path, call);
-      return { method, serve: own[path] ?? forward };
+      return { method, serve: handlers[path] ?? forward };
     });
 }

@@ -14,7 +14,7 @@ const span = (key: string, rangeEnd = ""): { key: Buffer; rangeEnd: Buffer } => 
 function cacheOf(spans: readonly (readonly [string, string?])[], size = new Value()): RangeCache {
   const cache = new RangeCache(size);
   for (const [key, end = ""] of spans)
-    cache.add(`${key}-${end}`, { ...newRangeRequest(), ...span(key, end) }, bytes(key), cache.moment);
+    cache.add(`${key}-${end}`, { ...newRangeRequest(), ...span(key, end) }, bytes(key), cache.generation);
   return cache;
 }
 
@@ -22,7 +22,7 @@ test("a write invalidates exactly the responses that overlap its keys", () => {
   const spans = [["a"], ["b"], ["a", "b"], ["a", "c"], ["b", "\0"], ["\0", "\0"], ["c", "d"]] as const;
   const left = (key: string, end?: string): string[] => {
     const cache = cacheOf(spans);
-    cache.drop(span(key, end));
+    cache.invalidate(span(key, end));
     return spans.map(([from, to = ""]) => `${from}-${to}`).filter((name) => cache.get(name) !== undefined);
   };
   assert.deepEqual(left("b"), ["a-", "a-b", "c-d"]);
@@ -34,9 +34,9 @@ test("a write invalidates exactly the responses that overlap its keys", () => {
 
 test("does not cache a response that was requested before a write", () => {
   const cache = cacheOf([]);
-  const { moment } = cache;
-  cache.drop(span("x"));
-  cache.add("a", { ...newRangeRequest(), ...span("a") }, bytes("a"), moment);
+  const { generation } = cache;
+  cache.invalidate(span("x"));
+  cache.add("a", { ...newRangeRequest(), ...span("a") }, bytes("a"), generation);
   assert.equal(cache.get("a"), undefined);
 });
 
@@ -45,7 +45,7 @@ test("evicts the least recently used response when over the size limit", () => {
   const cache = cacheOf([["first"], ["second"]], size);
   cache.get("first-");
   const large = new Uint8Array((32 << 20) - 5);
-  for (const name of ["x", "y"]) cache.add(name, { ...newRangeRequest(), ...span(name) }, large, cache.moment);
+  for (const name of ["x", "y"]) cache.add(name, { ...newRangeRequest(), ...span(name) }, large, cache.generation);
   assert.deepEqual(
     ["first-", "second-", "x", "y"].map((name) => cache.get(name) !== undefined),
     [true, false, true, true],
@@ -56,8 +56,8 @@ test("evicts the least recently used response when over the size limit", () => {
 test("a compaction invalidates responses for earlier revisions", () => {
   const cache = cacheOf([["a"]]);
   for (const revision of [4, 5])
-    cache.add(String(revision), { ...newRangeRequest(), ...span("a"), revision }, bytes("a"), cache.moment);
-  cache.drop(span("a"));
+    cache.add(String(revision), { ...newRangeRequest(), ...span("a"), revision }, bytes("a"), cache.generation);
+  cache.invalidate(span("a"));
   assert.deepEqual([cache.get("4"), cache.get("5"), cache.get("a-")].map(Boolean), [true, true, false]);
   cache.compact(5);
   assert.deepEqual([cache.get("4"), cache.get("5")].map(Boolean), [false, true]);

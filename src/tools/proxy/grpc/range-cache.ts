@@ -21,7 +21,7 @@ interface Entry {
   /** "" for one key alone. */
   readonly end: string;
   readonly revision: number;
-  readonly answer: Uint8Array;
+  readonly response: Uint8Array;
 }
 
 const openEnd = "\0";
@@ -36,12 +36,12 @@ export class RangeCache {
   /** The one used last stands last. */
   readonly #entries = new Map<string, Entry>();
   /** Names of answers about one key, by the key: most are, and most writes are of one key. */
-  readonly #ofKeys = new Map<string, Set<string>>();
+  readonly #singleKeyEntries = new Map<string, Set<string>>();
   /** Names of all others. */
-  readonly #ofRanges = new Set<string>();
+  readonly #rangeEntries = new Set<string>();
   readonly #size: Value;
   #bytes = 0;
-  #drops = 0;
+  #generation = 0;
 
   /** `size` shows how many answers there are. */
   constructor(size: Value) {
@@ -49,26 +49,26 @@ export class RangeCache {
   }
 
   /** To be handed to `add`. */
-  get moment(): number {
-    return this.#drops;
+  get generation(): number {
+    return this.#generation;
   }
 
-  get(name: string): Uint8Array | undefined {
-    const entry = this.#entries.get(name);
+  get(cacheKey: string): Uint8Array | undefined {
+    const entry = this.#entries.get(cacheKey);
     if (entry === undefined) return undefined;
-    this.#entries.delete(name);
-    this.#entries.set(name, entry);
-    return entry.answer;
+    this.#entries.delete(cacheKey);
+    this.#entries.set(cacheKey, entry);
+    return entry.response;
   }
 
   /** `name` is all that the answer depends on; `moment` is when it was asked for. */
-  add(name: string, { key, rangeEnd, revision }: RangeRequest, answer: Uint8Array, moment: number): void {
-    if (moment !== this.#drops) return;
-    this.#delete(name);
-    const entry = { key: latin1Of(key), end: latin1Of(rangeEnd), revision, answer };
-    this.#entries.set(name, entry);
-    this.#namesLike(entry).add(name);
-    this.#bytes += answer.length;
+  add(cacheKey: string, { key, rangeEnd, revision }: RangeRequest, response: Uint8Array, generation: number): void {
+    if (generation !== this.#generation) return;
+    this.#delete(cacheKey);
+    const entry = { key: latin1Of(key), end: latin1Of(rangeEnd), revision, response };
+    this.#entries.set(cacheKey, entry);
+    this.#indexFor(entry).add(cacheKey);
+    this.#bytes += response.length;
     for (const oldest of this.#entries.keys()) {
       if (this.#entries.size <= entriesMax && this.#bytes <= bytesMax) break;
       this.#delete(oldest);
@@ -77,43 +77,43 @@ export class RangeCache {
   }
 
   /** Drops answers that keys of the span are in; those of a given revision stay as they are. */
-  drop(span: KeySpan): void {
+  invalidate(span: KeySpan): void {
     const [key, end] = [latin1Of(span.key), latin1Of(span.rangeEnd)];
-    const isOld = (entry: Entry): boolean => entry.revision === 0 && overlaps(entry, key, end);
-    if (end !== "") return this.#dropWhere(isOld);
-    this.#dropWhere(isOld, this.#ofKeys.get(key) ?? []);
-    this.#dropWhere(isOld, this.#ofRanges);
+    const isStale = (entry: Entry): boolean => entry.revision === 0 && overlaps(entry, key, end);
+    if (end !== "") return this.#invalidateWhere(isStale);
+    this.#invalidateWhere(isStale, this.#singleKeyEntries.get(key) ?? []);
+    this.#invalidateWhere(isStale, this.#rangeEntries);
   }
 
   /** The cluster has forgotten what was before `revision`. */
   compact(revision: number): void {
-    this.#dropWhere((entry) => entry.revision > 0 && entry.revision < revision);
+    this.#invalidateWhere((entry) => entry.revision > 0 && entry.revision < revision);
   }
 
   clear(): void {
-    this.#dropWhere(() => true);
+    this.#invalidateWhere(() => true);
   }
 
-  #dropWhere(isOld: (entry: Entry) => boolean, names: Iterable<string> = this.#entries.keys()): void {
-    this.#drops++;
-    for (const name of names) if (isOld(this.#entries.get(name)!)) this.#delete(name);
+  #invalidateWhere(isStale: (entry: Entry) => boolean, cacheKeys: Iterable<string> = this.#entries.keys()): void {
+    this.#generation++;
+    for (const cacheKey of cacheKeys) if (isStale(this.#entries.get(cacheKey)!)) this.#delete(cacheKey);
     this.#size.set(this.#entries.size);
   }
 
-  #delete(name: string): void {
-    const entry = this.#entries.get(name);
+  #delete(cacheKey: string): void {
+    const entry = this.#entries.get(cacheKey);
     if (entry === undefined) return;
-    this.#bytes -= entry.answer.length;
-    this.#entries.delete(name);
-    const names = this.#namesLike(entry);
-    names.delete(name);
-    if (names.size === 0) this.#ofKeys.delete(entry.key);
+    this.#bytes -= entry.response.length;
+    this.#entries.delete(cacheKey);
+    const cacheKeys = this.#indexFor(entry);
+    cacheKeys.delete(cacheKey);
+    if (cacheKeys.size === 0) this.#singleKeyEntries.delete(entry.key);
   }
 
-  #namesLike({ key, end }: Entry): Set<string> {
-    if (end !== "") return this.#ofRanges;
-    const names = this.#ofKeys.get(key) ?? new Set();
-    this.#ofKeys.set(key, names);
-    return names;
+  #indexFor({ key, end }: Entry): Set<string> {
+    if (end !== "") return this.#rangeEntries;
+    const cacheKeys = this.#singleKeyEntries.get(key) ?? new Set();
+    this.#singleKeyEntries.set(key, cacheKeys);
+    return cacheKeys;
   }
 }

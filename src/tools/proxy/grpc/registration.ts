@@ -22,7 +22,7 @@ interface KnownProxy {
 }
 
 /** Between attempts, when the cluster does not answer. */
-const pauseMs = 1000;
+const retryDelayMs = 1000;
 
 /** A record of naming/endpoints. */
 interface Endpoint {
@@ -55,7 +55,7 @@ export class ProxyRegistry {
   async #repeat(failure: string, body: () => Promise<void>): Promise<never> {
     for (;;) {
       await body().catch((error: unknown) => this.#logger.warn(failure, { error }));
-      await delay(pauseMs);
+      await delay(retryDelayMs);
     }
   }
 
@@ -90,18 +90,18 @@ export class ProxyRegistry {
       await this.#client.call("/etcdserverpb.KV/Range", request, { isRepeatable: true }),
     );
     this.#known.clear();
-    for (const kv of kvs) this.#learn(kv);
+    for (const kv of kvs) this.#addProxy(kv);
     const startRevision = (header?.revision ?? 0) + 1;
     for await (const { events } of new Watch(this.#client, { ...span, startRevision }).responses()) {
       for (const { type, kv } of events) {
         if (kv === undefined) continue;
         if (type === EventType.DELETE) this.#known.delete(textOf(kv.key));
-        else this.#learn(kv);
+        else this.#addProxy(kv);
       }
     }
   }
 
-  #learn({ key, value }: KeyValue): void {
+  #addProxy({ key, value }: KeyValue): void {
     try {
       const { Addr: address = "", Metadata } = JSON.parse(textOf(value)) as Endpoint;
       const { name = "" } = JSON.parse(String(Metadata)) as { name?: string };

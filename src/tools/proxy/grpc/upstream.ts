@@ -13,7 +13,7 @@ const repeatable = new Set([
 ]);
 
 /** In whose name something is asked, and for how long somebody wants to know. */
-export type Asker = Pick<ClientCall, "token" | "signal">;
+export type Caller = Pick<ClientCall, "token" | "signal">;
 
 export class Upstream {
   readonly client: EtcdClient;
@@ -23,14 +23,14 @@ export class Upstream {
   }
 
   /** One message for one message. Throws EtcdError. */
-  ask(path: string, request: Uint8Array, { token, signal }: Asker): Promise<Uint8Array> {
+  call(path: string, request: Uint8Array, { token, signal }: Caller): Promise<Uint8Array> {
     return this.client.call(path, request, { token, signal, isRepeatable: repeatable.has(path) });
   }
 
   /** Hands a unary call on as it came. */
   forward(path: string, call: ClientCall): void {
-    this.ask(path, call.request, call).then(
-      (answer) => call.answer(answer),
+    this.call(path, call.request, call).then(
+      (response) => call.respond(response),
       (error: unknown) => call.fail(error),
     );
   }

@@ -16,7 +16,7 @@ const allUnsentBytesMax = 256 << 20;
 const invalidId = -1n;
 
 /** As etcd's proxy has it: one key, a range that is none of nothing, or all from a key on. */
-function isRange({ key, rangeEnd }: WatchCreateRequest): boolean {
+function isValidRange({ key, rangeEnd }: WatchCreateRequest): boolean {
   return rangeEnd.length === 0 || Buffer.compare(rangeEnd, key) > 0 || (rangeEnd.length === 1 && rangeEnd[0] === 0);
 }
 
@@ -65,7 +65,7 @@ export class WatchStream implements StreamEvents, WatcherOwner {
   }
 
   #create(request: WatchCreateRequest): void {
-    const refuse = (cancelReason: string): void =>
+    const reject = (cancelReason: string): void =>
       this.respond({
         ...newWatchResponse(),
         header: undefined,
@@ -74,25 +74,25 @@ export class WatchStream implements StreamEvents, WatcherOwner {
         canceled: true,
         cancelReason,
       });
-    if (request.startRevision < 0) return refuse(ErrCompacted.message);
-    if (!isRange(request)) return refuse("");
+    if (request.startRevision < 0) return reject(ErrCompacted.message);
+    if (!isValidRange(request)) return reject("");
     const watcher = new ClientWatcher(this.#nextId++, request, this);
     // The watcher may hear at once that it is canceled.
     this.#watchers.set(watcher.id, () => {});
-    const leave = this.#watches.add(watcher, this.#call);
-    if (this.#watchers.has(watcher.id)) this.#watchers.set(watcher.id, leave);
-    else leave();
+    const remove = this.#watches.add(watcher, this.#call);
+    if (this.#watchers.has(watcher.id)) this.#watchers.set(watcher.id, remove);
+    else remove();
   }
 
   #cancel(watchId: bigint): void {
-    const leave = this.#watchers.get(watchId);
-    if (leave === undefined) return;
-    leave();
+    const remove = this.#watchers.get(watchId);
+    if (remove === undefined) return;
+    remove();
     this.respond({ ...newWatchResponse(), header: this.#header, watchId, canceled: true });
   }
 
   #close(): void {
-    for (const leave of this.#watchers.values()) leave();
+    for (const remove of this.#watchers.values()) remove();
     this.#watchers.clear();
   }
 }

@@ -23,26 +23,30 @@ const TRAILER_TOO_LONG: Malformed = Malformed("http: trailer header too long");
 #[derive(Debug, PartialEq, Eq)]
 pub enum Body {
     Length(u64),
-    Chunked(Chunks),
+    Chunked(ChunkParser),
     /// It ends with the connection.
     UntilEnd,
 }
 
 impl Body {
     pub fn chunked() -> Body {
-        Body::Chunked(Chunks::default())
+        Body::Chunked(ChunkParser::default())
     }
 
     pub fn is_done(&self) -> bool {
         match self {
             Body::Length(rest) => *rest == 0,
-            Body::Chunked(chunks) => chunks.place == Place::Done,
+            Body::Chunked(chunks) => chunks.state == ChunkState::Done,
             Body::UntilEnd => false,
         }
     }
 
     /// How many of these bytes are the body's; `data` gets those that are no framing.
-    pub fn take(&mut self, bytes: &[u8], mut data: impl FnMut(&[u8])) -> Result<usize, Malformed> {
+    pub fn consume(
+        &mut self,
+        bytes: &[u8],
+        mut data: impl FnMut(&[u8]),
+    ) -> Result<usize, Malformed> {
         match self {
             Body::Length(rest) => {
                 let count = bytes
@@ -52,7 +56,7 @@ impl Body {
                 data(&bytes[..count]);
                 Ok(count)
             }
-            Body::Chunked(chunks) => chunks.take(bytes, data),
+            Body::Chunked(chunks) => chunks.consume(bytes, data),
             Body::UntilEnd => {
                 data(bytes);
                 Ok(bytes.len())
@@ -63,7 +67,7 @@ impl Body {
 
 /// Where in a chunked body the next byte is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Place {
+enum ChunkState {
     /// In a line with a size.
     #[default]
     Size,
@@ -78,24 +82,24 @@ enum Place {
 
 /// See `Body`.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Chunks {
-    place: Place,
+pub struct ChunkParser {
+    state: ChunkState,
     /// The line under way, without its end.
     line: Vec<u8>,
     trailer_bytes: usize,
 }
 
-impl Chunks {
-    fn take(&mut self, bytes: &[u8], mut data: impl FnMut(&[u8])) -> Result<usize, Malformed> {
+impl ChunkParser {
+    fn consume(&mut self, bytes: &[u8], mut data: impl FnMut(&[u8])) -> Result<usize, Malformed> {
         let mut at = 0;
-        while at < bytes.len() && self.place != Place::Done {
-            if let Place::Data(rest) = self.place {
+        while at < bytes.len() && self.state != ChunkState::Done {
+            if let ChunkState::Data(rest) = self.state {
                 let count = (bytes.len() - at).min(usize::try_from(rest).unwrap_or(usize::MAX));
                 data(&bytes[at..at + count]);
                 at += count;
-                self.place = match rest - count as u64 {
-                    0 => Place::DataEnd,
-                    rest => Place::Data(rest),
+                self.state = match rest - count as u64 {
+                    0 => ChunkState::DataEnd,
+                    rest => ChunkState::Data(rest),
                 };
                 continue;
             }
@@ -110,7 +114,7 @@ impl Chunks {
             if has_cr {
                 self.line.pop();
             }
-            self.place = self.after_line(has_cr)?;
+            self.state = self.after_line(has_cr)?;
             self.line.clear();
         }
         Ok(at)
@@ -118,30 +122,30 @@ impl Chunks {
 
     /// Looks at a line whose end has not come.
     fn check_line(&self) -> Result<(), Malformed> {
-        match self.place {
-            Place::DataEnd if self.line != b"\r" => Err(BAD_END),
+        match self.state {
+            ChunkState::DataEnd if self.line != b"\r" => Err(BAD_END),
             _ if self.line.len() > LINE_BYTES_MAX => Err(LINE_TOO_LONG),
             _ => Ok(()),
         }
     }
 
-    fn after_line(&mut self, has_cr: bool) -> Result<Place, Malformed> {
-        match self.place {
-            Place::Size if !has_cr => Err(BARE_LF),
-            Place::Size => match size(&self.line)? {
-                0 => Ok(Place::Trailer),
-                size => Ok(Place::Data(size)),
+    fn after_line(&mut self, has_cr: bool) -> Result<ChunkState, Malformed> {
+        match self.state {
+            ChunkState::Size if !has_cr => Err(BARE_LF),
+            ChunkState::Size => match size(&self.line)? {
+                0 => Ok(ChunkState::Trailer),
+                size => Ok(ChunkState::Data(size)),
             },
-            Place::DataEnd if has_cr => Ok(Place::Size),
-            Place::Trailer if self.line.is_empty() => Ok(Place::Done),
-            Place::Trailer => {
+            ChunkState::DataEnd if has_cr => Ok(ChunkState::Size),
+            ChunkState::Trailer if self.line.is_empty() => Ok(ChunkState::Done),
+            ChunkState::Trailer => {
                 self.trailer_bytes += self.line.len() + 2;
                 if self.trailer_bytes > TRAILER_BYTES_MAX {
                     return Err(TRAILER_TOO_LONG);
                 }
-                Ok(Place::Trailer)
+                Ok(ChunkState::Trailer)
             }
-            Place::DataEnd | Place::Data(_) | Place::Done => Err(BAD_END),
+            ChunkState::DataEnd | ChunkState::Data(_) | ChunkState::Done => Err(BAD_END),
         }
     }
 }
@@ -168,25 +172,28 @@ fn size(line: &[u8]) -> Result<u64, Malformed> {
 mod tests {
     use super::*;
 
-    fn take(body: &mut Body, bytes: &[u8]) -> Result<(usize, Vec<u8>), Malformed> {
+    fn consume(body: &mut Body, bytes: &[u8]) -> Result<(usize, Vec<u8>), Malformed> {
         let mut data = Vec::new();
-        let count = body.take(bytes, |piece| data.extend_from_slice(piece))?;
+        let count = body.consume(bytes, |chunk| data.extend_from_slice(chunk))?;
         Ok((count, data))
     }
 
     #[test]
-    fn a_chunked_body_is_the_same_however_it_is_cut() {
+    fn decodes_a_chunked_body_split_at_any_offset() {
         let whole =
             b"5\r\nhello\r\n0a;x=y\r\n, world...\r\n1 \r\nA\r\n0\r\nTrailer: x\r\n\r\nGET /";
         let data = b"hello, world...A".to_vec();
         let count = whole.len() - 5;
-        assert_eq!(take(&mut Body::chunked(), whole), Ok((count, data.clone())));
+        assert_eq!(
+            consume(&mut Body::chunked(), whole),
+            Ok((count, data.clone()))
+        );
         for cut in 0..count {
             let mut body = Body::chunked();
-            let (first, mut all) = take(&mut body, &whole[..cut]).expect("well-formed");
+            let (first, mut all) = consume(&mut body, &whole[..cut]).expect("well-formed");
             assert_eq!(first, cut);
             assert!(!body.is_done());
-            let (rest, more) = take(&mut body, &whole[cut..]).expect("well-formed");
+            let (rest, more) = consume(&mut body, &whole[cut..]).expect("well-formed");
             all.extend_from_slice(&more);
             assert_eq!((cut + rest, &all), (count, &data));
             assert!(body.is_done());
@@ -194,8 +201,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_chunk_is_refused() {
-        for (text, why) in [
+    fn rejects_malformed_chunks() {
+        for (text, error) in [
             ("\r\n", NO_SIZE),
             (";x\r\n", NO_SIZE),
             ("g\r\n", BAD_BYTE),
@@ -209,26 +216,29 @@ mod tests {
             ("00000000000000001\r\n", TOO_LARGE),
         ] {
             assert_eq!(
-                take(&mut Body::chunked(), text.as_bytes()),
-                Err(why),
+                consume(&mut Body::chunked(), text.as_bytes()),
+                Err(error),
                 "{text:?}"
             );
         }
         let endless = vec![b'1'; LINE_BYTES_MAX + 1];
-        assert_eq!(take(&mut Body::chunked(), &endless), Err(LINE_TOO_LONG));
+        assert_eq!(consume(&mut Body::chunked(), &endless), Err(LINE_TOO_LONG));
         let mut trailers = b"0\r\n".to_vec();
         trailers.extend(b"A: b\r\n".repeat(TRAILER_BYTES_MAX / 6 + 1));
-        assert_eq!(take(&mut Body::chunked(), &trailers), Err(TRAILER_TOO_LONG));
+        assert_eq!(
+            consume(&mut Body::chunked(), &trailers),
+            Err(TRAILER_TOO_LONG)
+        );
     }
 
     #[test]
-    fn a_length_ends_where_it_says() {
+    fn fixed_length_body_ends_after_its_length() {
         let mut body = Body::Length(3);
-        assert_eq!(take(&mut body, b"ab"), Ok((2, b"ab".to_vec())));
+        assert_eq!(consume(&mut body, b"ab"), Ok((2, b"ab".to_vec())));
         assert!(!body.is_done());
-        assert_eq!(take(&mut body, b"cde"), Ok((1, b"c".to_vec())));
+        assert_eq!(consume(&mut body, b"cde"), Ok((1, b"c".to_vec())));
         assert!(body.is_done());
-        assert_eq!(take(&mut body, b"de"), Ok((0, Vec::new())));
-        assert_eq!(take(&mut Body::UntilEnd, b"de"), Ok((2, b"de".to_vec())));
+        assert_eq!(consume(&mut body, b"de"), Ok((0, Vec::new())));
+        assert_eq!(consume(&mut Body::UntilEnd, b"de"), Ok((2, b"de".to_vec())));
     }
 }

@@ -10,7 +10,7 @@ use super::body::{Body, Malformed};
 pub const HEAD_BYTES_MAX: usize = (1 << 20) + 4096;
 
 /// What `src/api/http/uws-exchange.ts` reads, beside those that frame the body.
-const FIELDS: [&[u8]; 14] = [
+const FORWARDED_HEADERS: [&[u8]; 14] = [
     b"host",
     b"origin",
     b"cookie",
@@ -36,11 +36,11 @@ pub struct Request {
     /// Its answer has no body.
     pub is_head: bool,
     /// The client speaks HTTP/1.0.
-    pub is_old: bool,
+    pub is_http10: bool,
     /// No further request is answered on the connection.
     pub closes: bool,
     /// The client waits for leave to send the body.
-    pub expects: bool,
+    pub expects_continue: bool,
 }
 
 impl Request {
@@ -59,7 +59,7 @@ impl Request {
 
 /// Why a request is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub enum Rejection {
     /// It may be of another protocol.
     NotHttp,
     BadRequest,
@@ -77,25 +77,25 @@ pub enum Refusal {
 
 const CLOSE: &str = "Connection: close\r\n";
 
-impl Refusal {
+impl Rejection {
     /// As Go's server answers, or etcd's gateway.
     pub fn bytes(&self) -> Vec<u8> {
         const TEXT: &str = "Content-Type: text/plain; charset=utf-8\r\n";
-        let same = |line: &str| format!("HTTP/1.1 {line}\r\n{TEXT}{CLOSE}\r\n{line}");
+        let plain_error = |line: &str| format!("HTTP/1.1 {line}\r\n{TEXT}{CLOSE}\r\n{line}");
         let text = match self {
-            Refusal::NotHttp | Refusal::BadRequest => same("400 Bad Request"),
-            Refusal::Bad(what) => same(&format!("400 Bad Request: {what}")),
-            Refusal::TooLarge => same("431 Request Header Fields Too Large"),
-            Refusal::Expectation => {
+            Rejection::NotHttp | Rejection::BadRequest => plain_error("400 Bad Request"),
+            Rejection::Bad(what) => plain_error(&format!("400 Bad Request: {what}")),
+            Rejection::TooLarge => plain_error("431 Request Header Fields Too Large"),
+            Rejection::Expectation => {
                 format!("HTTP/1.1 417 Expectation Failed\r\n{CLOSE}Content-Length: 0\r\n\r\n")
             }
-            Refusal::Encoding => {
+            Rejection::Encoding => {
                 format!(
                     "HTTP/1.1 501 Not Implemented\r\n{TEXT}{CLOSE}\r\nUnsupported transfer encoding"
                 )
             }
-            Refusal::Body(Malformed(what)) => gateway_error("400 Bad Request", 3, what),
-            Refusal::Canceled => gateway_error("499 status code 499", 1, "context canceled"),
+            Rejection::Body(Malformed(what)) => gateway_error("400 Bad Request", 3, what),
+            Rejection::Canceled => gateway_error("499 status code 499", 1, "context canceled"),
         };
         text.into_bytes()
     }
@@ -133,20 +133,20 @@ struct Fields {
     is_chunked: bool,
     closes: bool,
     keeps_alive: bool,
-    expects: bool,
+    expects_continue: bool,
 }
 
 /// Reads a request's head, its empty line included.
-pub fn request(bytes: &[u8]) -> Result<Request, Refusal> {
+pub fn parse_request(bytes: &[u8]) -> Result<Request, Rejection> {
     let mut lines = lines(bytes);
     let line = lines.next().unwrap_or_default();
-    let (method, target, is_old) = request_line(line)?;
+    let (method, target, is_http10) = request_line(line)?;
     let mut head = Vec::with_capacity(bytes.len().min(8 << 10) + 64);
-    let (authority, path) = destination(method, target)?;
+    let (authority, path) = split_target(method, target)?;
     // Methods that the HTTP server does not know close the connection there; these are all that handlers tell apart.
     let known = matches!(method, b"GET" | b"HEAD" | b"POST" | b"OPTIONS");
-    let passed = if known { method } else { b"PUT" };
-    head.extend_from_slice(passed);
+    let forwarded_method = if known { method } else { b"PUT" };
+    head.extend_from_slice(forwarded_method);
     head.push(b' ');
     put_path(path, &mut head);
     head.extend_from_slice(b" HTTP/1.1\r\n");
@@ -165,18 +165,18 @@ pub fn request(bytes: &[u8]) -> Result<Request, Refusal> {
             field.extend_from_slice(line.trim_ascii());
             continue;
         }
-        fields.take(&field, is_old, &mut head)?;
+        fields.add_header(&field, is_http10, &mut head)?;
         field.clear();
         field.extend_from_slice(line);
     }
-    fields.take(&field, is_old, &mut head)?;
+    fields.add_header(&field, is_http10, &mut head)?;
     match fields.hosts {
-        0 if !is_old => return Err(Refusal::Bad("missing required Host header")),
+        0 if !is_http10 => return Err(Rejection::Bad("missing required Host header")),
         0 if !fields.has_authority => put_host(b"", &mut head),
         0 | 1 => {}
-        _ => return Err(Refusal::BadRequest),
+        _ => return Err(Rejection::BadRequest),
     }
-    let body = fields.body(is_old)?;
+    let body = fields.body(is_http10)?;
     match body {
         Body::Length(0) if fields.lengths.is_empty() => {}
         Body::Length(length) => {
@@ -187,11 +187,11 @@ pub fn request(bytes: &[u8]) -> Result<Request, Refusal> {
     head.extend_from_slice(b"\r\n");
     Ok(Request {
         head,
-        expects: fields.expects && !is_old && body != Body::Length(0),
+        expects_continue: fields.expects_continue && !is_http10 && body != Body::Length(0),
         body,
         is_head: method == b"HEAD",
-        is_old,
-        closes: fields.closes || is_old && !fields.keeps_alive,
+        is_http10,
+        closes: fields.closes || is_http10 && !fields.keeps_alive,
     })
 }
 
@@ -217,27 +217,27 @@ fn put_host(host: &[u8], head: &mut Vec<u8>) {
 }
 
 /// Method, target, and whether it is HTTP/1.0.
-fn request_line(line: &[u8]) -> Result<(&[u8], &[u8], bool), Refusal> {
+fn request_line(line: &[u8]) -> Result<(&[u8], &[u8], bool), Rejection> {
     let mut parts = line.splitn(3, |&byte| byte == b' ');
     let method = parts.next().unwrap_or_default();
-    let target = parts.next().ok_or(Refusal::NotHttp)?;
-    let is_old = match parts.next() {
+    let target = parts.next().ok_or(Rejection::NotHttp)?;
+    let is_http10 = match parts.next() {
         Some(b"HTTP/1.0") => true,
         Some([b'H', b'T', b'T', b'P', b'/', b'1', b'.', minor]) if minor.is_ascii_digit() => false,
-        _ => return Err(Refusal::NotHttp),
+        _ => return Err(Rejection::NotHttp),
     };
     let is_target = !target.is_empty() && target.iter().all(|&byte| byte > b' ' && byte != 0x7f);
     if method.is_empty() || !method.iter().copied().all(is_token) || !is_target {
-        return Err(Refusal::BadRequest);
+        return Err(Rejection::BadRequest);
     }
-    Ok((method, target, is_old))
+    Ok((method, target, is_http10))
 }
 
 /// A target's host, if it names one, and its path with the query.
-fn destination<'a>(
+fn split_target<'a>(
     method: &[u8],
     target: &'a [u8],
-) -> Result<(Option<&'a [u8]>, &'a [u8]), Refusal> {
+) -> Result<(Option<&'a [u8]>, &'a [u8]), Rejection> {
     if target[0] == b'/' {
         return Ok((None, target));
     }
@@ -247,55 +247,60 @@ fn destination<'a>(
     let rest = [b"http://".as_slice(), b"https://"]
         .iter()
         .find_map(|scheme| target.strip_prefix(*scheme))
-        .ok_or(Refusal::BadRequest)?;
+        .ok_or(Rejection::BadRequest)?;
     let end = rest.iter().position(|byte| b"/?".contains(byte));
     let (authority, path) = rest.split_at(end.unwrap_or(rest.len()));
     match path.first() {
         Some(b'/') => Ok((Some(authority), path)),
-        Some(_) => Err(Refusal::BadRequest),
+        Some(_) => Err(Rejection::BadRequest),
         None => Ok((Some(authority), b"/")),
     }
 }
 
 impl Fields {
-    fn take(&mut self, line: &[u8], is_old: bool, head: &mut Vec<u8>) -> Result<(), Refusal> {
+    fn add_header(
+        &mut self,
+        line: &[u8],
+        is_http10: bool,
+        head: &mut Vec<u8>,
+    ) -> Result<(), Rejection> {
         if line.is_empty() {
             return Ok(());
         }
         let colon = line.iter().position(|&byte| byte == b':');
-        let colon = colon.ok_or(Refusal::BadRequest)?;
+        let colon = colon.ok_or(Rejection::BadRequest)?;
         let (name, value) = (&line[..colon], line[colon + 1..].trim_ascii());
         if name.len() > 1 && matches!(name, [first, .., b' '] if is_token(*first)) {
-            return Err(Refusal::Bad("invalid header name"));
+            return Err(Rejection::Bad("invalid header name"));
         }
         let is_value = value
             .iter()
             .all(|&byte| byte == b'\t' || byte >= b' ' && byte != 0x7f);
         if name.is_empty() || !name.iter().copied().all(is_token) || !is_value {
-            return Err(Refusal::BadRequest);
+            return Err(Rejection::BadRequest);
         }
         let is = |wanted: &[u8]| name.eq_ignore_ascii_case(wanted);
         if is(b"content-length") {
-            self.lengths.push(length(value)?);
+            self.lengths.push(parse_content_length(value)?);
         } else if is(b"transfer-encoding") {
             self.encodings += 1;
             self.is_chunked = value.eq_ignore_ascii_case(b"chunked");
         } else if is(b"expect") {
             if !value.eq_ignore_ascii_case(b"100-continue") {
-                return Err(Refusal::Expectation);
+                return Err(Rejection::Expectation);
             }
-            self.expects = true;
+            self.expects_continue = true;
         } else if is(b"host") {
             self.hosts += 1;
         } else if is(b"connection") {
             self.closes |= has_token(value, b"close");
             self.keeps_alive |= has_token(value, b"keep-alive");
             // When the client's connection ends is not the HTTP server's business.
-            if is_old || !has_token(value, b"upgrade") {
+            if is_http10 || !has_token(value, b"upgrade") {
                 return Ok(());
             }
         }
-        if !FIELDS.iter().any(|field| is(field)) || self.has_authority && is(b"host") {
+        if !FORWARDED_HEADERS.iter().any(|field| is(field)) || self.has_authority && is(b"host") {
             return Ok(());
         }
         if is(b"host") {
@@ -309,11 +314,11 @@ impl Fields {
     }
 
     /// Chunks win over a length, as in Go; HTTP/1.0 has no chunks.
-    fn body(&self, is_old: bool) -> Result<Body, Refusal> {
-        if self.encodings > 0 && !is_old {
+    fn body(&self, is_http10: bool) -> Result<Body, Rejection> {
+        if self.encodings > 0 && !is_http10 {
             return match (self.encodings, self.is_chunked) {
                 (1, true) => Ok(Body::chunked()),
-                _ => Err(Refusal::Encoding),
+                _ => Err(Rejection::Encoding),
             };
         }
         match self.lengths.as_slice() {
@@ -321,7 +326,7 @@ impl Fields {
             [first, rest @ ..] if rest.iter().all(|length| length == first) => {
                 Ok(Body::Length(*first))
             }
-            _ => Err(Refusal::BadRequest),
+            _ => Err(Rejection::BadRequest),
         }
     }
 }
@@ -334,14 +339,14 @@ pub fn lines(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 /// A Content-Length.
-pub fn length(value: &[u8]) -> Result<u64, Refusal> {
+pub fn parse_content_length(value: &[u8]) -> Result<u64, Rejection> {
     let is_number = !value.is_empty() && value.iter().all(u8::is_ascii_digit);
-    let text = std::str::from_utf8(value).map_err(|_| Refusal::BadRequest)?;
-    let length: u64 = text.parse().map_err(|_| Refusal::BadRequest)?;
+    let text = std::str::from_utf8(value).map_err(|_| Rejection::BadRequest)?;
+    let length: u64 = text.parse().map_err(|_| Rejection::BadRequest)?;
     // Go's lengths have a sign.
     (is_number && length <= i64::MAX as u64)
         .then_some(length)
-        .ok_or(Refusal::BadRequest)
+        .ok_or(Rejection::BadRequest)
 }
 
 /// Whether a list separated by commas has this element.
@@ -359,13 +364,13 @@ fn is_token(byte: u8) -> bool {
 mod tests {
     use super::*;
 
-    fn passed(text: &str) -> (String, Body) {
-        let request = request(text.as_bytes()).expect("well-formed");
+    fn forwarded(text: &str) -> (String, Body) {
+        let request = parse_request(text.as_bytes()).expect("well-formed");
         (String::from_utf8(request.head).expect("text"), request.body)
     }
 
     #[test]
-    fn the_end_is_found_wherever_the_bytes_are_cut() {
+    fn finds_the_end_of_a_head_split_at_any_offset() {
         for whole in ["GET / HTTP/1.1\r\nA: b\r\n\r\n", "GET / HTTP/1.1\nA: b\n\n"] {
             let bytes = format!("{whole}more");
             let bytes = bytes.as_bytes();
@@ -378,16 +383,16 @@ mod tests {
     }
 
     #[test]
-    fn what_goes_on_is_what_the_http_server_looks_at() {
+    fn forwards_only_the_headers_that_the_http_server_uses() {
         let (head, body) =
-            passed("GET /a?b HTTP/1.1\r\nhOST: \t x \r\nHostile: y\r\nGrpc-Timeout:1S\r\n\r\n");
+            forwarded("GET /a?b HTTP/1.1\r\nhOST: \t x \r\nHostile: y\r\nGrpc-Timeout:1S\r\n\r\n");
         assert_eq!(
             head,
             "GET /a?b HTTP/1.1\r\nHost: x\r\nGrpc-Timeout: 1S\r\n\r\n"
         );
         assert_eq!(body, Body::Length(0));
         let (head, body) =
-            passed("POST / HTTP/1.1\nHost: x\ncontent-length: 02\nContent-Length: 2\n\n");
+            forwarded("POST / HTTP/1.1\nHost: x\ncontent-length: 02\nContent-Length: 2\n\n");
         assert_eq!(
             head,
             "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\n"
@@ -396,8 +401,8 @@ mod tests {
     }
 
     #[test]
-    fn targets_and_methods_of_all_kinds_become_plain_ones() {
-        for (line, passed_line, host) in [
+    fn normalizes_targets_and_methods() {
+        for (line, forwarded_line, host) in [
             ("GET http://y:1/a?b", "GET /a?b", "y:1"),
             ("GET https://y", "GET /", "y"),
             ("OPTIONS *", "OPTIONS /", "x"),
@@ -405,28 +410,28 @@ mod tests {
             ("get /a", "PUT /a", "x"),
             ("GET /\u{e9}?\u{20ac}#", "GET /%C3%A9?%E2%82%AC#", "x"),
         ] {
-            let (head, _) = passed(&format!("{line} HTTP/1.1\r\nHost: x\r\n\r\n"));
+            let (head, _) = forwarded(&format!("{line} HTTP/1.1\r\nHost: x\r\n\r\n"));
             assert_eq!(
                 head,
-                format!("{passed_line} HTTP/1.1\r\nHost: {host}\r\n\r\n")
+                format!("{forwarded_line} HTTP/1.1\r\nHost: {host}\r\n\r\n")
             );
         }
         for line in ["GET a", "GET ftp://x/", "GET http://y?a"] {
             let text = format!("{line} HTTP/1.1\r\nHost: x\r\n\r\n");
-            assert_eq!(request(text.as_bytes()), Err(Refusal::BadRequest));
+            assert_eq!(parse_request(text.as_bytes()), Err(Rejection::BadRequest));
         }
     }
 
     #[test]
-    fn a_field_may_go_on_in_the_next_line() {
+    fn unfolds_multiline_headers() {
         let (head, _) =
-            passed("GET / HTTP/1.1\r\nHost: x\r\nCookie: a\r\n \t b\r\n\tc\r\nA: b\r\n\r\n");
+            forwarded("GET / HTTP/1.1\r\nHost: x\r\nCookie: a\r\n \t b\r\n\tc\r\nA: b\r\n\r\n");
         assert_eq!(head, "GET / HTTP/1.1\r\nHost: x\r\nCookie: a b c\r\n\r\n");
     }
 
     #[test]
-    fn chunks_win_over_a_length_as_in_go() {
-        let (head, body) = passed(
+    fn chunked_encoding_overrides_content_length_as_in_go() {
+        let (head, body) = forwarded(
             "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\nTransfer-Encoding: Chunked\r\n\r\n",
         );
         assert_eq!(
@@ -437,13 +442,13 @@ mod tests {
     }
 
     #[test]
-    fn a_request_of_1_0_becomes_one_of_1_1() {
-        let (head, _) = passed("GET /a HTTP/1.0\r\n\r\n");
+    fn converts_http_1_0_requests_to_1_1() {
+        let (head, _) = forwarded("GET /a HTTP/1.0\r\n\r\n");
         assert_eq!(head, "GET /a HTTP/1.1\r\nHost: :\r\n\r\n");
     }
 
     #[test]
-    fn whether_the_connection_closes_is_not_the_http_servers_business() {
+    fn handles_close_and_keep_alive_without_forwarding_them() {
         for (version, connection, closes) in [
             ("1.1", "", false),
             ("1.1", "Connection: close\r\n", true),
@@ -453,7 +458,7 @@ mod tests {
             ("1.0", "Connection: keep-alive, close\r\n", true),
         ] {
             let text = format!("GET / HTTP/{version}\r\nHost: x\r\n{connection}\r\n");
-            let request = request(text.as_bytes()).expect("well-formed");
+            let request = parse_request(text.as_bytes()).expect("well-formed");
             assert_eq!(request.closes, closes, "{text:?}");
             assert_eq!(request.head, b"GET / HTTP/1.1\r\nHost: x\r\n\r\n");
         }
@@ -465,7 +470,7 @@ mod tests {
             "GET / HTTP/1.1\r\nHost:\r\n\r\n",
             "GET http:/// HTTP/1.1\r\nHost: x\r\n\r\n",
         ] {
-            assert_eq!(passed(text).0, "GET / HTTP/1.1\r\nHost: :\r\n\r\n");
+            assert_eq!(forwarded(text).0, "GET / HTTP/1.1\r\nHost: :\r\n\r\n");
         }
     }
 
@@ -474,69 +479,78 @@ mod tests {
         for target in ["/a/b", "/a/b?c", "http://x/a/b?"] {
             let text = format!("GET {target} HTTP/1.1\r\nHost: x\r\n\r\n");
             assert_eq!(
-                request(text.as_bytes()).expect("well-formed").path(),
+                parse_request(text.as_bytes()).expect("well-formed").path(),
                 b"/a/b"
             );
         }
     }
 
     #[test]
-    fn what_is_malformed_is_refused_as_go_refuses_it() {
+    fn rejects_malformed_requests_as_go_does() {
         let post = |fields: &str| format!("POST / HTTP/1.1\r\nHost: x\r\n{fields}\r\n\r\n");
-        for (text, refusal) in [
-            ("GET /\r\n\r\n".into(), Refusal::NotHttp),
+        for (text, rejection) in [
+            ("GET /\r\n\r\n".into(), Rejection::NotHttp),
             (
                 "GET  HTTP/1.1\r\nHost: x\r\n\r\n".into(),
-                Refusal::BadRequest,
+                Rejection::BadRequest,
             ),
-            ("\r\n\r\n".into(), Refusal::NotHttp),
-            ("G T / HTTP/1.1\r\nHost: x\r\n\r\n".into(), Refusal::NotHttp),
+            ("\r\n\r\n".into(), Rejection::NotHttp),
+            (
+                "G T / HTTP/1.1\r\nHost: x\r\n\r\n".into(),
+                Rejection::NotHttp,
+            ),
             (
                 "G\x01T / HTTP/1.1\r\nHost: x\r\n\r\n".into(),
-                Refusal::BadRequest,
+                Rejection::BadRequest,
             ),
             (
                 "GET / HTTP/1.10\r\nHost: x\r\n\r\n".into(),
-                Refusal::NotHttp,
+                Rejection::NotHttp,
             ),
-            ("GET / HTTP/2.0\r\nHost: x\r\n\r\n".into(), Refusal::NotHttp),
+            (
+                "GET / HTTP/2.0\r\nHost: x\r\n\r\n".into(),
+                Rejection::NotHttp,
+            ),
             (
                 "GET / HTTP/1.1\r\n\r\n".into(),
-                Refusal::Bad("missing required Host header"),
+                Rejection::Bad("missing required Host header"),
             ),
-            (post("Host: y"), Refusal::BadRequest),
-            (post("no colon"), Refusal::BadRequest),
+            (post("Host: y"), Rejection::BadRequest),
+            (post("no colon"), Rejection::BadRequest),
             (
                 post("Content-Length : 1"),
-                Refusal::Bad("invalid header name"),
+                Rejection::Bad("invalid header name"),
             ),
             (
                 "GET / HTTP/1.1\r\n folded: x\r\n\r\n".into(),
-                Refusal::BadRequest,
+                Rejection::BadRequest,
             ),
-            (post("Expect: tea"), Refusal::Expectation),
-            (post("a(b: x"), Refusal::BadRequest),
-            (post("a: x\x00y"), Refusal::BadRequest),
-            (post("a: x\ry"), Refusal::BadRequest),
-            (post("Content-Length: -1"), Refusal::BadRequest),
-            (post("Content-Length: +1"), Refusal::BadRequest),
-            (post("Content-Length: 1, 1"), Refusal::BadRequest),
+            (post("Expect: tea"), Rejection::Expectation),
+            (post("a(b: x"), Rejection::BadRequest),
+            (post("a: x\x00y"), Rejection::BadRequest),
+            (post("a: x\ry"), Rejection::BadRequest),
+            (post("Content-Length: -1"), Rejection::BadRequest),
+            (post("Content-Length: +1"), Rejection::BadRequest),
+            (post("Content-Length: 1, 1"), Rejection::BadRequest),
             (
                 post("Content-Length: 9223372036854775808"),
-                Refusal::BadRequest,
+                Rejection::BadRequest,
             ),
             (
                 post("Content-Length: 1\r\nContent-Length: 2"),
-                Refusal::BadRequest,
+                Rejection::BadRequest,
             ),
-            (post("Transfer-Encoding: gzip"), Refusal::Encoding),
-            (post("Transfer-Encoding: gzip, chunked"), Refusal::Encoding),
+            (post("Transfer-Encoding: gzip"), Rejection::Encoding),
+            (
+                post("Transfer-Encoding: gzip, chunked"),
+                Rejection::Encoding,
+            ),
             (
                 post("Transfer-Encoding: chunked\r\nTransfer-Encoding: chunked"),
-                Refusal::Encoding,
+                Rejection::Encoding,
             ),
         ] {
-            assert_eq!(request(text.as_bytes()), Err(refusal), "{text:?}");
+            assert_eq!(parse_request(text.as_bytes()), Err(rejection), "{text:?}");
         }
     }
 }

@@ -8,25 +8,25 @@ use super::head::{head_end, lines};
 use super::response::field;
 use super::splice::{Security, Side, Splice};
 use crate::edge::admission::DESCRIPTORS_HTTP;
-use crate::edge::call_table::{End, Sending};
+use crate::edge::call_table::{CallStatus, SendState};
 use crate::edge::connection::Connection;
 use crate::edge::context::Context;
 use crate::edge::frame::{self, Reason, flag};
 use crate::edge::grpc::code;
-use crate::edge::request_headers::Head;
-use crate::edge::send::Block;
+use crate::edge::request_headers::RequestHead;
+use crate::edge::send::HeaderBlock;
 use crate::edge::server::Server;
 use crate::edge::socket::Socket;
-use crate::edge::socket_io::{Client, LIVE, Peer};
+use crate::edge::socket_io::{Client, ClientState, LIVE};
 use std::io::{self, Read, Write};
 use std::mem;
 
 /// Of an answer so much waits in a tunnel at a time, and what is written at once beyond it.
-const ANSWER_BYTES: usize = 64 << 10;
+const RESPONSE_BUFFER_BYTES: usize = 64 << 10;
 
 /// What is spoken over HTTP/2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Spoken {
+pub enum ServedProtocols {
     Grpc,
     Http,
     /// A request's content type tells.
@@ -47,22 +47,22 @@ pub struct Tunnel {
 }
 
 /// A part of an answer.
-enum Piece {
+enum ResponsePart {
     Head(Vec<u8>),
     Body(Vec<u8>),
 }
 
 impl Tunnel {
-    fn next_piece(&mut self) -> Option<Piece> {
+    fn next_part(&mut self) -> Option<ResponsePart> {
         if self.is_body {
             let body = mem::take(&mut self.outgoing);
-            return (!body.is_empty()).then_some(Piece::Body(body));
+            return (!body.is_empty()).then_some(ResponsePart::Body(body));
         }
         let end = head_end(&self.outgoing, 0).ok()?;
         let head: Vec<u8> = self.outgoing.drain(..end).collect();
         // Behind one of leave to go on the answer's own follows.
         self.is_body = status(&head)[0] != b'1';
-        Some(Piece::Head(head))
+        Some(ResponsePart::Head(head))
     }
 }
 
@@ -82,7 +82,7 @@ impl Read for Tunnel {
 impl Write for Tunnel {
     /// All or nothing, so that a head comes whole.
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.outgoing.len() >= ANSWER_BYTES {
+        if self.outgoing.len() >= RESPONSE_BUFFER_BYTES {
             return Err(io::ErrorKind::WouldBlock.into());
         }
         self.outgoing.extend_from_slice(bytes);
@@ -100,7 +100,7 @@ fn status(head: &[u8]) -> &[u8] {
 }
 
 /// The request as HTTP/1.1 has it. What is wrong with it the splice finds out.
-fn request_text(head: &Head, context: &Context, ends: bool) -> Vec<u8> {
+fn request_text(head: &RequestHead, context: &Context, ends_stream: bool) -> Vec<u8> {
     let method = if head.post {
         b"POST"
     } else {
@@ -113,7 +113,7 @@ fn request_text(head: &Head, context: &Context, ends: bool) -> Vec<u8> {
         text.extend([b"host: ", head.authority.as_slice(), b"\r\n"].concat());
     }
     text.extend_from_slice(&head.http_fields);
-    if !ends {
+    if !ends_stream {
         text.extend_from_slice(b"transfer-encoding: chunked\r\n");
     }
     text.extend_from_slice(b"\r\n");
@@ -122,17 +122,22 @@ fn request_text(head: &Head, context: &Context, ends: bool) -> Vec<u8> {
 
 impl Connection {
     /// Whether the request whose head has come is one of plain HTTP: etcd looks for gRPC's name in its content type.
-    pub(in crate::edge) fn is_plain(&self, head: &Head) -> bool {
-        let names_grpc = |text: &[u8]| text.windows(16).any(|part| part == b"application/grpc");
-        match self.spoken {
-            Spoken::Grpc => false,
-            Spoken::Http => true,
-            Spoken::Both => !head.grpc && !names_grpc(&head.content_type),
+    pub(in crate::edge) fn is_http_request(&self, head: &RequestHead) -> bool {
+        let mentions_grpc = |text: &[u8]| text.windows(16).any(|part| part == b"application/grpc");
+        match self.protocols {
+            ServedProtocols::Grpc => false,
+            ServedProtocols::Http => true,
+            ServedProtocols::Both => !head.grpc && !mentions_grpc(&head.content_type),
         }
     }
 
     /// Begins a request of plain HTTP.
-    pub(in crate::edge) fn open_plain(&mut self, stream: u32, ends: bool, context: &mut Context) {
+    pub(in crate::edge) fn open_http_request(
+        &mut self,
+        stream: u32,
+        ends_stream: bool,
+        context: &mut Context,
+    ) {
         let (head, limits) = (&context.head, &context.limits);
         if head.malformed || head.connection_header {
             return self.reset(stream, Reason::Protocol, context);
@@ -141,33 +146,38 @@ impl Connection {
             return self.reset(stream, Reason::FrameSize, context);
         }
         if self.streams.len() >= limits.concurrent_streams_max as usize
-            || self.held_bytes >= limits.held_bytes_max
+            || self.overhead_bytes >= limits.overhead_bytes_max
         {
             return self.reset(stream, Reason::RefusedStream, context);
         }
-        let text = request_text(head, context, ends);
+        let text = request_text(head, context, ends_stream);
         let Some((id, call)) = context.calls.insert() else {
             return self.reset(stream, Reason::RefusedStream, context);
         };
         call.connection = self.slot;
         call.stream = stream;
-        call.is_plain = true;
+        call.is_http = true;
         call.receive_window = i64::from(context.limits.stream_window);
         call.metadata = text;
-        call.remote_closed = ends;
-        call.message_complete = ends;
-        self.held_bytes += call.held_bytes();
+        call.remote_closed = ends_stream;
+        call.message_complete = ends_stream;
+        self.overhead_bytes += call.overhead_bytes();
         self.streams.insert(stream, id);
         context.relayed.push(id);
     }
 
     /// Bytes of a request's body have come.
-    pub(in crate::edge) fn plain_data(&mut self, id: u32, data: &[u8], context: &mut Context) {
+    pub(in crate::edge) fn handle_http_data(
+        &mut self,
+        id: u32,
+        data: &[u8],
+        context: &mut Context,
+    ) {
         let call = context.calls.at(id);
         call.assembly.extend_from_slice(data);
         let stream = call.stream;
         self.assembly_bytes += data.len();
-        if self.assembles_too_much(context) {
+        if self.exceeds_assembly_limit(context) {
             return self.reset(stream, Reason::EnhanceYourCalm, context);
         }
         context.relayed.push(id);
@@ -195,19 +205,19 @@ impl Connection {
         chunks
     }
 
-    fn answer_plain(&mut self, id: u32, piece: &Piece, context: &mut Context) {
-        match piece {
-            Piece::Head(head) => self.put_plain_head(id, head, context),
-            Piece::Body(body) => {
+    fn send_http_part(&mut self, id: u32, part: &ResponsePart, context: &mut Context) {
+        match part {
+            ResponsePart::Head(head) => self.put_http_head(id, head, context),
+            ResponsePart::Body(body) => {
                 context.calls.at(id).pending.extend(body);
-                self.waits(id, body.len(), context);
+                self.add_pending(id, body.len(), context);
             }
         }
     }
 
-    fn put_plain_head(&mut self, id: u32, head: &[u8], context: &mut Context) {
+    fn put_http_head(&mut self, id: u32, head: &[u8], context: &mut Context) {
         let call = context.calls.at(id);
-        let mut block = Block::default();
+        let mut block = HeaderBlock::default();
         self.put_table_size(&mut block);
         block.literal(&[0x08], status(head));
         for (name, value) in lines(head).skip(1).filter_map(field) {
@@ -218,21 +228,21 @@ impl Connection {
         }
         call.headers_sent = status(head)[0] != b'1';
         block.frame(&mut self.out.bytes, call.stream, flag::END_HEADERS);
-        self.health.sent();
+        self.keepalive.sent();
     }
 
     /// Nothing more comes of an answer; `is_whole` tells whether that was all of it.
-    fn end_plain(&mut self, id: u32, is_whole: bool, context: &mut Context) {
+    fn end_http_response(&mut self, id: u32, is_complete: bool, context: &mut Context) {
         let call = context.calls.at(id);
-        if !is_whole || !call.headers_sent {
+        if !is_complete || !call.headers_sent {
             let stream = call.stream;
             return self.reset(stream, Reason::Internal, context);
         }
-        let end = End {
+        let end = CallStatus {
             code: code::OK,
             text: Vec::new(),
         };
-        if call.sending == Sending::Idle {
+        if call.send_state == SendState::Idle {
             self.finish(id, &end, context);
         } else {
             call.end = Some(end);
@@ -244,18 +254,18 @@ impl Server {
     /// Moves what has come for either side of the relayed requests.
     pub(in crate::edge) fn relay(&mut self) {
         for id in mem::take(&mut self.context.relayed) {
-            let is_there = self.context.calls.get(id).is_some();
-            match (self.relays.get(&id).copied(), is_there) {
-                (Some(slot), true) => self.relay_on(slot),
+            let is_live = self.context.calls.get(id).is_some();
+            match (self.relays.get(&id).copied(), is_live) {
+                (Some(slot), true) => self.pump_relay(slot),
                 (Some(slot), false) => self.drop_client(slot),
-                (None, true) => self.begin_relay(id),
+                (None, true) => self.start_relay(id),
                 // It ended in the turn in which it came.
                 (None, false) => {}
             }
         }
     }
 
-    fn begin_relay(&mut self, id: u32) {
+    fn start_relay(&mut self, id: u32) {
         if self.descriptors() + DESCRIPTORS_HTTP > self.context.limits.descriptors_max {
             return self.reset_call(id, Reason::RefusedStream);
         }
@@ -264,10 +274,10 @@ impl Server {
         let security = if client.common_name.is_empty() {
             Security::Secure
         } else {
-            Security::Named
+            Security::ClientCertificate
         };
         self.http_bytes += call.metadata.len();
-        let (remote, door) = (client.remote.clone(), client.door);
+        let (remote, listener) = (client.remote.clone(), client.listener);
         let splice = Splice::relayed(call.metadata.clone(), security, remote.clone());
         let tunnel = Tunnel {
             call: id,
@@ -276,21 +286,22 @@ impl Server {
             is_body: false,
             ended: false,
         };
-        let mut client = Client::new(Socket::Relay(Box::new(tunnel)), remote, door);
-        client.peer = Peer::Http1(Box::new(splice));
-        let slot = self.free_slot();
+        let mut client = Client::new(Socket::Relay(Box::new(tunnel)), remote, listener);
+        client.state = ClientState::Http1(Box::new(splice));
+        let slot = self.allocate_slot();
         self.clients[slot as usize] = Some(client);
         self.relays.insert(id, slot);
-        self.relay_on(slot);
-        self.read_again(slot);
+        self.pump_relay(slot);
+        self.mark_readable(slot);
     }
 
     /// Gives the client that stands for a request what has come of that, and the stream what has come of the answer.
-    pub(in crate::edge) fn relay_on(&mut self, slot: u32) {
+    pub(in crate::edge) fn pump_relay(&mut self, slot: u32) {
         let Some(client) = self.clients[slot as usize].as_mut() else {
             return;
         };
-        let (Socket::Relay(tunnel), Peer::Http1(splice)) = (&mut client.socket, &client.peer)
+        let (Socket::Relay(tunnel), ClientState::Http1(splice)) =
+            (&mut client.socket, &client.state)
         else {
             return;
         };
@@ -300,17 +311,17 @@ impl Server {
             return;
         };
         let owner = call.connection;
-        let has_room = call.pending_bytes() < self.context.limits.writable_bytes;
-        call.notify = !has_room;
-        let mut pieces = Vec::new();
-        if has_room {
-            pieces.extend(std::iter::from_fn(|| tunnel.next_piece()));
+        let has_space = call.pending_bytes() < self.context.limits.writable_bytes;
+        call.wants_writable = !has_space;
+        let mut parts = Vec::new();
+        if has_space {
+            parts.extend(std::iter::from_fn(|| tunnel.next_part()));
         }
         let is_over = tunnel.ended && tunnel.outgoing.is_empty();
-        let (is_whole, wants_body) = (splice.is_whole(), tunnel.incoming.is_empty());
-        let Some(Peer::Http2(connection)) = self.clients[owner as usize]
+        let (is_complete, wants_body) = (splice.is_response_complete(), tunnel.incoming.is_empty());
+        let Some(ClientState::Http2(connection)) = self.clients[owner as usize]
             .as_mut()
-            .map(|client| &mut client.peer)
+            .map(|client| &mut client.state)
         else {
             return;
         };
@@ -318,26 +329,27 @@ impl Server {
         if wants_body {
             body = connection.take_body(id, &mut self.context);
         }
-        for piece in &pieces {
-            connection.answer_plain(id, piece, &mut self.context);
+        for part in &parts {
+            connection.send_http_part(id, part, &mut self.context);
         }
         if is_over {
-            connection.end_plain(id, is_whole, &mut self.context);
+            connection.end_http_response(id, is_complete, &mut self.context);
         }
         self.mark_dirty(owner);
-        if !pieces.is_empty() || !body.is_empty() {
+        if !parts.is_empty() || !body.is_empty() {
             self.feed(slot, body);
         }
     }
 
     fn feed(&mut self, slot: u32, body: Vec<u8>) {
         let client = self.clients[slot as usize].as_mut().expect(LIVE);
-        if let (Socket::Relay(tunnel), Peer::Http1(splice)) = (&mut client.socket, &mut client.peer)
+        if let (Socket::Relay(tunnel), ClientState::Http1(splice)) =
+            (&mut client.socket, &mut client.state)
         {
             tunnel.incoming.extend(body);
-            splice.ready(Side::Client, false);
+            splice.mark_ready(Side::Client, false);
         }
-        self.read_again(slot);
+        self.mark_readable(slot);
     }
 
     /// The client that stood for a request is gone; if its call is there still, nobody answers that any more.
@@ -352,7 +364,7 @@ impl Server {
         let call = self.context.calls.at(id);
         let (owner, stream) = (call.connection, call.stream);
         if let Some(Client {
-            peer: Peer::Http2(connection),
+            state: ClientState::Http2(connection),
             ..
         }) = self.clients[owner as usize].as_mut()
         {

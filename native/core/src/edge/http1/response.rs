@@ -6,14 +6,14 @@
 //! message's last byte at once. HTTP/1.0 has no chunks: there the messages follow each other up to the connection's end.
 
 use super::body::{Body, Malformed};
-use super::head::{Request, has_token, head_end, length, lines};
+use super::head::{Request, has_token, head_end, lines, parse_content_length};
 
 /// An answer, as far as it has come.
-pub struct Answer {
+pub struct Response {
     /// The request had the method HEAD.
     is_head: bool,
     /// The client speaks HTTP/1.0.
-    is_old: bool,
+    is_http10: bool,
     /// The connection ends with it.
     closes: bool,
     part: Part,
@@ -24,16 +24,16 @@ enum Part {
     /// The head, of which these bytes are there.
     Head(Vec<u8>),
     Body(Body),
-    Stream(Body, Messages),
+    Stream(Body, MessageSplitter),
     /// The connection is a WebSocket's from here on.
     Raw,
 }
 
-impl Answer {
-    pub fn new(request: &Request) -> Answer {
-        Answer {
+impl Response {
+    pub fn new(request: &Request) -> Response {
+        Response {
             is_head: request.is_head,
-            is_old: request.is_old,
+            is_http10: request.is_http10,
             closes: request.closes,
             part: Part::Head(Vec::new()),
         }
@@ -45,7 +45,7 @@ impl Answer {
     }
 
     /// The client has got nothing of it yet.
-    pub fn is_unbegun(&self) -> bool {
+    pub fn is_awaiting_head(&self) -> bool {
         matches!(self.part, Part::Head(_))
     }
 
@@ -61,26 +61,26 @@ impl Answer {
     }
 
     /// How many of the HTTP server's bytes belong to it; what they are to the client goes to `out`.
-    pub fn take(&mut self, bytes: &[u8], out: &mut Vec<u8>) -> Result<usize, Malformed> {
-        let is_old = self.is_old;
+    pub fn consume(&mut self, bytes: &[u8], out: &mut Vec<u8>) -> Result<usize, Malformed> {
+        let is_http10 = self.is_http10;
         match &mut self.part {
-            Part::Head(_) => Ok(self.take_head(bytes, out)),
-            Part::Body(body) => body.take(bytes, |data| out.extend_from_slice(data)),
+            Part::Head(_) => Ok(self.consume_head(bytes, out)),
+            Part::Body(body) => body.consume(bytes, |data| out.extend_from_slice(data)),
             Part::Raw => {
                 out.extend_from_slice(bytes);
                 Ok(bytes.len())
             }
             Part::Stream(body, messages) => {
-                let count = body.take(bytes, |data| messages.pass(data, is_old, out))?;
+                let count = body.consume(bytes, |data| messages.forward(data, is_http10, out))?;
                 if body.is_done() {
-                    messages.end(is_old, out)?;
+                    messages.end(is_http10, out)?;
                 }
                 Ok(count)
             }
         }
     }
 
-    fn take_head(&mut self, new: &[u8], out: &mut Vec<u8>) -> usize {
+    fn consume_head(&mut self, new: &[u8], out: &mut Vec<u8>) -> usize {
         let Part::Head(bytes) = &mut self.part else {
             return 0;
         };
@@ -102,8 +102,8 @@ impl Answer {
             return out.extend_from_slice(head);
         }
         let has_length = matches!(self.part, Part::Body(Body::Length(_)));
-        self.closes |= closes(head) || self.is_old && !has_length;
-        let (version, connection) = match (self.is_old, self.closes) {
+        self.closes |= closes(head) || self.is_http10 && !has_length;
+        let (version, connection) = match (self.is_http10, self.closes) {
             (false, false) => ("HTTP/1.1", ""),
             (false, true) => ("HTTP/1.1", "Connection: close\r\n"),
             (true, false) => ("HTTP/1.0", "Connection: keep-alive\r\n"),
@@ -117,7 +117,7 @@ impl Answer {
             }
             let name = field(line).map_or(b"".as_slice(), |(name, _)| name);
             let is_ours = name.eq_ignore_ascii_case(CONNECTION)
-                || self.is_old && name.eq_ignore_ascii_case(TRANSFER_ENCODING);
+                || self.is_http10 && name.eq_ignore_ascii_case(TRANSFER_ENCODING);
             if !is_ours {
                 out.extend_from_slice(line);
             }
@@ -146,10 +146,10 @@ fn after_head(head: &[u8], is_head: bool) -> Part {
     }
     for (name, value) in lines.filter_map(field) {
         if name.eq_ignore_ascii_case(TRANSFER_ENCODING) {
-            return Part::Stream(Body::chunked(), Messages::default());
+            return Part::Stream(Body::chunked(), MessageSplitter::default());
         }
         if name.eq_ignore_ascii_case(b"content-length")
-            && let Ok(length) = length(value)
+            && let Ok(length) = parse_content_length(value)
         {
             return Part::Body(Body::Length(length));
         }
@@ -168,7 +168,7 @@ pub fn field(line: &[u8]) -> Option<(&[u8], &[u8])> {
 
 /// The messages in a stream's data.
 #[derive(Default)]
-struct Messages {
+struct MessageSplitter {
     /// What of the next message's length has come.
     length: Vec<u8>,
     /// Bytes to come of the message under way.
@@ -177,45 +177,45 @@ struct Messages {
 
 const LENGTH_BYTES: usize = 4;
 
-impl Messages {
-    fn pass(&mut self, mut data: &[u8], is_old: bool, out: &mut Vec<u8>) {
+impl MessageSplitter {
+    fn forward(&mut self, mut data: &[u8], is_http10: bool, out: &mut Vec<u8>) {
         while !data.is_empty() {
             if self.rest == 0 {
                 let count = data.len().min(LENGTH_BYTES - self.length.len());
                 self.length.extend_from_slice(&data[..count]);
                 data = &data[count..];
-                self.begin(is_old, out);
+                self.begin(is_http10, out);
                 continue;
             }
             let count = data.len().min(self.rest);
             out.extend_from_slice(&data[..count]);
             data = &data[count..];
             self.rest -= count;
-            if self.rest == 0 && !is_old {
+            if self.rest == 0 && !is_http10 {
                 out.extend_from_slice(b"\r\n");
             }
         }
     }
 
     /// Begins a message whose length has come.
-    fn begin(&mut self, is_old: bool, out: &mut Vec<u8>) {
+    fn begin(&mut self, is_http10: bool, out: &mut Vec<u8>) {
         let Ok(length) = <[u8; LENGTH_BYTES]>::try_from(self.length.as_slice()) else {
             return;
         };
         self.length.clear();
         self.rest = u32::from_be_bytes(length) as usize;
         // A chunk without data would be the last.
-        if self.rest > 0 && !is_old {
+        if self.rest > 0 && !is_http10 {
             out.extend_from_slice(format!("{:x}\r\n", self.rest).as_bytes());
         }
     }
 
     /// Nothing more comes.
-    fn end(&self, is_old: bool, out: &mut Vec<u8>) -> Result<(), Malformed> {
+    fn end(&self, is_http10: bool, out: &mut Vec<u8>) -> Result<(), Malformed> {
         if self.rest > 0 || !self.length.is_empty() {
             return Err(Malformed("the stream ends within a message"));
         }
-        if !is_old {
+        if !is_http10 {
             out.extend_from_slice(b"0\r\n\r\n");
         }
         Ok(())
@@ -225,10 +225,10 @@ impl Messages {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::edge::http1::head::request;
+    use crate::edge::http1::head::parse_request;
 
     const GET: &str = "GET / HTTP/1.1";
-    const OLD_GET: &str = "GET / HTTP/1.0";
+    const HTTP10_GET: &str = "GET / HTTP/1.0";
 
     /// A stream of these messages, as the HTTP server sends it in chunks of `chunk_bytes`.
     pub fn stream(messages: &[&[u8]], chunk_bytes: usize) -> Vec<u8> {
@@ -248,22 +248,24 @@ mod tests {
     }
 
     /// The answer to a request with this line.
-    fn answer_to(line: &str, fields: &str) -> Answer {
+    fn response_for(line: &str, fields: &str) -> Response {
         let text = format!("{line}\r\nHost: x\r\n{fields}\r\n");
-        Answer::new(&request(text.as_bytes()).expect("well-formed"))
+        Response::new(&parse_request(text.as_bytes()).expect("well-formed"))
     }
 
-    fn whole(answer: &mut Answer, bytes: &[u8]) -> Vec<u8> {
+    fn convert_all(response: &mut Response, bytes: &[u8]) -> Vec<u8> {
         let (mut at, mut out) = (0, Vec::new());
-        while at < bytes.len() && !answer.is_done() {
-            at += answer.take(&bytes[at..], &mut out).expect("well-formed");
+        while at < bytes.len() && !response.is_done() {
+            at += response
+                .consume(&bytes[at..], &mut out)
+                .expect("well-formed");
         }
         assert_eq!(at, bytes.len());
         out
     }
 
     #[test]
-    fn a_message_is_one_chunk_however_the_http_server_cuts_it() {
+    fn sends_each_message_as_one_chunk_regardless_of_input_chunking() {
         let long = vec![b'x'; 300];
         let messages: [&[u8]; 3] = [b"hello\n", &long, b"!"];
         let mut chunked = b"HTTP/1.1 200 OK\r\nA: b\r\nTransfer-Encoding: chunked\r\n\r\n".to_vec();
@@ -280,29 +282,29 @@ mod tests {
         .concat();
         for chunk_bytes in [1, 2, 3, 5, 7, 64, 1000] {
             let bytes = stream(&messages, chunk_bytes);
-            for (line, wanted) in [(GET, &chunked), (OLD_GET, &plain)] {
-                assert_eq!(&whole(&mut answer_to(line, ""), &bytes), wanted);
-                let mut answer = answer_to(line, "");
+            for (line, wanted) in [(GET, &chunked), (HTTP10_GET, &plain)] {
+                assert_eq!(&convert_all(&mut response_for(line, ""), &bytes), wanted);
+                let mut response = response_for(line, "");
                 let mut out = Vec::new();
                 for byte in &bytes {
-                    assert!(!answer.is_done());
-                    assert_eq!(answer.take(&[*byte], &mut out), Ok(1));
+                    assert!(!response.is_done());
+                    assert_eq!(response.consume(&[*byte], &mut out), Ok(1));
                 }
-                assert!(answer.is_done());
+                assert!(response.is_done());
                 assert_eq!(&out, wanted);
             }
         }
     }
 
     #[test]
-    fn a_chunk_ends_with_its_message_though_the_http_server_holds_its_own_end_back() {
-        let mut answer = answer_to(GET, "");
+    fn terminates_a_chunk_without_waiting_for_the_input_chunk_terminator() {
+        let mut response = response_for(GET, "");
         let mut out = Vec::new();
         let head = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n";
-        answer.take(head, &mut out).expect("well-formed");
+        response.consume(head, &mut out).expect("well-formed");
         out.clear();
-        answer
-            .take(b"6\r\n\0\0\0\x02{}", &mut out)
+        response
+            .consume(b"6\r\n\0\0\0\x02{}", &mut out)
             .expect("well-formed");
         assert_eq!(out, b"2\r\n{}\r\n");
     }
@@ -314,24 +316,24 @@ mod tests {
             "2\r\n\0\0\r\n0\r\n\r\n",
             "5\r\n\0\0\0\x02{\r\n0\r\n\r\n",
         ] {
-            let mut answer = answer_to(GET, "");
+            let mut response = response_for(GET, "");
             let mut out = Vec::new();
             let head = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n";
-            answer.take(head, &mut out).expect("well-formed");
-            let taken = answer.take(cut.as_bytes(), &mut out);
+            response.consume(head, &mut out).expect("well-formed");
+            let taken = response.consume(cut.as_bytes(), &mut out);
             assert_eq!(taken.is_ok(), cut.starts_with('0'), "{cut:?}");
         }
     }
 
     #[test]
-    fn an_answer_ends_where_its_head_says() {
+    fn derives_body_framing_from_the_response_head() {
         let after = |head: &str, is_head: bool| {
             let line = if is_head { "HEAD / HTTP/1.1" } else { GET };
-            let mut answer = answer_to(line, "");
+            let mut response = response_for(line, "");
             let mut out = Vec::new();
-            let count = answer.take(head.as_bytes(), &mut out).expect("a head");
+            let count = response.consume(head.as_bytes(), &mut out).expect("a head");
             assert_eq!((count, out.as_slice()), (head.len(), head.as_bytes()));
-            answer.part
+            response.part
         };
         let ok = |fields: &str| format!("HTTP/1.1 200 OK\r\n{fields}\r\n\r\n");
         let length = |part| match part {
@@ -359,11 +361,11 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_says_of_the_connection_what_the_client_is_to_know() {
+    fn rewrites_the_connection_header_for_the_client() {
         let known = "Content-Length: 0\r\n";
         let unknown = "Transfer-Encoding: chunked\r\n";
         let (close, keep) = ("Connection: close\r\n", "Connection: keep-alive\r\n");
-        for (line, asked, answered, said, closes) in [
+        for (line, request_headers, response_headers, expected_header, closes) in [
             (GET, "", known, "", false),
             (GET, close, known, close, true),
             (GET, close, unknown, close, true),
@@ -374,19 +376,28 @@ mod tests {
                 close,
                 true,
             ),
-            (OLD_GET, "", known, "", true),
-            (OLD_GET, keep, known, keep, false),
+            (HTTP10_GET, "", known, "", true),
+            (HTTP10_GET, keep, known, keep, false),
             // There its end is the body's.
-            (OLD_GET, keep, unknown, "", true),
+            (HTTP10_GET, keep, unknown, "", true),
         ] {
-            let mut answer = answer_to(line, asked);
+            let mut response = response_for(line, request_headers);
             let mut out = Vec::new();
-            let head = format!("HTTP/1.1 200 OK\r\n{answered}\r\n");
-            answer.take(head.as_bytes(), &mut out).expect("well-formed");
+            let head = format!("HTTP/1.1 200 OK\r\n{response_headers}\r\n");
+            response
+                .consume(head.as_bytes(), &mut out)
+                .expect("well-formed");
             let out = String::from_utf8(out).expect("text");
-            assert!(out.ends_with(&format!("{said}\r\n")), "{out:?}");
-            assert_eq!(out.to_lowercase().contains("connection:"), !said.is_empty());
-            assert_eq!(answer.closes(), closes, "{line} {asked} {answered}");
+            assert!(out.ends_with(&format!("{expected_header}\r\n")), "{out:?}");
+            assert_eq!(
+                out.to_lowercase().contains("connection:"),
+                !expected_header.is_empty()
+            );
+            assert_eq!(
+                response.closes(),
+                closes,
+                "{line} {request_headers} {response_headers}"
+            );
         }
     }
 }

@@ -11,19 +11,19 @@
 //! read. A source is read only after an event has said that it has something, until a read has found it empty.
 
 use super::body::Body;
-use super::head::{self, Refusal};
-use super::response::Answer;
-use crate::edge::socket::{Received, Socket, read_some, write_some};
+use super::head::{self, Rejection};
+use super::response::Response;
+use crate::edge::socket::{ReadResult, Socket, read_some, write_some};
 use std::mem;
 
 /// Seconds within which a head must be there, as etcd sets it.
-const HEAD_WITHIN: u32 = 300;
+const HEAD_TIMEOUT_SECS: u32 = 300;
 /// Seconds for a client to read why it was refused.
-const LINGER: u32 = 2;
+const LINGER_SECS: u32 = 2;
 /// The connection to the HTTP server is given up after so many seconds without a request: before that does.
-const SERVER_IDLE: u32 = 5;
+const SERVER_IDLE_SECS: u32 = 5;
 /// Read ahead of the request under way.
-const AHEAD_BYTES_MAX: usize = 64 << 10;
+const READ_AHEAD_BYTES_MAX: usize = 64 << 10;
 
 /// One of the two sockets' incoming side.
 #[derive(Default)]
@@ -42,7 +42,7 @@ enum Stage {
     /// A request's head is coming; the search for its end goes on at this offset.
     Head(usize),
     /// A head is there, and goes to the HTTP server once there is a connection to it.
-    Whole(head::Request),
+    HeadComplete(head::Request),
     /// The request's body is coming.
     Body(Body),
     /// The request is with the HTTP server.
@@ -50,26 +50,26 @@ enum Stage {
     /// A WebSocket's bytes go both ways as they are.
     Raw,
     /// What waits for the client is the last that it gets.
-    Last,
+    Closing,
 }
 
 /// What the server's settings say of all connections.
-pub struct Rules<'a> {
+pub struct SpliceOptions<'a> {
     /// Longest head of a request.
     pub head_bytes_max: usize,
     /// Paths of calls that may wait for ever.
-    pub endless_paths: &'a [String],
+    pub long_running_paths: &'a [String],
 }
 
 /// What becomes of a connection after some of its bytes were moved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
     /// It has ended.
-    Over,
+    Closed,
     /// There is more, and others come first.
-    More,
+    Yield,
     /// An event will tell.
-    Waits,
+    Blocked,
 }
 
 /// One of the two sockets.
@@ -86,9 +86,9 @@ pub struct Splice {
     server_source: Source,
     stage: Stage,
     /// The answer under way; none is wanted, or all of it has come.
-    answer: Option<Answer>,
+    response: Option<Response>,
     /// The request under way may wait for ever.
-    is_endless: bool,
+    is_long_running: bool,
     /// Of the client, and looked at by no stage yet.
     received: Vec<u8>,
     to_server: Vec<u8>,
@@ -96,9 +96,9 @@ pub struct Splice {
     /// The request under way is the last.
     closes: bool,
     /// The HTTP server knows that the client has ended.
-    told_server: bool,
+    server_write_closed: bool,
     /// The client knows that nothing more comes.
-    told_client: bool,
+    client_write_closed: bool,
     /// What the sockets did not take, of each direction.
     unsent: (usize, usize),
     /// No request of this connection has been read.
@@ -119,7 +119,7 @@ pub enum Security {
     /// By TLS.
     Secure,
     /// By TLS, with a certificate whose common name may stand for a user.
-    Named,
+    ClientCertificate,
 }
 
 impl Splice {
@@ -136,14 +136,14 @@ impl Splice {
             },
             server_source: Source::default(),
             stage: Stage::Head(0),
-            answer: None,
-            is_endless: false,
+            response: None,
+            is_long_running: false,
             received,
             to_server: Vec::new(),
             to_client: Vec::new(),
             closes: false,
-            told_server: false,
-            told_client: false,
+            server_write_closed: false,
+            client_write_closed: false,
             unsent: (0, 0),
             is_first: true,
             seconds: 0,
@@ -160,8 +160,8 @@ impl Splice {
     }
 
     /// No answer was cut short.
-    pub fn is_whole(&self) -> bool {
-        self.answer.is_none()
+    pub fn is_response_complete(&self) -> bool {
+        self.response.is_none()
     }
 
     /// The connection to the HTTP server that was wanted.
@@ -171,7 +171,7 @@ impl Splice {
     }
 
     /// This side may have bytes, or has ended; with `ending` its end is known to be among what waits.
-    pub fn ready(&mut self, side: Side, ending: bool) {
+    pub fn mark_ready(&mut self, side: Side, ending: bool) {
         let source = match side {
             Side::Client => &mut self.client_source,
             Side::Server => &mut self.server_source,
@@ -181,51 +181,56 @@ impl Splice {
     }
 
     /// A second has passed. `false`: the client has had its time.
-    pub fn second_passed(&mut self) -> bool {
+    pub fn on_second_tick(&mut self) -> bool {
         self.seconds += 1;
         match self.stage {
             Stage::Head(_) if self.received.is_empty() => {
-                if self.seconds >= SERVER_IDLE {
+                if self.seconds >= SERVER_IDLE_SECS {
                     self.server = None;
                 }
                 true
             }
-            Stage::Head(_) => self.seconds < HEAD_WITHIN,
+            Stage::Head(_) => self.seconds < HEAD_TIMEOUT_SECS,
             // The client takes the rest as slowly as it likes, like every answer.
-            Stage::Last if !self.to_client.is_empty() => {
+            Stage::Closing if !self.to_client.is_empty() => {
                 self.seconds = 0;
                 true
             }
             // By HTTP/2 that is the call's, whose end is this one's, too.
-            Stage::Last if self.is_relayed => true,
-            Stage::Last => self.seconds < LINGER,
+            Stage::Closing if self.is_relayed => true,
+            Stage::Closing => self.seconds < LINGER_SECS,
             _ => true,
         }
     }
 
     /// The member stops. `false`: nothing is under way.
-    pub fn end_soon(&mut self) -> bool {
+    pub fn start_shutdown(&mut self) -> bool {
         self.closes = true;
         !matches!(self.stage, Stage::Head(_)) || !self.to_client.is_empty()
     }
 
     /// Bytes of requests that wait here.
-    pub fn held_bytes(&self) -> usize {
+    pub fn buffered_bytes(&self) -> usize {
         self.received.len()
     }
 
     /// A request waits for a connection to the HTTP server.
     pub fn wants_server(&self) -> bool {
-        matches!(self.stage, Stage::Whole(_)) && self.server.is_none()
+        matches!(self.stage, Stage::HeadComplete(_)) && self.server.is_none()
     }
 
     /// Moves what can be moved both ways, each way a buffer at most: a body that comes and goes as fast as it is moved
     /// would hold up the other connections.
-    pub fn run(&mut self, client: &mut Socket, buffer: &mut [u8], rules: &Rules<'_>) -> Step {
+    pub fn run(
+        &mut self,
+        client: &mut Socket,
+        buffer: &mut [u8],
+        options: &SpliceOptions<'_>,
+    ) -> Step {
         let (mut client_read, mut server_read) = (false, false);
         loop {
             let Some(mut moved) = self.send(client) else {
-                return Step::Over;
+                return Step::Closed;
             };
             if !client_read && self.may_read_client() {
                 client_read = true;
@@ -235,18 +240,18 @@ impl Splice {
                 server_read = true;
                 self.read_server(buffer);
             }
-            moved |= self.advance(rules);
+            moved |= self.advance(options);
             if self.is_over(client) {
-                return Step::Over;
+                return Step::Closed;
             }
             let more = (self.may_read_client(), self.may_read_server());
-            let goes_on =
+            let can_continue =
                 moved || self.may_send() || more.0 && !client_read || more.1 && !server_read;
-            if !goes_on {
+            if !can_continue {
                 return if more.0 || more.1 {
-                    Step::More
+                    Step::Yield
                 } else {
-                    Step::Waits
+                    Step::Blocked
                 };
             }
         }
@@ -275,18 +280,18 @@ impl Splice {
     }
 
     fn may_read_client(&self) -> bool {
-        let room = match self.stage {
-            Stage::Head(_) | Stage::Last => true,
-            Stage::Whole(_) => false,
+        let has_space = match self.stage {
+            Stage::Head(_) | Stage::Closing => true,
+            Stage::HeadComplete(_) => false,
             Stage::Body(_) | Stage::Raw => self.received.is_empty() && self.to_server.is_empty(),
-            Stage::Sent => self.received.len() < AHEAD_BYTES_MAX,
+            Stage::Sent => self.received.len() < READ_AHEAD_BYTES_MAX,
         };
-        room && self.client_source.ready && !self.client_source.ended
+        has_space && self.client_source.ready && !self.client_source.ended
     }
 
     fn read_client(&mut self, client: &mut Socket, buffer: &mut [u8]) {
         if let Some(count) = self.client_source.read(client, buffer)
-            && !matches!(self.stage, Stage::Last)
+            && !matches!(self.stage, Stage::Closing)
         {
             if self.received.is_empty() {
                 self.seconds = 0;
@@ -305,45 +310,45 @@ impl Splice {
             return;
         };
         if let Some(count) = self.server_source.read(server, buffer) {
-            self.answered(&buffer[..count]);
+            self.handle_response_bytes(&buffer[..count]);
         }
     }
 
     /// Bytes of the HTTP server's.
-    fn answered(&mut self, bytes: &[u8]) {
+    fn handle_response_bytes(&mut self, bytes: &[u8]) {
         let mut rest = bytes;
         while !rest.is_empty() {
             // Nobody asked for them.
-            let Some(answer) = &mut self.answer else {
+            let Some(response) = &mut self.response else {
                 return self.finish();
             };
-            let Ok(count) = answer.take(rest, &mut self.to_client) else {
+            let Ok(count) = response.consume(rest, &mut self.to_client) else {
                 return self.finish();
             };
             rest = &rest[count..];
-            if answer.is_raw() {
+            if response.is_raw() {
                 self.stage = Stage::Raw;
             }
-            if answer.is_done() {
-                self.closes |= answer.closes();
-                self.answer = None;
+            if response.is_done() {
+                self.closes |= response.closes();
+                self.response = None;
             }
         }
     }
 
     /// Goes from stage to stage as far as what has come allows.
-    fn advance(&mut self, rules: &Rules<'_>) -> bool {
+    fn advance(&mut self, options: &SpliceOptions<'_>) -> bool {
         let mut moved = false;
-        while self.step(rules) {
+        while self.step(options) {
             self.seconds = 0;
             moved = true;
         }
         if self.client_source.ended {
             match self.stage {
-                Stage::Sent if self.is_endless && self.answer.is_some() => {
-                    moved |= self.refuse(&Refusal::Canceled);
+                Stage::Sent if self.is_long_running && self.response.is_some() => {
+                    moved |= self.reject(&Rejection::Canceled);
                 }
-                Stage::Raw => self.tell_server(),
+                Stage::Raw => self.forward_half_close(),
                 _ => {}
             }
         }
@@ -351,21 +356,23 @@ impl Splice {
     }
 
     /// Passes on that a WebSocket's client sends no more.
-    fn tell_server(&mut self) {
+    fn forward_half_close(&mut self) {
         let all_passed = self.received.is_empty() && self.to_server.is_empty();
-        if let (Some(server), true, false) = (&mut self.server, all_passed, self.told_server) {
-            self.told_server = true;
+        if let (Some(server), true, false) =
+            (&mut self.server, all_passed, self.server_write_closed)
+        {
+            self.server_write_closed = true;
             server.shutdown_write();
         }
     }
 
     /// One stage further, if that is possible.
-    fn step(&mut self, rules: &Rules<'_>) -> bool {
-        match mem::replace(&mut self.stage, Stage::Last) {
-            Stage::Head(from) => self.take_head(from, rules),
-            Stage::Whole(request) => self.pass_on(request),
-            Stage::Body(body) => self.pass_body(body),
-            Stage::Sent if self.answer.is_none() && self.to_client.is_empty() => {
+    fn step(&mut self, options: &SpliceOptions<'_>) -> bool {
+        match mem::replace(&mut self.stage, Stage::Closing) {
+            Stage::Head(from) => self.parse_head(from, options),
+            Stage::HeadComplete(request) => self.forward_head(request),
+            Stage::Body(body) => self.forward_body(body),
+            Stage::Sent if self.response.is_none() && self.to_client.is_empty() => {
                 if self.closes {
                     self.finish();
                 } else {
@@ -385,64 +392,64 @@ impl Splice {
         }
     }
 
-    fn take_head(&mut self, from: usize, rules: &Rules<'_>) -> bool {
-        let bytes_max = rules.head_bytes_max;
+    fn parse_head(&mut self, from: usize, options: &SpliceOptions<'_>) -> bool {
+        let bytes_max = options.head_bytes_max;
         let end = match head::head_end(&self.received, from) {
             Ok(end) if end <= bytes_max => end,
             Err(from) if self.received.len() <= bytes_max => {
                 self.stage = Stage::Head(from);
                 return false;
             }
-            _ => return self.refuse(&Refusal::TooLarge),
+            _ => return self.reject(&Rejection::TooLarge),
         };
-        match head::request(&self.received[..end]) {
+        match head::parse_request(&self.received[..end]) {
             Ok(mut request) => {
                 match self.security {
                     Security::Plain => {}
                     Security::Secure => request.put_field(b"tls: yes\r\n"),
-                    Security::Named => request.put_field(b"tls: named\r\n"),
+                    Security::ClientCertificate => request.put_field(b"tls: named\r\n"),
                 }
                 if !self.remote.is_empty() {
                     request.put_field(format!("remote: {}\r\n", self.remote).as_bytes());
                 }
-                request.is_old |= self.is_relayed;
+                request.is_http10 |= self.is_relayed;
                 request.closes |= self.is_relayed;
                 self.received.drain(..end);
                 self.is_first = false;
-                let mut endless = rules.endless_paths.iter();
-                self.is_endless = endless.any(|path| path.as_bytes() == request.path());
-                self.stage = Stage::Whole(request);
+                let mut paths = options.long_running_paths.iter();
+                self.is_long_running = paths.any(|path| path.as_bytes() == request.path());
+                self.stage = Stage::HeadComplete(request);
                 true
             }
             // Before anything was understood it may be any protocol: etcd says nothing then.
-            Err(Refusal::NotHttp) if self.is_first => {
+            Err(Rejection::NotHttp) if self.is_first => {
                 self.finish();
                 true
             }
-            Err(refusal) => self.refuse(&refusal),
+            Err(rejection) => self.reject(&rejection),
         }
     }
 
-    fn pass_on(&mut self, mut request: head::Request) -> bool {
+    fn forward_head(&mut self, mut request: head::Request) -> bool {
         if self.server.is_none() {
-            self.stage = Stage::Whole(request);
+            self.stage = Stage::HeadComplete(request);
             return false;
         }
         self.to_server.extend_from_slice(&request.head);
-        if request.expects {
+        if request.expects_continue {
             self.to_client
                 .extend_from_slice(b"HTTP/1.1 100 Continue\r\n\r\n");
         }
         request.closes |= self.closes;
-        self.answer = Some(Answer::new(&request));
+        self.response = Some(Response::new(&request));
         self.stage = Stage::Body(request.body);
         true
     }
 
-    fn pass_body(&mut self, mut body: Body) -> bool {
+    fn forward_body(&mut self, mut body: Body) -> bool {
         let is_chunked = matches!(body, Body::Chunked(_));
         let out = &mut self.to_server;
-        let taken = body.take(&self.received, |data| {
+        let consumed = body.consume(&self.received, |data| {
             if is_chunked {
                 out.extend_from_slice(format!("{:x}\r\n", data.len()).as_bytes());
             }
@@ -451,9 +458,9 @@ impl Splice {
                 out.extend_from_slice(b"\r\n");
             }
         });
-        let count = match taken {
+        let count = match consumed {
             Ok(count) => count,
-            Err(malformed) => return self.refuse(&Refusal::Body(malformed)),
+            Err(malformed) => return self.reject(&Rejection::Body(malformed)),
         };
         self.received.drain(..count);
         if !body.is_done() {
@@ -468,10 +475,14 @@ impl Splice {
     }
 
     /// Tells the client why, unless an answer is under way.
-    fn refuse(&mut self, refusal: &Refusal) -> bool {
-        if self.answer.as_ref().is_none_or(Answer::is_unbegun) {
-            self.to_client.extend_from_slice(&refusal.bytes());
-            self.answer = None;
+    fn reject(&mut self, rejection: &Rejection) -> bool {
+        if self
+            .response
+            .as_ref()
+            .is_none_or(Response::is_awaiting_head)
+        {
+            self.to_client.extend_from_slice(&rejection.bytes());
+            self.response = None;
         }
         self.finish();
         true
@@ -482,7 +493,7 @@ impl Splice {
         self.server = None;
         self.to_server = Vec::new();
         self.received = Vec::new();
-        self.stage = Stage::Last;
+        self.stage = Stage::Closing;
         self.seconds = 0;
     }
 
@@ -491,8 +502,8 @@ impl Splice {
             self.to_server.clear();
             match self.stage {
                 // It has closed a connection that nobody used.
-                Stage::Head(_) | Stage::Whole(_) => {}
-                Stage::Sent if self.answer.is_none() => {}
+                Stage::Head(_) | Stage::HeadComplete(_) => {}
+                Stage::Sent if self.response.is_none() => {}
                 _ => self.finish(),
             }
         }
@@ -502,12 +513,12 @@ impl Splice {
         if !self.to_client.is_empty() {
             return false;
         }
-        if matches!(self.stage, Stage::Last) && !self.told_client {
-            self.told_client = true;
+        if matches!(self.stage, Stage::Closing) && !self.client_write_closed {
+            self.client_write_closed = true;
             client.shutdown_write();
         }
         self.client_source.ended
-            && matches!(self.stage, Stage::Head(_) | Stage::Body(_) | Stage::Last)
+            && matches!(self.stage, Stage::Head(_) | Stage::Body(_) | Stage::Closing)
     }
 }
 
@@ -515,13 +526,13 @@ impl Source {
     /// The number of bytes read.
     fn read(&mut self, socket: &mut Socket, buffer: &mut [u8]) -> Option<usize> {
         match read_some(socket, buffer) {
-            Received::Nothing => self.ready = false,
-            Received::End => self.ended = true,
-            Received::Failure => {
+            ReadResult::WouldBlock => self.ready = false,
+            ReadResult::End => self.ended = true,
+            ReadResult::Failure => {
                 self.ended = true;
                 self.failed = true;
             }
-            Received::Bytes(count) => {
+            ReadResult::Bytes(count) => {
                 // A short read means that the source is empty now; its next bytes raise an event, but its end may
                 // have come with these.
                 self.ready = count == buffer.len() || self.ending;
@@ -537,7 +548,7 @@ fn flush(socket: &mut Socket, bytes: &mut Vec<u8>) -> Option<()> {
     if !bytes.is_empty() {
         let count = write_some(socket, bytes)?;
         bytes.drain(..count);
-        if bytes.is_empty() && bytes.capacity() > AHEAD_BYTES_MAX {
+        if bytes.is_empty() && bytes.capacity() > READ_AHEAD_BYTES_MAX {
             *bytes = Vec::new();
         }
     }

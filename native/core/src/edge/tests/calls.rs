@@ -1,26 +1,26 @@
 //! Calls as clients make them, frame by frame.
 
-use super::{PUT, Rig, SNAPSHOT, WATCH, fields, framed};
+use super::{Harness, PUT, SNAPSHOT, WATCH, fields, framed};
 use crate::edge::batch::{call_kind, reply_kind};
 use crate::edge::connection::Connection;
 use crate::edge::frame::{self, Header, flag, kind};
 use crate::edge::hpack::Decoder;
 
 #[test]
-fn a_call_and_its_reply_frame_by_frame() {
-    let mut rig = Rig::new(|_| {});
+fn unary_call_produces_the_expected_frames() {
+    let mut harness = Harness::new(|_| {});
     let mut decoder = Decoder::new();
     for stream in [1, 3, 5] {
-        rig.unary(stream, b"hello");
-        let records = rig.records();
+        harness.unary(stream, b"hello");
+        let records = harness.records();
         assert_eq!(records.len(), 1);
         let (record, id, message) = &records[0];
         assert_eq!(
             (*record, message.as_slice()),
             (call_kind::CALL, &b"hello"[..])
         );
-        rig.reply(*id, reply_kind::MESSAGE_AND_END, 0, b"world", b"");
-        let frames = rig.out();
+        harness.reply(*id, reply_kind::MESSAGE_AND_END, 0, b"world", b"");
+        let frames = harness.out();
         let ours = frames.iter().filter(|(header, _)| header.stream == stream);
         let kinds: Vec<(u8, u8)> = ours
             .clone()
@@ -45,14 +45,14 @@ fn a_call_and_its_reply_frame_by_frame() {
         assert_eq!(payloads[1], framed(b"world"));
         let last = fields(&mut decoder, payloads[2]);
         assert_eq!(last, named(&[("grpc-status", "0"), ("grpc-message", "")]));
-        rig.check();
+        harness.check_invariants();
     }
 }
 
 #[test]
-fn bytes_may_be_cut_anywhere() {
+fn accepts_input_split_at_any_offset() {
     let mut bytes = Vec::new();
-    let mut whole = Rig::new(|_| {});
+    let mut whole = Harness::new(|_| {});
     whole.open(1, PUT).data(1, true, &framed(b"hello"));
     whole
         .open(3, WATCH)
@@ -60,20 +60,20 @@ fn bytes_may_be_cut_anywhere() {
         .data(3, true, &framed(b"a")[3..]);
     bytes.append(&mut whole.sent);
     for cut in 0..bytes.len() {
-        let mut rig = Rig::new(|_| {});
-        rig.sent.clear();
-        let taken = rig
+        let mut harness = Harness::new(|_| {});
+        harness.sent.clear();
+        let consumed = harness
             .connection
-            .receive(&bytes[..cut], &mut rig.context)
+            .receive(&bytes[..cut], &mut harness.context)
             .expect("valid")
             .bytes;
-        let rest = rig
+        let rest = harness
             .connection
-            .receive(&bytes[taken..], &mut rig.context)
+            .receive(&bytes[consumed..], &mut harness.context)
             .expect("valid")
             .bytes;
-        assert_eq!(taken + rest, bytes.len());
-        let kinds: Vec<u8> = rig.records().iter().map(|(kind, ..)| *kind).collect();
+        assert_eq!(consumed + rest, bytes.len());
+        let kinds: Vec<u8> = harness.records().iter().map(|(kind, ..)| *kind).collect();
         assert_eq!(
             kinds,
             [
@@ -83,22 +83,23 @@ fn bytes_may_be_cut_anywhere() {
                 call_kind::HALF_CLOSE
             ]
         );
-        rig.check();
+        harness.check_invariants();
     }
 }
 
 #[test]
-fn replies_wait_for_the_windows_and_take_turns() {
-    let mut rig = Rig::new(|_| {});
-    rig.open(1, SNAPSHOT)
+fn sends_replies_round_robin_within_the_windows() {
+    let mut harness = Harness::new(|_| {});
+    harness
+        .open(1, SNAPSHOT)
         .data(1, true, &framed(b""))
         .open(3, SNAPSHOT)
         .data(3, true, &framed(b""));
-    rig.deliver().expect("valid");
-    let ids = rig.calls();
+    harness.deliver().expect("valid");
+    let ids = harness.calls();
     for id in &ids {
-        rig.reply(*id, reply_kind::MESSAGE, 1, &[9; 100_000], b"");
-        rig.reply(*id, reply_kind::END, 0, b"", b"");
+        harness.reply(*id, reply_kind::MESSAGE, 1, &[9; 100_000], b"");
+        harness.reply(*id, reply_kind::END, 0, b"", b"");
     }
     let size = |frames: &[(Header, Vec<u8>)], stream| -> usize {
         let data = frames
@@ -106,151 +107,151 @@ fn replies_wait_for_the_windows_and_take_turns() {
             .filter(|(header, _)| header.kind == kind::DATA && header.stream == stream);
         data.map(|(header, _)| header.length).sum()
     };
-    let first = rig.out();
+    let first = harness.out();
     assert_eq!(size(&first, 1) + size(&first, 3), 65_535);
-    assert!(size(&first, 3) > 16_000, "the second has its turn");
-    rig.frame(kind::WINDOW_UPDATE, 0, 0, &1_000_000u32.to_be_bytes());
-    rig.frame(kind::WINDOW_UPDATE, 0, 1, &1_000_000u32.to_be_bytes());
-    rig.deliver().expect("valid");
-    let second = rig.out();
+    assert!(size(&first, 3) > 16_000, "the second stream gets its share");
+    harness.frame(kind::WINDOW_UPDATE, 0, 0, &1_000_000u32.to_be_bytes());
+    harness.frame(kind::WINDOW_UPDATE, 0, 1, &1_000_000u32.to_be_bytes());
+    harness.deliver().expect("valid");
+    let second = harness.out();
     assert_eq!(size(&first, 1) + size(&second, 1), 100_005);
     assert_eq!(
         size(&first, 3) + size(&second, 3),
         65_535,
-        "its own window is used up"
+        "its stream window is exhausted"
     );
-    rig.check();
-    rig.frame(kind::SETTINGS, 0, 0, &[0, 4, 0, 1, 134, 165]);
-    rig.deliver().expect("valid");
-    let third = rig.out();
+    harness.check_invariants();
+    harness.frame(kind::SETTINGS, 0, 0, &[0, 4, 0, 1, 134, 165]);
+    harness.deliver().expect("valid");
+    let third = harness.out();
     assert_eq!(
         size(&first, 3) + size(&second, 3) + size(&third, 3),
         100_005
     );
-    let writable = rig
+    let writable = harness
         .records()
         .iter()
         .filter(|(kind, ..)| *kind == call_kind::WRITABLE)
         .count();
     assert_eq!(writable, 2);
-    assert_eq!(rig.context.calls.live(), 0);
+    assert_eq!(harness.context.calls.live(), 0);
 }
 
 #[test]
-fn calls_beyond_the_limit_wait_and_go_when_replies_come() {
-    let mut rig = Rig::new(|limits| limits.in_flight_max = 2);
+fn defers_calls_over_the_in_flight_limit_until_replies_arrive() {
+    let mut harness = Harness::new(|limits| limits.in_flight_max = 2);
     for stream in [1, 3, 5, 7, 9] {
-        rig.unary(stream, &[stream as u8]);
+        harness.unary(stream, &[stream as u8]);
     }
-    let first = rig.calls();
+    let first = harness.calls();
     assert_eq!(first.len(), 2);
-    rig.frame(kind::RST_STREAM, 0, 5, &8u32.to_be_bytes());
-    rig.deliver().expect("valid");
-    rig.check();
-    rig.reply(first[0], reply_kind::MESSAGE_AND_END, 0, b"", b"");
-    let records = rig.records();
+    harness.frame(kind::RST_STREAM, 0, 5, &8u32.to_be_bytes());
+    harness.deliver().expect("valid");
+    harness.check_invariants();
+    harness.reply(first[0], reply_kind::MESSAGE_AND_END, 0, b"", b"");
+    let records = harness.records();
     assert_eq!(records.len(), 1);
-    assert_eq!(records[0].2, [7], "the cancelled one is passed over");
-    rig.reply(first[1], reply_kind::END, 5, b"", b"no");
-    assert_eq!(rig.calls().len(), 1);
-    rig.check();
+    assert_eq!(records[0].2, [7], "the canceled call is skipped");
+    harness.reply(first[1], reply_kind::END, 5, b"", b"no");
+    assert_eq!(harness.calls().len(), 1);
+    harness.check_invariants();
 }
 
 #[test]
-fn the_end_of_a_connection_lets_its_calls_finish() {
-    let mut rig = Rig::new(|_| {});
-    rig.unary(1, b"x");
-    let id = rig.calls()[0];
-    rig.connection.announce_end(&rig.context);
-    rig.unary(3, b"crossed the first GOAWAY");
-    let crossed = rig.calls()[0];
-    rig.frame(kind::PING, flag::ACK, 0, &[1, 6, 1, 8, 0, 3, 3, 9]);
-    rig.unary(5, b"too late");
-    assert!(rig.calls().is_empty());
-    let goaways: Vec<u32> = rig
+fn graceful_shutdown_lets_calls_finish() {
+    let mut harness = Harness::new(|_| {});
+    harness.unary(1, b"x");
+    let id = harness.calls()[0];
+    harness.connection.start_shutdown(&harness.context);
+    harness.unary(3, b"crossed the first GOAWAY");
+    let crossed = harness.calls()[0];
+    harness.frame(kind::PING, flag::ACK, 0, &[1, 6, 1, 8, 0, 3, 3, 9]);
+    harness.unary(5, b"too late");
+    assert!(harness.calls().is_empty());
+    let goaways: Vec<u32> = harness
         .out()
         .iter()
         .filter(|(header, _)| header.kind == kind::GOAWAY)
         .map(|(_, payload)| frame::read_u32(payload))
         .collect();
     assert_eq!(goaways, [0x7fff_ffff, 3]);
-    assert!(!rig.connection.drained());
-    rig.reply(id, reply_kind::MESSAGE_AND_END, 0, b"", b"");
-    rig.reply(crossed, reply_kind::MESSAGE_AND_END, 0, b"", b"");
-    assert!(rig.connection.drained());
+    assert!(!harness.connection.is_drained());
+    harness.reply(id, reply_kind::MESSAGE_AND_END, 0, b"", b"");
+    harness.reply(crossed, reply_kind::MESSAGE_AND_END, 0, b"", b"");
+    assert!(harness.connection.is_drained());
 }
 
 /// A rig whose client came at `now`, has asked for 100,000 bytes and taken none.
-fn slow_reader_since(now: u64) -> Rig {
-    let mut rig = Rig::new(|limits| {
+fn slow_reader_since(now: u64) -> Harness {
+    let mut harness = Harness::new(|limits| {
         limits.pending_bytes_total_max = 30_000;
         limits.stall_time = 1_000;
         limits.stall_bytes_min = 20_000;
     });
-    rig.context.now = now;
-    rig.connection = Connection::new(0, 1, &rig.context);
-    rig.open(1, SNAPSHOT).data(1, true, &framed(b""));
-    rig.deliver().expect("valid");
-    let id = rig.calls()[0];
-    rig.reply(id, reply_kind::MESSAGE, 0, &[9; 100_000], b"");
-    rig
+    harness.context.now = now;
+    harness.connection = Connection::new(0, 1, &harness.context);
+    harness.open(1, SNAPSHOT).data(1, true, &framed(b""));
+    harness.deliver().expect("valid");
+    let id = harness.calls()[0];
+    harness.reply(id, reply_kind::MESSAGE, 0, &[9; 100_000], b"");
+    harness
 }
 
 /// The same, once the client has taken what its windows let through.
-fn slow_reader() -> Rig {
-    let mut rig = slow_reader_since(0);
-    rig.out();
-    rig
+fn slow_reader() -> Harness {
+    let mut harness = slow_reader_since(0);
+    harness.out();
+    harness
 }
 
 #[test]
-fn a_client_that_has_just_come_has_its_time_to_take_something() {
-    let mut rig = slow_reader_since(60_000_000);
-    assert!(!rig.connection.is_stalled(&rig.context));
-    rig.context.now += 1_000;
-    assert!(rig.connection.is_stalled(&rig.context));
+fn new_client_gets_the_full_stall_timeout() {
+    let mut harness = slow_reader_since(60_000_000);
+    assert!(!harness.connection.is_stalled(&harness.context));
+    harness.context.now += 1_000;
+    assert!(harness.connection.is_stalled(&harness.context));
 }
 
 #[test]
-fn a_client_that_takes_nothing_is_sent_away_while_others_lack_the_memory() {
-    let mut rig = slow_reader();
-    assert!(rig.context.pending_bytes > 30_000);
+fn client_that_stops_reading_is_stalled_under_memory_pressure() {
+    let mut harness = slow_reader();
+    assert!(harness.context.pending_bytes > 30_000);
     assert!(
-        !rig.connection.is_stalled(&rig.context),
-        "it has taken its window"
+        !harness.connection.is_stalled(&harness.context),
+        "the client has read one window"
     );
-    rig.context.now = 999;
-    assert!(!rig.connection.is_stalled(&rig.context));
-    rig.context.now = 1_000;
-    assert!(rig.connection.is_stalled(&rig.context));
-    rig.connection.abandon(&mut rig.context);
-    assert_eq!(rig.context.pending_bytes, 0);
+    harness.context.now = 999;
+    assert!(!harness.connection.is_stalled(&harness.context));
+    harness.context.now = 1_000;
+    assert!(harness.connection.is_stalled(&harness.context));
+    harness.connection.cancel_all_calls(&mut harness.context);
+    assert_eq!(harness.context.pending_bytes, 0);
 }
 
 #[test]
-fn a_client_that_reads_slowly_stays_and_so_does_any_where_memory_is_not_short() {
-    let mut rig = slow_reader();
-    rig.connection.is_stalled(&rig.context);
+fn client_is_not_stalled_if_it_reads_slowly_or_memory_is_plentiful() {
+    let mut harness = slow_reader();
+    harness.connection.is_stalled(&harness.context);
     for (stream, widened) in [(0, 25_000u32), (1, 25_000)] {
-        rig.frame(kind::WINDOW_UPDATE, 0, stream, &widened.to_be_bytes());
+        harness.frame(kind::WINDOW_UPDATE, 0, stream, &widened.to_be_bytes());
     }
-    rig.deliver().expect("valid");
-    rig.out();
-    rig.context.now = 1_500;
+    harness.deliver().expect("valid");
+    harness.out();
+    harness.context.now = 1_500;
     assert!(
-        !rig.connection.is_stalled(&rig.context),
-        "it has taken 25,000 bytes"
+        !harness.connection.is_stalled(&harness.context),
+        "the client has read 25,000 bytes"
     );
-    rig.context.limits.pending_bytes_total_max = 1 << 20;
-    rig.context.now = 9_000;
-    assert!(!rig.connection.is_stalled(&rig.context));
+    harness.context.limits.pending_bytes_total_max = 1 << 20;
+    harness.context.now = 9_000;
+    assert!(!harness.connection.is_stalled(&harness.context));
 }
 
 /// The messages that went out on a stream, from its DATA frames.
-fn messages(rig: &mut Rig) -> Vec<Vec<u8>> {
+fn messages(harness: &mut Harness) -> Vec<Vec<u8>> {
     let mut body = Vec::new();
     loop {
-        let frames = rig.out();
+        let frames = harness.out();
         if frames.is_empty() {
             break;
         }
@@ -260,9 +261,9 @@ fn messages(rig: &mut Rig) -> Vec<Vec<u8>> {
             }
         }
         for stream in [0_u32, 1] {
-            rig.frame(kind::WINDOW_UPDATE, 0, stream, &60_000_u32.to_be_bytes());
+            harness.frame(kind::WINDOW_UPDATE, 0, stream, &60_000_u32.to_be_bytes());
         }
-        rig.deliver().expect("valid");
+        harness.deliver().expect("valid");
     }
     let mut messages = Vec::new();
     let mut rest = body.as_slice();
@@ -275,61 +276,65 @@ fn messages(rig: &mut Rig) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn a_message_in_parts_goes_out_when_it_is_whole_and_others_before_it() {
-    let mut rig = Rig::new(|_| {});
-    rig.open(1, SNAPSHOT).data(1, true, &framed(b""));
-    rig.deliver().expect("valid");
-    let id = rig.calls()[0];
-    rig.reply(id, reply_kind::PART, 0, b"dropped", b"");
-    rig.reply(id, reply_kind::PART, 1, b"", b"");
-    rig.reply(id, reply_kind::PART, 0, &[1; 100_000], b"");
-    rig.reply(id, reply_kind::MESSAGE, 0, b"other", b"");
-    rig.reply(id, reply_kind::PART, 0, &[2; 3], b"");
-    rig.check();
-    rig.reply(id, reply_kind::LAST_PART, 1, &[3; 100_000], b"");
-    rig.reply(id, reply_kind::MESSAGE, 0, b"next", b"");
-    rig.check();
+fn sends_a_multipart_message_only_when_complete_without_blocking_others() {
+    let mut harness = Harness::new(|_| {});
+    harness.open(1, SNAPSHOT).data(1, true, &framed(b""));
+    harness.deliver().expect("valid");
+    let id = harness.calls()[0];
+    harness.reply(id, reply_kind::PART, 0, b"dropped", b"");
+    harness.reply(id, reply_kind::PART, 1, b"", b"");
+    harness.reply(id, reply_kind::PART, 0, &[1; 100_000], b"");
+    harness.reply(id, reply_kind::MESSAGE, 0, b"other", b"");
+    harness.reply(id, reply_kind::PART, 0, &[2; 3], b"");
+    harness.check_invariants();
+    harness.reply(id, reply_kind::LAST_PART, 1, &[3; 100_000], b"");
+    harness.reply(id, reply_kind::MESSAGE, 0, b"next", b"");
+    harness.check_invariants();
     let whole = [&[1; 100_000][..], &[2; 3], &[3; 100_000]].concat();
     assert_eq!(
-        messages(&mut rig),
+        messages(&mut harness),
         [b"other".to_vec(), whole, b"next".to_vec()]
     );
-    let records = rig.records();
-    assert_eq!(records.len(), 1, "it has asked once: {records:?}");
+    let records = harness.records();
+    assert_eq!(
+        records.len(),
+        1,
+        "one notification was requested: {records:?}"
+    );
     assert_eq!(records[0].0, call_kind::WRITABLE);
-    rig.check();
+    harness.check_invariants();
 }
 
 #[test]
-fn javascript_hears_last_and_once_that_a_stream_is_gone_whoever_ends_it() {
-    let mut rig = Rig::new(|_| {});
-    for (stream, answers_first) in [(1, true), (3, false)] {
-        rig.open(stream, WATCH);
-        rig.deliver().expect("valid");
-        let id = rig.calls()[0];
-        if answers_first {
-            rig.reply(id, reply_kind::MESSAGE, 0, &[1; 100_000], b"");
-            rig.reply(id, reply_kind::END, 0, b"", b"");
+fn stream_gets_exactly_one_final_cancel_record_whichever_side_ends_it() {
+    let mut harness = Harness::new(|_| {});
+    for (stream, replies_first) in [(1, true), (3, false)] {
+        harness.open(stream, WATCH);
+        harness.deliver().expect("valid");
+        let id = harness.calls()[0];
+        if replies_first {
+            harness.reply(id, reply_kind::MESSAGE, 0, &[1; 100_000], b"");
+            harness.reply(id, reply_kind::END, 0, b"", b"");
         }
-        rig.data(stream, false, &framed(b"more"));
-        rig.frame(kind::RST_STREAM, 0, stream, &8u32.to_be_bytes());
-        rig.deliver().expect("valid");
-        let told = rig.records();
+        harness.data(stream, false, &framed(b"more"));
+        harness.frame(kind::RST_STREAM, 0, stream, &8u32.to_be_bytes());
+        harness.deliver().expect("valid");
+        let emitted = harness.records();
         let message = (call_kind::MESSAGE, id, b"more".to_vec());
-        assert_eq!(told, [message, (call_kind::CANCEL, id, vec![])]);
+        assert_eq!(emitted, [message, (call_kind::CANCEL, id, vec![])]);
     }
-    assert_eq!(rig.context.calls.live(), 0);
+    assert_eq!(harness.context.calls.live(), 0);
 }
 
 #[test]
-fn parts_go_with_their_call() {
-    let mut rig = Rig::new(|_| {});
-    rig.open(1, SNAPSHOT).data(1, true, &framed(b""));
-    rig.deliver().expect("valid");
-    let id = rig.calls()[0];
-    rig.reply(id, reply_kind::PART, 0, &[1; 100_000], b"");
-    rig.reply(id, reply_kind::END, 5, b"", b"gone");
-    assert!(messages(&mut rig).is_empty());
-    assert_eq!(rig.context.calls.live(), 0);
-    rig.check();
+fn discards_buffered_parts_when_the_call_ends() {
+    let mut harness = Harness::new(|_| {});
+    harness.open(1, SNAPSHOT).data(1, true, &framed(b""));
+    harness.deliver().expect("valid");
+    let id = harness.calls()[0];
+    harness.reply(id, reply_kind::PART, 0, &[1; 100_000], b"");
+    harness.reply(id, reply_kind::END, 5, b"", b"gone");
+    assert!(messages(&mut harness).is_empty());
+    assert_eq!(harness.context.calls.live(), 0);
+    harness.check_invariants();
 }

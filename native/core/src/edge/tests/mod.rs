@@ -49,36 +49,36 @@ pub fn server() -> (Server, Arc<Shared>) {
 }
 
 /// A connection and a client that writes frames.
-pub struct Rig {
+pub struct Harness {
     pub context: Context,
     pub connection: Connection,
     pub sent: Vec<u8>,
 }
 
-impl Rig {
-    pub fn new(change: impl FnOnce(&mut Limits)) -> Rig {
+impl Harness {
+    pub fn new(change: impl FnOnce(&mut Limits)) -> Harness {
         let context = context(change);
         let connection = Connection::new(0, 1, &context);
-        let mut rig = Rig {
+        let mut harness = Harness {
             context,
             connection,
             sent: Vec::new(),
         };
-        frame::put_settings(&mut rig.sent, &[]);
-        rig
+        frame::put_settings(&mut harness.sent, &[]);
+        harness
     }
 
-    pub fn frame(&mut self, kind: u8, flags: u8, stream: u32, payload: &[u8]) -> &mut Rig {
+    pub fn frame(&mut self, kind: u8, flags: u8, stream: u32, payload: &[u8]) -> &mut Harness {
         frame::put_header(&mut self.sent, payload.len(), kind, flags, stream);
         self.sent.extend_from_slice(payload);
         self
     }
 
-    pub fn open(&mut self, stream: u32, path: &str) -> &mut Rig {
+    pub fn open(&mut self, stream: u32, path: &str) -> &mut Harness {
         self.frame(kind::HEADERS, flag::END_HEADERS, stream, &head(path, &[]))
     }
 
-    pub fn data(&mut self, stream: u32, end: bool, payload: &[u8]) -> &mut Rig {
+    pub fn data(&mut self, stream: u32, end: bool, payload: &[u8]) -> &mut Harness {
         self.frame(kind::DATA, u8::from(end), stream, payload)
     }
 
@@ -87,9 +87,9 @@ impl Rig {
         let sent = std::mem::take(&mut self.sent);
         let mut at = 0;
         loop {
-            let taken = self.connection.receive(&sent[at..], &mut self.context)?;
-            at += taken.bytes;
-            if !taken.paused {
+            let consumed = self.connection.receive(&sent[at..], &mut self.context)?;
+            at += consumed.bytes;
+            if !consumed.paused {
                 break;
             }
         }
@@ -99,19 +99,22 @@ impl Rig {
 
     /// Gives what was written to the connection turn by turn, the socket taking all that goes out between; after each
     /// turn `look` is told what the connection holds for others to take.
-    pub fn deliver_in_turns(&mut self, mut look: impl FnMut(&mut Rig)) -> Result<usize, Fatal> {
+    pub fn deliver_with_yields(
+        &mut self,
+        mut inspect: impl FnMut(&mut Harness),
+    ) -> Result<usize, Fatal> {
         let sent = std::mem::take(&mut self.sent);
-        let (mut at, mut turns) = (0, 0);
+        let (mut at, mut iterations) = (0, 0);
         loop {
-            let taken = self.connection.receive(&sent[at..], &mut self.context)?;
-            at += taken.bytes;
-            turns += 1;
-            look(self);
+            let consumed = self.connection.receive(&sent[at..], &mut self.context)?;
+            at += consumed.bytes;
+            iterations += 1;
+            inspect(self);
             self.out();
             self.context.records.clear();
-            if !taken.paused {
+            if !consumed.paused {
                 assert_eq!(at, sent.len());
-                return Ok(turns);
+                return Ok(iterations);
             }
         }
     }
@@ -165,7 +168,7 @@ impl Rig {
     pub fn out(&mut self) -> Vec<(Header, Vec<u8>)> {
         let mut frames = Vec::new();
         self.connection.pump(&mut self.context);
-        while self.connection.out.waiting() > 0 {
+        while self.connection.out.remaining() > 0 {
             let bytes = self.connection.out.bytes[self.connection.out.start..].to_vec();
             let mut rest = bytes.as_slice();
             while !rest.is_empty() {
@@ -174,39 +177,39 @@ impl Rig {
                 frames.push((header, rest[HEADER_BYTES..end].to_vec()));
                 rest = &rest[end..];
             }
-            self.connection.out.taken(bytes.len());
+            self.connection.out.consume(bytes.len());
             self.connection.pump(&mut self.context);
         }
         frames
     }
 
     /// All that the connection counts is what its calls hold.
-    pub fn check(&mut self) {
+    pub fn check_invariants(&mut self) {
         let ids: Vec<u32> = self.connection.streams.values().copied().collect();
         assert_eq!(self.context.calls.live(), ids.len());
         let (mut assembly, mut pending, mut in_flight, mut granted) = (0, 0, 0, 0);
-        let (mut deferred, mut opening, mut held, mut answers) = (0, 0, 0, 0);
+        let (mut deferred, mut opening, mut overhead, mut responses) = (0, 0, 0, 0);
         for id in ids {
             let call = self.context.calls.at(id);
             assembly += call.assembly.len();
             if call.kind == MethodKind::Unary {
-                deferred += call.kept.len();
+                deferred += call.deferred_message.len();
             } else {
-                opening += call.kept.len();
+                opening += call.deferred_message.len();
             }
-            held += call.held_bytes();
+            overhead += call.overhead_bytes();
             pending += call.pending_bytes();
-            answers += call.answer_bytes(call.pending_bytes());
+            responses += call.response_bytes(call.pending_bytes());
             in_flight += usize::from(call.in_flight);
             granted += call.granted as usize;
         }
         let connection = &self.connection;
         assert_eq!(connection.assembly_bytes, assembly);
         assert_eq!(connection.deferred_bytes, deferred);
-        assert_eq!(connection.opening_bytes, opening);
-        assert_eq!(connection.held_bytes, held);
+        assert_eq!(connection.awaiting_half_close_bytes, opening);
+        assert_eq!(connection.overhead_bytes, overhead);
         assert_eq!(connection.pending_bytes, pending);
-        assert_eq!(connection.answer_bytes, answers);
+        assert_eq!(connection.response_bytes, responses);
         assert_eq!(self.context.pending_bytes, pending);
         assert_eq!(connection.in_flight, in_flight + self.context.orphans.len());
         assert_eq!(connection.granted_bytes, granted);

@@ -32,19 +32,20 @@ const SAMPLES_BYTES: usize = 512 << 10;
 const SAMPLE_BYTES_MAX: usize = 64 << 10;
 /// Each dictionary is made of samples out of so many times more records than the one before: the first comes soon, the
 /// next ones have seen what a cluster is used for.
-const SPARSER: u64 = 8;
+const SAMPLING_INTERVAL_FACTOR: u64 = 8;
 /// An environment has no more.
 pub const DICTIONARIES_MAX: u32 = 8;
 /// Of the thread that makes a dictionary while there is one: it can wait, and puts cannot.
-const LATER_NICENESS: i32 = 19;
+const RETRAINING_NICENESS: i32 = 19;
 /// Compressed records lie in pieces of this size, which do not move.
-const PIECE_BYTES: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 
+/// Compresses the records of write transactions and trains new dictionaries.
 #[derive(Default)]
-pub struct Packer {
+pub struct Compressor {
     state: Mutex<State>,
     /// A dictionary that is not stored yet.
-    made: Mutex<Option<Vec<u8>>>,
+    trained: Mutex<Option<Vec<u8>>>,
 }
 
 #[derive(Default)]
@@ -53,44 +54,44 @@ struct State {
     context: Option<CCtx<'static>>,
     frame: Vec<u8>,
     /// Records of the transaction under way.
-    pieces: Vec<Vec<u8>>,
+    chunks: Vec<Vec<u8>>,
     samples: Samples,
-    making: Option<JoinHandle<Option<Vec<u8>>>>,
+    training: Option<JoinHandle<Option<Vec<u8>>>>,
 }
 
-impl Packer {
+impl Compressor {
     /// Compresses with this dictionary from now on, the `number`th of the environment; none (0): records stay plain until
     /// there is one. False: it is no dictionary. No `pack` may be under way.
     #[must_use]
     pub fn set_dictionary(&self, bytes: &[u8], number: u32) -> bool {
-        if number > 0 && !dictionary::learn(bytes) {
+        if number > 0 && !dictionary::register(bytes) {
             return false;
         }
         let state = &mut *lock(&self.state);
-        state.samples.begin(number);
+        state.samples.reset(number);
         state.context = (number > 0).then(|| context_with(bytes));
         true
     }
 
     /// A dictionary made since the last call. It is to be stored, then set.
     #[must_use]
-    pub fn take_made(&self) -> Option<Vec<u8>> {
-        lock(&self.made).take()
+    pub fn take_trained_dictionary(&self) -> Option<Vec<u8>> {
+        lock(&self.trained).take()
     }
 
     /// Compresses the records among the values that a transaction puts into their database. What LMDB reads then is here
     /// until the next call.
-    pub fn pack(&self, instructions: &mut Instructions, database: u32) {
+    pub fn compress_transaction(&self, instructions: &mut Instructions, database: u32) {
         let state = &mut *lock(&self.state);
-        state.pieces.clear();
+        state.chunks.clear();
         instructions.replace_values(database, &mut |key, stored| {
             let (value, checksum) = stored.split_last_chunk::<CHECKSUM_BYTES>()?;
             state.samples.offer(value);
             state.compress(value)?;
-            Some(state.keep(key, checksum))
+            Some(state.store_frame(key, checksum))
         });
-        if let Some(made) = state.make_dictionary() {
-            *lock(&self.made) = Some(made);
+        if let Some(trained) = state.poll_training() {
+            *lock(&self.trained) = Some(trained);
         }
     }
 }
@@ -109,44 +110,44 @@ impl State {
     }
 
     /// Puts the frame where LMDB will read it, with its checksums.
-    fn keep(&mut self, key: &[u8], checksum: &[u8]) -> (*const u8, usize) {
+    fn store_frame(&mut self, key: &[u8], checksum: &[u8]) -> (*const u8, usize) {
         let length = self.frame.len() + 2 * CHECKSUM_BYTES;
-        let has_room = |piece: &&mut Vec<u8>| piece.capacity() - piece.len() >= length;
-        if self.pieces.last_mut().filter(has_room).is_none() {
-            self.pieces
-                .push(Vec::with_capacity(length.max(PIECE_BYTES)));
+        let has_space = |chunk: &&mut Vec<u8>| chunk.capacity() - chunk.len() >= length;
+        if self.chunks.last_mut().filter(has_space).is_none() {
+            self.chunks
+                .push(Vec::with_capacity(length.max(CHUNK_BYTES)));
         }
-        let piece = self.pieces.last_mut().expect("there is one");
-        let start = piece.len();
-        piece.extend_from_slice(&self.frame);
-        piece.extend_from_slice(checksum);
-        let sealed = entry_checksum(key, &piece[start..]);
-        piece.extend_from_slice(&sealed.to_le_bytes());
-        (piece[start..].as_ptr(), length)
+        let chunk = self.chunks.last_mut().expect("a chunk was pushed");
+        let start = chunk.len();
+        chunk.extend_from_slice(&self.frame);
+        chunk.extend_from_slice(checksum);
+        let outer_checksum = entry_checksum(key, &chunk[start..]);
+        chunk.extend_from_slice(&outer_checksum.to_le_bytes());
+        (chunk[start..].as_ptr(), length)
     }
 
     /// Has a dictionary made once there are samples; returns it when it is ready.
-    fn make_dictionary(&mut self) -> Option<Vec<u8>> {
-        if let Some(making) = self.making.take_if(|making| making.is_finished()) {
-            let made = making.join().expect("a panic ends the process");
-            if made.is_none() {
-                self.samples.begin(self.samples.number + 1);
+    fn poll_training(&mut self) -> Option<Vec<u8>> {
+        if let Some(training) = self.training.take_if(|training| training.is_finished()) {
+            let trained = training.join().expect("a panic aborts the process");
+            if trained.is_none() {
+                self.samples.reset(self.samples.number + 1);
             }
-            return made;
+            return trained;
         }
         if self.samples.bytes.len() >= SAMPLES_BYTES {
             let samples = mem::take(&mut self.samples.bytes);
             let lengths = mem::take(&mut self.samples.lengths);
-            self.samples.is_wanted = false;
-            let is_later = self.context.is_some();
-            let make = move || {
-                if is_later {
-                    priority::lower_priority(LATER_NICENESS);
+            self.samples.is_collecting = false;
+            let is_retraining = self.context.is_some();
+            let train = move || {
+                if is_retraining {
+                    priority::lower_priority(RETRAINING_NICENESS);
                 }
-                dictionary::make(&samples, &lengths)
+                dictionary::train(&samples, &lengths)
             };
             let thread = thread::Builder::new().name("dictionary".into());
-            self.making = thread.spawn(make).ok();
+            self.training = thread.spawn(train).ok();
         }
         None
     }
@@ -155,9 +156,13 @@ impl State {
 fn context_with(dictionary: &[u8]) -> CCtx<'static> {
     let mut context = CCtx::create();
     for parameter in PARAMETERS {
-        context.set_parameter(parameter).expect("zstd has it");
+        context
+            .set_parameter(parameter)
+            .expect("zstd supports the parameter");
     }
-    context.load_dictionary(dictionary).expect("it is one");
+    context
+        .load_dictionary(dictionary)
+        .expect("the dictionary is valid");
     context
 }
 
@@ -166,16 +171,16 @@ fn context_with(dictionary: &[u8]) -> CCtx<'static> {
 struct Samples {
     bytes: Vec<u8>,
     lengths: Vec<usize>,
-    is_wanted: bool,
+    is_collecting: bool,
     /// That of the dictionary before.
     number: u32,
     offered: u64,
 }
 
 impl Samples {
-    fn begin(&mut self, number: u32) {
+    fn reset(&mut self, number: u32) {
         *self = Self {
-            is_wanted: number < DICTIONARIES_MAX,
+            is_collecting: number < DICTIONARIES_MAX,
             number,
             ..Self::default()
         };
@@ -183,11 +188,14 @@ impl Samples {
 
     /// Takes one of so many.
     fn offer(&mut self, value: &[u8]) {
-        if !self.is_wanted {
+        if !self.is_collecting {
             return;
         }
         self.offered += 1;
-        if self.offered.is_multiple_of(SPARSER.pow(self.number)) {
+        if self
+            .offered
+            .is_multiple_of(SAMPLING_INTERVAL_FACTOR.pow(self.number))
+        {
             let sample = &value[..value.len().min(SAMPLE_BYTES_MAX)];
             self.bytes.extend_from_slice(sample);
             self.lengths.push(sample.len());

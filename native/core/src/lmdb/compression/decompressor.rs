@@ -11,35 +11,39 @@ use zstd_safe::{DCtx, WriteBuf};
 
 thread_local! {
     /// The oldest first.
-    static EXPANDERS: RefCell<Vec<Expander>> = RefCell::default();
+    static DECOMPRESSORS: RefCell<Vec<Decompressor>> = RefCell::default();
 }
 
-struct Expander {
+struct Decompressor {
     context: DCtx<'static>,
     dictionary: Arc<Dictionary>,
 }
 
 /// Returns the plain length; `None`: the frame is damaged, its dictionary is unknown, or there is no room for it.
-pub fn expand<B: WriteBuf + ?Sized>(frame: &[u8], dictionary: u32, room: &mut B) -> Option<usize> {
-    EXPANDERS.with_borrow_mut(|all| {
-        let Expander {
+pub fn decompress<B: WriteBuf + ?Sized>(
+    frame: &[u8],
+    dictionary: u32,
+    buffer: &mut B,
+) -> Option<usize> {
+    DECOMPRESSORS.with_borrow_mut(|all| {
+        let Decompressor {
             context,
             dictionary,
-        } = expander_of(all, dictionary)?;
-        let length = context.decompress_using_ddict(room, frame, &dictionary.expander);
+        } = decompressor_for(all, dictionary)?;
+        let length = context.decompress_using_ddict(buffer, frame, &dictionary.decoder);
         length.ok()
     })
 }
 
-fn expander_of(all: &mut Vec<Expander>, id: u32) -> Option<&mut Expander> {
-    if let Some(place) = all.iter().position(|one| one.dictionary.id == id) {
-        return all.get_mut(place);
+fn decompressor_for(all: &mut Vec<Decompressor>, id: u32) -> Option<&mut Decompressor> {
+    if let Some(index) = all.iter().position(|cached| cached.dictionary.id == id) {
+        return all.get_mut(index);
     }
     let dictionary = dictionary::find(id)?;
     if all.len() == DICTIONARIES_MAX as usize {
         all.remove(0);
     }
-    all.push(Expander {
+    all.push(Decompressor {
         context: DCtx::create(),
         dictionary,
     });

@@ -32,11 +32,11 @@ pub struct Dictionary {
     pub id: u32,
     /// Of all its bytes. The number is made of its pieces alone, without its tables of codes.
     checksum: u32,
-    pub expander: DDict<'static>,
+    pub decoder: DDict<'static>,
 }
 
 /// Few: an environment has no more than `packer::DICTIONARIES_MAX`, and hands the newest on when it is rebuilt.
-static KNOWN: RwLock<Vec<Arc<Dictionary>>> = RwLock::new(Vec::new());
+static REGISTRY: RwLock<Vec<Arc<Dictionary>>> = RwLock::new(Vec::new());
 
 /// A dictionary's number; `None`: it is none.
 #[must_use]
@@ -46,34 +46,34 @@ pub fn id_of(bytes: &[u8]) -> Option<u32> {
 
 /// Lets all threads expand what was compressed with a dictionary; false: it is none, or another one has its number.
 #[must_use]
-pub fn learn(bytes: &[u8]) -> bool {
+pub fn register(bytes: &[u8]) -> bool {
     let Some(id) = id_of(bytes) else {
         return false;
     };
     let checksum = crc32c::crc32c(bytes);
-    let mut known = KNOWN.write().unwrap_or_else(PoisonError::into_inner);
+    let mut known = REGISTRY.write().unwrap_or_else(PoisonError::into_inner);
     if let Some(other) = known.iter().find(|other| other.id == id) {
         return other.checksum == checksum;
     }
-    let Some(expander) = DDict::try_create(bytes) else {
+    let Some(decoder) = DDict::try_create(bytes) else {
         return false;
     };
     known.push(Arc::new(Dictionary {
         id,
         checksum,
-        expander,
+        decoder,
     }));
     true
 }
 
 pub fn find(id: u32) -> Option<Arc<Dictionary>> {
-    let known = KNOWN.read().unwrap_or_else(PoisonError::into_inner);
+    let known = REGISTRY.read().unwrap_or_else(PoisonError::into_inner);
     known.iter().find(|known| known.id == id).cloned()
 }
 
 /// Makes and learns a dictionary of samples that lie one behind the other; `None` when they are too few, or its number is
 /// taken. Of 512 KiB it takes 10 ms.
-pub fn make(samples: &[u8], lengths: &[usize]) -> Option<Vec<u8>> {
+pub fn train(samples: &[u8], lengths: &[usize]) -> Option<Vec<u8>> {
     assert_eq!(lengths.iter().sum::<usize>(), samples.len());
     let count = u32::try_from(lengths.len()).ok()?;
     let mut dictionary = vec![0; BYTES_MAX];
@@ -90,5 +90,5 @@ pub fn make(samples: &[u8], lengths: &[usize]) -> Option<Vec<u8>> {
     };
     // Errors are the greatest numbers.
     let dictionary = dictionary.get(..length)?;
-    learn(dictionary).then(|| dictionary.to_vec())
+    register(dictionary).then(|| dictionary.to_vec())
 }

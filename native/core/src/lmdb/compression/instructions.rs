@@ -42,20 +42,20 @@ impl Instructions {
                 return;
             }
             let key_bytes = self.word(at + 8) as usize;
-            let behind_key = (at + 12 + key_bytes + 16) & !7;
+            let after_key = (at + 12 + key_bytes + 16) & !7;
             if kind == DELETE {
-                at = behind_key;
+                at = after_key;
                 continue;
             }
             if self.word(at + 4) == database {
                 let key = self.bytes(at + 12, key_bytes);
-                let length = self.word(behind_key - 4) as usize;
-                let value = self.bytes(self.address(behind_key), length);
+                let length = self.word(after_key - 4) as usize;
+                let value = self.bytes(self.address(after_key), length);
                 if let Some((value, length)) = visit(key, value) {
-                    self.set_value(behind_key, value, length);
+                    self.set_value(after_key, value, length);
                 }
             }
-            at = behind_key + 8;
+            at = after_key + 8;
         }
     }
 
@@ -76,10 +76,10 @@ impl Instructions {
         unsafe { slice::from_raw_parts(at as *const u8, length) }
     }
 
-    fn set_value(&mut self, behind_key: usize, value: *const u8, length: usize) {
+    fn set_value(&mut self, after_key: usize, value: *const u8, length: usize) {
         // SAFETY: the length of a put's value stands there, see `Instructions::at`.
-        unsafe { ptr::write((behind_key - 4) as *mut u32, length as u32) };
+        unsafe { ptr::write((after_key - 4) as *mut u32, length as u32) };
         // SAFETY: likewise its address.
-        unsafe { ptr::write(behind_key as *mut f64, value as usize as f64) };
+        unsafe { ptr::write(after_key as *mut f64, value as usize as f64) };
     }
 }

@@ -15,8 +15,8 @@ mod instructions;
 #[cfg(test)]
 mod tests;
 
-pub use compressor::Packer;
-pub use dictionary::{id_of, learn};
+pub use compressor::Compressor;
+pub use dictionary::{id_of, register};
 pub use instructions::Instructions;
 
 use super::crc::append_both;
@@ -59,21 +59,21 @@ pub fn plain_length(stored: &[u8]) -> Option<usize> {
 
 /// The plain value of a stored record: where it lies or, when it was compressed, in `room`. `None` when it is not what was
 /// written.
-pub fn open<'a>(key: &[u8], stored: &'a [u8], room: &'a mut Vec<u8>) -> Option<&'a [u8]> {
+pub fn decode<'a>(key: &[u8], stored: &'a [u8], buffer: &'a mut Vec<u8>) -> Option<&'a [u8]> {
     if !is_compressed(stored) {
         return split_checked(key, stored).map(|(value, _)| value);
     }
-    room.clear();
-    room.reserve(plain_length(stored)?);
-    expand(key, stored, room)?;
-    Some(room)
+    buffer.clear();
+    buffer.reserve(plain_length(stored)?);
+    decompress(key, stored, buffer)?;
+    Some(buffer)
 }
 
 /// Goes on with a CRC over key and plain value of a stored record; returns that and their length. `None` when the record is
 /// not what was written.
-pub fn hash(crc: u32, key: &[u8], stored: &[u8], room: &mut Vec<u8>) -> Option<(u32, usize)> {
+pub fn hash(crc: u32, key: &[u8], stored: &[u8], buffer: &mut Vec<u8>) -> Option<(u32, usize)> {
     if is_compressed(stored) {
-        let value = open(key, stored, room)?;
+        let value = decode(key, stored, buffer)?;
         let crc = crc32c::crc32c_append(crc32c::crc32c_append(crc, key), value);
         return Some((crc, key.len() + value.len()));
     }
@@ -83,11 +83,11 @@ pub fn hash(crc: u32, key: &[u8], stored: &[u8], room: &mut Vec<u8>) -> Option<(
 }
 
 /// Expands a compressed record into `room`, which has its plain length, and verifies it.
-pub fn expand<B: WriteBuf + ?Sized>(key: &[u8], stored: &[u8], room: &mut B) -> Option<()> {
+pub fn decompress<B: WriteBuf + ?Sized>(key: &[u8], stored: &[u8], buffer: &mut B) -> Option<()> {
     let (frame, checksums) =
         stored.split_at_checked(stored.len().checked_sub(2 * CHECKSUM_BYTES)?)?;
-    let length = decompressor::expand(frame, dictionary_of(frame)?, room)?;
-    let is_whole = plain_length(frame) == Some(length);
-    let checksum = entry_checksum(key, &room.as_slice()[..length]).to_le_bytes();
-    (is_whole && checksums.starts_with(&checksum)).then_some(())
+    let length = decompressor::decompress(frame, dictionary_of(frame)?, buffer)?;
+    let is_complete = plain_length(frame) == Some(length);
+    let checksum = entry_checksum(key, &buffer.as_slice()[..length]).to_le_bytes();
+    (is_complete && checksums.starts_with(&checksum)).then_some(())
 }

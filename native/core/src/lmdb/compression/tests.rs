@@ -30,14 +30,14 @@ fn dictionary() -> &'static [u8] {
         let mut state = 17;
         let samples: Vec<Vec<u8>> = (0..2000).map(|_| object(&mut state)).collect();
         let lengths: Vec<usize> = samples.iter().map(Vec::len).collect();
-        dictionary::make(&samples.concat(), &lengths).expect("they are alike")
+        dictionary::train(&samples.concat(), &lengths).expect("the samples are similar")
     })
 }
 
-fn packer() -> Packer {
-    let packer = Packer::default();
-    assert!(packer.set_dictionary(dictionary(), 1));
-    packer
+fn new_compressor() -> Compressor {
+    let compressor = Compressor::default();
+    assert!(compressor.set_dictionary(dictionary(), 1));
+    compressor
 }
 
 /// A transaction's instructions in two blocks, a delete and a put into another database among them.
@@ -113,22 +113,22 @@ impl Transaction {
 }
 
 #[test]
-fn what_goes_in_comes_out() {
+fn records_survive_a_round_trip() {
     let mut state = 88_172_645_463_325_252;
-    let packer = packer();
-    let mut room = Vec::new();
+    let compressor = new_compressor();
+    let mut buffer = Vec::new();
     for round in 0..20 {
         let mut records: Vec<Vec<u8>> = (0..50).map(|_| object(&mut state)).collect();
         records.push(Vec::new());
         records.push(noise(&mut state, round * 50));
         records.push([noise(&mut state, 800_000), vec![b'a'; 800_000]].concat());
         let mut transaction = Transaction::of(&records);
-        packer.pack(&mut transaction.instructions(), DATABASE);
+        compressor.compress_transaction(&mut transaction.instructions(), DATABASE);
         let stored = transaction.stored(DATABASE);
         for (i, (stored, record)) in stored.iter().zip(&records).enumerate() {
             let key = key_of(i);
-            assert_eq!(open(&key, stored, &mut room), Some(&record[..]), "{i}");
-            let (value, checksum) = split_checked(&key, stored).expect("it is sound");
+            assert_eq!(decode(&key, stored, &mut buffer), Some(&record[..]), "{i}");
+            let (value, checksum) = split_checked(&key, stored).expect("the checksum is valid");
             let plain = entry_checksum(&key, record);
             assert_eq!(plain_checksum(value, checksum), plain);
             assert_eq!(is_compressed(stored), i < 50 || i == 52);
@@ -141,47 +141,47 @@ fn what_goes_in_comes_out() {
 }
 
 /// What is stored of one record.
-fn packed(packer: &Packer, record: &[u8]) -> Vec<u8> {
+fn stored_form(compressor: &Compressor, record: &[u8]) -> Vec<u8> {
     let mut transaction = Transaction::of(&[record.to_vec()]);
-    packer.pack(&mut transaction.instructions(), DATABASE);
+    compressor.compress_transaction(&mut transaction.instructions(), DATABASE);
     transaction.stored(DATABASE).remove(0)
 }
 
 #[test]
-fn records_of_any_number_of_dictionaries_are_read_in_any_order() {
+fn decodes_records_of_many_dictionaries_in_any_order() {
     let mut state = 1_234_567;
-    let packer = Packer::default();
+    let compressor = Compressor::default();
     let pack = |id: u32| {
         let mut bytes = dictionary().to_vec();
         bytes[4..8].copy_from_slice(&id.to_le_bytes());
         // With other contents, too: the wrong one gives another record.
         let end = bytes.len() - 1 - id as usize % 100;
         bytes.truncate(end);
-        assert!(packer.set_dictionary(&bytes, 1));
+        assert!(compressor.set_dictionary(&bytes, 1));
         let record = object(&mut state);
-        let stored = packed(&packer, &record);
+        let stored = stored_form(&compressor, &record);
         assert_eq!(dictionary_of(&stored), Some(id));
         (stored, record)
     };
     let ids = 100_000..100_000 + 2 * compressor::DICTIONARIES_MAX;
     let all: Vec<_> = ids.map(pack).collect();
-    let mut room = Vec::new();
+    let mut buffer = Vec::new();
     for _ in 0..200 {
         let (stored, record) = &all[random(&mut state) as usize % all.len()];
-        assert_eq!(open(&key_of(0), stored, &mut room), Some(&record[..]));
+        assert_eq!(decode(&key_of(0), stored, &mut buffer), Some(&record[..]));
     }
 }
 
 #[test]
-fn a_number_names_one_dictionary() {
+fn rejects_a_different_dictionary_with_the_same_id() {
     let mut other = dictionary().to_vec();
-    *other.last_mut().expect("it has some") ^= 1;
-    assert!(!Packer::default().set_dictionary(&other, 1));
-    assert!(learn(dictionary()));
+    *other.last_mut().expect("the dictionary is not empty") ^= 1;
+    assert!(!Compressor::default().set_dictionary(&other, 1));
+    assert!(register(dictionary()));
 }
 
 #[test]
-fn any_samples_give_a_dictionary_or_none() {
+fn training_on_any_samples_yields_a_usable_dictionary_or_none() {
     let mut state = 99;
     for (length, count) in [
         (0, 0),
@@ -192,79 +192,80 @@ fn any_samples_give_a_dictionary_or_none() {
         (64 << 10, 9),
     ] {
         for samples in [vec![7; length * count], noise(&mut state, length * count)] {
-            let Some(made) = dictionary::make(&samples, &vec![length; count]) else {
+            let Some(made) = dictionary::train(&samples, &vec![length; count]) else {
                 continue;
             };
-            let packer = Packer::default();
-            assert!(packer.set_dictionary(&made, 1));
+            let compressor = Compressor::default();
+            assert!(compressor.set_dictionary(&made, 1));
             let record = [&samples[..samples.len().min(5000)], &[0; 500]].concat();
-            let (stored, mut room) = (packed(&packer, &record), Vec::new());
+            let (stored, mut buffer) = (stored_form(&compressor, &record), Vec::new());
             assert!(is_compressed(&stored));
-            assert_eq!(open(&key_of(0), &stored, &mut room), Some(&record[..]));
+            assert_eq!(decode(&key_of(0), &stored, &mut buffer), Some(&record[..]));
         }
     }
 }
 
 #[test]
-fn what_no_dictionary_has_is_stored_as_it_is_and_read_in_huffman_s_code_too() {
+fn stores_literals_raw_but_also_reads_huffman_coded_ones() {
     let mut state = 815;
     let digits = noise(&mut state, 500).into_iter();
-    let own: Vec<u8> = digits.map(|byte| b'0' + byte % 10).collect();
-    let record = [object(&mut state), own.clone(), object(&mut state)].concat();
-    let has_own = |stored: &[u8]| stored.windows(8).any(|bytes| bytes == &own[..8]);
-    let stored = packed(&packer(), &record);
-    assert!(is_compressed(&stored) && has_own(&stored));
+    let literals: Vec<u8> = digits.map(|byte| b'0' + byte % 10).collect();
+    let record = [object(&mut state), literals.clone(), object(&mut state)].concat();
+    let has_literals = |stored: &[u8]| stored.windows(8).any(|bytes| bytes == &literals[..8]);
+    let stored = stored_form(&new_compressor(), &record);
+    assert!(is_compressed(&stored) && has_literals(&stored));
 
     // As zstd compresses unless it is told otherwise, and as earlier releases have stored records.
     let mut stored = Vec::with_capacity(record.len());
-    let made = zstd_safe::CCtx::create().compress_using_dict(&mut stored, &record, dictionary(), 1);
-    assert!(made.is_ok() && !has_own(&stored));
+    let result =
+        zstd_safe::CCtx::create().compress_using_dict(&mut stored, &record, dictionary(), 1);
+    assert!(result.is_ok() && !has_literals(&stored));
     stored.extend(entry_checksum(&key_of(0), &record).to_le_bytes());
     stored.extend(entry_checksum(&key_of(0), &stored).to_le_bytes());
-    let mut room = Vec::new();
-    assert_eq!(open(&key_of(0), &stored, &mut room), Some(&record[..]));
+    let mut buffer = Vec::new();
+    assert_eq!(decode(&key_of(0), &stored, &mut buffer), Some(&record[..]));
 }
 
 #[test]
-fn every_bit_counts() {
+fn detects_any_flipped_bit_or_truncation() {
     let mut state = 4711;
     let record = object(&mut state);
-    let stored = packed(&packer(), &record);
-    let mut room = Vec::new();
+    let stored = stored_form(&new_compressor(), &record);
+    let mut buffer = Vec::new();
     for bit in 0..stored.len() * 8 {
         let mut other = stored.clone();
         other[bit / 8] ^= 1 << (bit % 8);
         assert!(split_checked(&key_of(0), &other).is_none());
-        let opened = open(&key_of(0), &other, &mut room);
+        let opened = decode(&key_of(0), &other, &mut buffer);
         assert!(opened.is_none_or(|value| value == record), "bit {bit}");
-        assert!(room.capacity() <= 2 * PLAIN_BYTES_MAX);
+        assert!(buffer.capacity() <= 2 * PLAIN_BYTES_MAX);
     }
-    assert!(open(&key_of(1), &stored, &mut room).is_none());
+    assert!(decode(&key_of(1), &stored, &mut buffer).is_none());
     for length in 0..stored.len() {
-        assert!(open(&key_of(0), &stored[..length], &mut room).is_none());
+        assert!(decode(&key_of(0), &stored[..length], &mut buffer).is_none());
     }
 }
 
 #[test]
-fn a_frame_takes_no_more_memory_than_a_record_may() {
+fn rejects_an_oversized_frame_without_allocating() {
     let plain = vec![0; PLAIN_BYTES_MAX + 1];
     let mut frame = Vec::with_capacity(1 << 20);
-    zstd_safe::compress(&mut frame, &plain, 1).expect("there is room");
+    zstd_safe::compress(&mut frame, &plain, 1).expect("the buffer is large enough");
     frame.extend(entry_checksum(b"key", &plain).to_le_bytes());
     let sealed = entry_checksum(b"key", &frame);
     frame.extend(sealed.to_le_bytes());
-    let mut room = Vec::new();
-    assert!(open(b"key", &frame, &mut room).is_none());
-    assert_eq!(room.capacity(), 0);
+    let mut buffer = Vec::new();
+    assert!(decode(b"key", &frame, &mut buffer).is_none());
+    assert_eq!(buffer.capacity(), 0);
 }
 
 #[test]
-fn without_a_dictionary_nothing_changes() {
-    let packer = Packer::default();
-    assert!(packer.set_dictionary(&[], 0));
-    assert!(!packer.set_dictionary(b"no dictionary", 1));
-    assert!(packer.set_dictionary(&[], 0));
+fn leaves_records_unchanged_without_a_dictionary() {
+    let compressor = Compressor::default();
+    assert!(compressor.set_dictionary(&[], 0));
+    assert!(!compressor.set_dictionary(b"no dictionary", 1));
+    assert!(compressor.set_dictionary(&[], 0));
     let mut transaction = Transaction::of(&[object(&mut 5)]);
-    packer.pack(&mut transaction.instructions(), DATABASE);
+    compressor.compress_transaction(&mut transaction.instructions(), DATABASE);
     assert_eq!(transaction.stored(DATABASE), transaction.values);
 }

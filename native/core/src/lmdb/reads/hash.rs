@@ -1,20 +1,20 @@
 //! The running hash of a HashKV over records of the file; `src/storage/mvcc/key-hasher.ts` has its rules.
 
-use super::{Damaged, Read, Turn, begin, lock, thread_count};
-use crate::lmdb::{KEY_BYTES, Part, Records};
+use super::{CorruptRecord, Read, ReadStep, lock, submit, thread_count};
+use crate::lmdb::{KEY_BYTES, Records, Subtree};
 use crate::queue::mailbox::Mailbox;
 use std::mem;
 use std::sync::{Arc, Mutex};
 
 /// A set of revisions as `src/storage/mvcc/key-index-revision-set.ts` has it, by open addressing.
 #[derive(Default)]
-pub struct Kept {
+pub struct KeptRevisionSet {
     /// 0: a free slot.
     mains: Vec<f64>,
     subs: Vec<u32>,
 }
 
-impl Kept {
+impl KeptRevisionSet {
     /// The next slots.
     pub fn append(&mut self, mains: &[f64], subs: &[u32]) {
         self.mains.extend_from_slice(mains);
@@ -49,11 +49,11 @@ pub struct HashRules {
     /// Records from here on do not count.
     pub end_revision: u64,
     /// Without slots: all are.
-    pub kept: Kept,
+    pub kept: KeptRevisionSet,
 }
 
 /// CRC-32C over key and value of the records that count. All threads read them, piece by piece.
-pub struct Hash {
+pub struct HashKvRead {
     records: Arc<Records>,
     /// Of what comes before.
     crc: u32,
@@ -64,26 +64,26 @@ pub struct Hash {
 #[derive(Default)]
 struct Progress {
     /// What is still to be read, the last records first.
-    waiting: Vec<Part>,
+    pending: Vec<Subtree>,
     /// CRC and length in bytes of each piece that has been begun.
-    pieces: Vec<(u32, usize)>,
+    chunks: Vec<(u32, usize)>,
     /// Pieces under way.
-    reading: usize,
-    is_damaged: bool,
-    is_told: bool,
+    in_flight: usize,
+    is_corrupt: bool,
+    is_reported: bool,
 }
 
-impl Hash {
+impl HashKvRead {
     /// Goes on from `crc`; `done` gets the number and the CRC.
-    pub fn begin(
+    pub fn start(
         records: Arc<Records>,
         crc: u32,
         rules: HashRules,
         number: u32,
-        done: &Arc<Mailbox>,
+        completions: &Arc<Mailbox>,
     ) {
         let progress = Progress {
-            waiting: Vec::from_iter(records.all()),
+            pending: Vec::from_iter(records.root()),
             ..Progress::default()
         };
         let hash = Arc::new(Self {
@@ -93,59 +93,59 @@ impl Hash {
             progress: Mutex::new(progress),
         });
         for _ in 0..thread_count() {
-            begin(Box::new(hash.clone()), number, done.clone());
+            submit(Box::new(hash.clone()), number, completions.clone());
         }
     }
 
     /// Reads the next piece; false: there was none.
-    fn read_piece(&self) -> bool {
+    fn read_chunk(&self) -> bool {
         let mut progress = lock(&self.progress);
-        let Some(part) = progress.waiting.pop() else {
+        let Some(part) = progress.pending.pop() else {
             return false;
         };
-        let first = self.records.first_piece(part, &mut progress.waiting);
-        let number = progress.pieces.len();
-        progress.pieces.push((0, 0));
-        progress.reading += 1;
+        let first = self.records.split_first_chunk(part, &mut progress.pending);
+        let number = progress.chunks.len();
+        progress.chunks.push((0, 0));
+        progress.in_flight += 1;
         drop(progress);
-        let counts = |key: &[u8]| self.rules.count(key);
-        let piece = first.and_then(|piece| self.records.hash(&piece, 0, &counts));
+        let filter = |key: &[u8]| self.rules.includes(key);
+        let chunk = first.and_then(|chunk| self.records.hash(&chunk, 0, &filter));
         let mut progress = lock(&self.progress);
-        progress.reading -= 1;
-        match piece {
-            Ok(piece) => progress.pieces[number] = piece,
+        progress.in_flight -= 1;
+        match chunk {
+            Ok(chunk) => progress.chunks[number] = chunk,
             Err(_) => {
-                progress.is_damaged = true;
-                progress.waiting.clear();
+                progress.is_corrupt = true;
+                progress.pending.clear();
             }
         }
         true
     }
 }
 
-impl Read for Arc<Hash> {
+impl Read for Arc<HashKvRead> {
     /// The thread that finds all read tells of it. A fault's place is not told: who reads the records again finds it.
-    fn read(&self) -> Result<Turn, Damaged> {
-        let was_some = self.read_piece();
+    fn read(&self) -> Result<ReadStep, CorruptRecord> {
+        let did_read = self.read_chunk();
         let mut progress = lock(&self.progress);
-        if was_some && !progress.waiting.is_empty() {
-            return Ok(Turn::GoesOn);
+        if did_read && !progress.pending.is_empty() {
+            return Ok(ReadStep::Continue);
         }
-        if progress.reading > 0 || mem::replace(&mut progress.is_told, true) {
-            return Ok(Turn::Left);
+        if progress.in_flight > 0 || mem::replace(&mut progress.is_reported, true) {
+            return Ok(ReadStep::Detached);
         }
-        if progress.is_damaged {
-            return Err(Damaged { main: 1, sub: 0 });
+        if progress.is_corrupt {
+            return Err(CorruptRecord { main: 1, sub: 0 });
         }
         let join = |crc, &(next, length): &(u32, usize)| crc32c::crc32c_combine(crc, next, length);
-        let crc = progress.pieces.iter().fold(self.crc, join);
-        Ok(Turn::Ended(crc.into()))
+        let crc = progress.chunks.iter().fold(self.crc, join);
+        Ok(ReadStep::Done(crc.into()))
     }
 }
 
 impl HashRules {
     /// Whether a record does; `None`: neither does any later one.
-    fn count(&self, key: &[u8]) -> Option<bool> {
+    fn includes(&self, key: &[u8]) -> Option<bool> {
         let (main, sub) = revision_of(key)?;
         if main >= self.end_revision {
             return None;
@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slots_are_those_that_javascript_finds() {
+    fn slots_match_the_javascript_implementation() {
         // Of slotOf(main, sub, slots) there.
         for (main, sub, slots, slot) in [
             (1, 0, 1000, 781),

@@ -15,14 +15,14 @@ mod record_refs;
 mod response;
 mod sort;
 
-pub use hash::{Hash, HashRules, Kept};
-pub use prefetch::page_waits;
-pub use range_stream::{Framed, Framing};
-pub use record_refs::Named;
-pub use response::{Answer, Slice};
-pub use sort::Order;
+pub use hash::{HashKvRead, HashRules, KeptRevisionSet};
+pub use prefetch::major_page_faults;
+pub use range_stream::{FramedBuffer, FramingRead};
+pub use record_refs::RecordRefs;
+pub use response::{RangeResponse, Slice};
+pub use sort::SortOrder;
 
-use crate::lmdb::Fetch;
+use crate::lmdb::Prefetch;
 use crate::queue::mailbox::Mailbox;
 use crate::sys::priority::{self, StarvationMeter};
 use std::collections::VecDeque;
@@ -38,55 +38,55 @@ const NICENESS: i32 = 10;
 /// How long reads run at normal priority after a reader thread was starved, as it is on a busy host.
 const PROMOTION: Duration = Duration::from_secs(30);
 /// So many reads the disk has at a time.
-const FETCHERS: usize = 8;
+const PREFETCH_THREADS: usize = 8;
 
 /// A record that is not what was written.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Damaged {
+pub struct CorruptRecord {
     pub main: u64,
     pub sub: u64,
 }
 
 /// What came of a thread's turn at a read.
-pub enum Turn {
+pub enum ReadStep {
     /// All is read; the result is a number for whoever has asked.
-    Ended(f64),
+    Done(f64),
     /// There is more to read.
-    GoesOn,
+    Continue,
     /// Other threads read the rest.
-    Left,
+    Detached,
 }
 
 /// Something to be read.
 pub trait Read: Send {
     /// Reads some of it.
-    fn read(&self) -> Result<Turn, Damaged>;
+    fn read(&self) -> Result<ReadStep, CorruptRecord>;
 }
 
 struct Task {
     read: Box<dyn Read>,
     number: u32,
-    done: Arc<Mailbox>,
+    completions: Arc<Mailbox>,
     queued_at: Instant,
 }
 
-struct Threads {
+struct ThreadPool {
     name: &'static str,
-    wanted: fn() -> usize,
+    target_size: fn() -> usize,
     niceness: Option<i32>,
     count: AtomicUsize,
     tasks: Mutex<VecDeque<Task>>,
-    come: Condvar,
+    task_available: Condvar,
 }
 
-static READERS: Threads = Threads::new("read", thread_count, Some(NICENESS));
+static READERS: ThreadPool = ThreadPool::new("read", thread_count, Some(NICENESS));
 /// Separate threads, because a thread cannot regain its priority.
-static PROMOTED_READERS: Threads = Threads::new("read-normal", thread_count, None);
+static PROMOTED_READERS: ThreadPool = ThreadPool::new("read-normal", thread_count, None);
 static PROMOTED_UNTIL: Mutex<Option<Instant>> = Mutex::new(None);
-static FETCHING: Threads = Threads::new("fetch", || FETCHERS, None);
+static PREFETCHERS: ThreadPool = ThreadPool::new("fetch", || PREFETCH_THREADS, None);
 
 /// Has a read done; `done` then gets its number and result.
-pub fn begin(read: Box<dyn Read>, number: u32, done: Arc<Mailbox>) {
+pub fn submit(read: Box<dyn Read>, number: u32, completions: Arc<Mailbox>) {
     // Threads inherit their creator's priority, so a low-priority thread must not start these.
     PROMOTED_READERS.ensure_started();
     let threads = if is_promoted() {
@@ -94,7 +94,7 @@ pub fn begin(read: Box<dyn Read>, number: u32, done: Arc<Mailbox>) {
     } else {
         &READERS
     };
-    threads.begin(Task::new(read, number, done));
+    threads.submit(Task::new(read, number, completions));
 }
 
 fn is_promoted() -> bool {
@@ -102,9 +102,9 @@ fn is_promoted() -> bool {
 }
 
 /// The same for a fetch.
-pub fn fetch(fetch: Fetch, number: u32, done: Arc<Mailbox>) {
+pub fn submit_prefetch(fetch: Prefetch, number: u32, completions: Arc<Mailbox>) {
     let read = Box::new(fetch);
-    FETCHING.begin(Task::new(read, number, done));
+    PREFETCHERS.submit(Task::new(read, number, completions));
 }
 
 fn thread_count() -> usize {
@@ -116,19 +116,19 @@ fn thread_count() -> usize {
     *COUNT
 }
 
-impl Threads {
-    const fn new(name: &'static str, wanted: fn() -> usize, niceness: Option<i32>) -> Self {
+impl ThreadPool {
+    const fn new(name: &'static str, target_size: fn() -> usize, niceness: Option<i32>) -> Self {
         Self {
             name,
-            wanted,
+            target_size,
             niceness,
             count: AtomicUsize::new(0),
             tasks: Mutex::new(VecDeque::new()),
-            come: Condvar::new(),
+            task_available: Condvar::new(),
         }
     }
 
-    fn begin(&'static self, task: Task) {
+    fn submit(&'static self, task: Task) {
         self.ensure_started();
         self.add(task);
         if self.count.load(Relaxed) == 0 {
@@ -164,8 +164,8 @@ impl Threads {
 
     /// Returns the number of threads that were started.
     fn start(&'static self) -> usize {
-        let wanted = (self.wanted)();
-        for number in 1..=wanted {
+        let target_size = (self.target_size)();
+        for number in 1..=target_size {
             let work = move || {
                 if let Some(niceness) = self.niceness {
                     self.work_at_low_priority(niceness);
@@ -179,12 +179,12 @@ impl Threads {
                 return number - 1;
             }
         }
-        wanted
+        target_size
     }
 
     fn add(&self, task: Task) {
         lock(&self.tasks).push_back(task);
-        self.come.notify_one();
+        self.task_available.notify_one();
     }
 
     fn run_all(&self) {
@@ -202,7 +202,7 @@ impl Threads {
                 return task;
             }
             tasks = self
-                .come
+                .task_available
                 .wait(tasks)
                 .unwrap_or_else(PoisonError::into_inner);
         }
@@ -210,31 +210,31 @@ impl Threads {
 }
 
 impl Task {
-    fn new(read: Box<dyn Read>, number: u32, done: Arc<Mailbox>) -> Task {
+    fn new(read: Box<dyn Read>, number: u32, completions: Arc<Mailbox>) -> Task {
         Task {
             read,
             number,
-            done,
+            completions,
             queued_at: Instant::now(),
         }
     }
 
-    fn run(self, threads: &Threads) {
-        let (result, damaged) = match self.read.read() {
-            Ok(Turn::Ended(result)) => (result, Damaged { main: 0, sub: 0 }),
-            Ok(Turn::GoesOn) => return threads.add(self),
-            Ok(Turn::Left) => return,
-            Err(damaged) => (0.0, damaged),
+    fn run(self, threads: &ThreadPool) {
+        let (result, corrupt) = match self.read.read() {
+            Ok(ReadStep::Done(result)) => (result, CorruptRecord { main: 0, sub: 0 }),
+            Ok(ReadStep::Continue) => return threads.add(self),
+            Ok(ReadStep::Detached) => return,
+            Err(corrupt) => (0.0, corrupt),
         };
         // The state that was read may be let go of as soon as this has been said.
         drop(self.read);
         let numbers = [
             f64::from(self.number),
             result,
-            damaged.main as f64,
-            damaged.sub as f64,
+            corrupt.main as f64,
+            corrupt.sub as f64,
         ];
-        self.done
+        self.completions
             .send_always(&numbers.map(f64::to_le_bytes).concat());
     }
 }
@@ -256,13 +256,13 @@ mod tests {
     }
 
     impl Read for Starving {
-        fn read(&self) -> Result<Turn, Damaged> {
+        fn read(&self) -> Result<ReadStep, CorruptRecord> {
             if priority::niceness() > self.normal_niceness {
                 thread::sleep(Duration::from_millis(50));
-                return Ok(Turn::GoesOn);
+                return Ok(ReadStep::Continue);
             }
             self.ended.send(()).expect("the test waits");
-            Ok(Turn::Left)
+            Ok(ReadStep::Detached)
         }
     }
 
@@ -273,7 +273,7 @@ mod tests {
             normal_niceness: priority::niceness(),
             ended,
         };
-        begin(Box::new(read), 0, Mailbox::open(64));
+        submit(Box::new(read), 0, Mailbox::open(64));
         end.recv_timeout(Duration::from_secs(300))
             .expect("the read ends");
     }

@@ -1,12 +1,12 @@
 //! Records that are read and framed for apply's thread, which makes a message of a RangeStream of them.
 
-use super::record_refs::{Named, Sink, frame};
-use super::{Damaged, Read, Turn, lock};
+use super::record_refs::{RecordRefs, Sink, frame};
+use super::{CorruptRecord, Read, ReadStep, lock};
 use std::sync::{Arc, Mutex};
 
 /// Fields of a RangeResponse.
 #[derive(Default)]
-pub struct Framed {
+pub struct FramedBuffer {
     pub bytes: Vec<u8>,
     /// Where the last one begins.
     pub last_start: usize,
@@ -14,26 +14,26 @@ pub struct Framed {
 }
 
 /// Fills a `Framed`.
-pub struct Framing {
-    pub named: Named,
+pub struct FramingRead {
+    pub refs: RecordRefs,
     /// No record is begun beyond so many bytes.
     pub bytes_max: usize,
-    pub into: Arc<Mutex<Framed>>,
+    pub output: Arc<Mutex<FramedBuffer>>,
 }
 
-impl Read for Framing {
+impl Read for FramingRead {
     /// The result is how many of the records were taken.
-    fn read(&self) -> Result<Turn, Damaged> {
-        let mut framed = Framed::default();
-        let has_room = |framed: &Framed| framed.bytes.len() <= self.bytes_max;
-        self.named.put_into(&mut framed, has_room)?;
+    fn read(&self) -> Result<ReadStep, CorruptRecord> {
+        let mut framed = FramedBuffer::default();
+        let has_space = |framed: &FramedBuffer| framed.bytes.len() <= self.bytes_max;
+        self.refs.write_to(&mut framed, has_space)?;
         let records = framed.records;
-        *lock(&self.into) = framed;
-        Ok(Turn::Ended(records as f64))
+        *lock(&self.output) = framed;
+        Ok(ReadStep::Done(records as f64))
     }
 }
 
-impl Sink for Framed {
+impl Sink for FramedBuffer {
     fn record(&mut self, record: &[u8]) {
         self.last_start = self.bytes.len();
         self.records += 1;

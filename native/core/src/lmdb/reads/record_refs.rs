@@ -1,7 +1,7 @@
 //! Records as apply's thread names them for the threads that read: by their revisions, or as copies.
 
-use super::Damaged;
-use crate::lmdb::{Finder, Records, Revision, Stored, TOGETHER};
+use super::CorruptRecord;
+use crate::lmdb::{LOOKUP_BATCH_SIZE, LeafFinder, Records, Revision, StoredRecord};
 use std::sync::Arc;
 
 /// Field 2 of a RangeResponse: a KeyValue.
@@ -13,7 +13,7 @@ pub const RECORD: u32 = u32::MAX;
 pub const FIELDS: u32 = u32::MAX - 1;
 
 /// See the module.
-pub struct Named {
+pub struct RecordRefs {
     /// Three words a record: lower and upper half of its main revision, and its sub revision. See `RECORD` and `FIELDS`.
     pub table: Vec<u32>,
     /// What is not in the file yet.
@@ -29,30 +29,30 @@ pub trait Sink {
     fn fields(&mut self, bytes: &[u8]);
 }
 
-impl Named {
+impl RecordRefs {
     /// Gives the records, each verified, for as long as more are wanted.
-    pub(super) fn put_into<S: Sink>(
+    pub(super) fn write_to<S: Sink>(
         &self,
         sink: &mut S,
         wants_more: impl Fn(&S) -> bool,
-    ) -> Result<(), Damaged> {
-        let mut finder = Finder::default();
+    ) -> Result<(), CorruptRecord> {
+        let mut finder = LeafFinder::default();
         let mut rest = &self.bytes[..];
-        let mut room = Vec::new();
-        for entries in self.table.chunks(3 * TOGETHER) {
+        let mut buffer = Vec::new();
+        for entries in self.table.chunks(3 * LOOKUP_BATCH_SIZE) {
             let found = self.find(&mut finder, entries)?;
             let mut found = found.iter();
             for entry in entries.chunks_exact(3) {
                 if !wants_more(sink) {
                     return Ok(());
                 }
-                if is_named(entry) {
-                    let record = found.next().and_then(|stored| stored.open(&mut room));
-                    sink.record(record.ok_or_else(|| damaged(revision_of(entry)))?);
+                if is_revision(entry) {
+                    let record = found.next().and_then(|stored| stored.decode(&mut buffer));
+                    sink.record(record.ok_or_else(|| corrupt_record(revision_of(entry)))?);
                     continue;
                 }
-                let (bytes, behind) = rest.split_at(entry[0] as usize);
-                rest = behind;
+                let (bytes, remaining) = rest.split_at(entry[0] as usize);
+                rest = remaining;
                 if entry[1] == RECORD {
                     sink.record(bytes);
                 } else {
@@ -66,26 +66,26 @@ impl Named {
     /// The records that the entries name, in order.
     fn find(
         &self,
-        finder: &mut Finder,
+        finder: &mut LeafFinder,
         entries: &[u32],
-    ) -> Result<[Stored<'_>; TOGETHER], Damaged> {
-        let mut revisions: [Revision; TOGETHER] = [(0, 0); TOGETHER];
+    ) -> Result<[StoredRecord<'_>; LOOKUP_BATCH_SIZE], CorruptRecord> {
+        let mut revisions: [Revision; LOOKUP_BATCH_SIZE] = [(0, 0); LOOKUP_BATCH_SIZE];
         let mut count = 0;
-        for entry in entries.chunks_exact(3).filter(|entry| is_named(entry)) {
+        for entry in entries.chunks_exact(3).filter(|entry| is_revision(entry)) {
             revisions[count] = revision_of(entry);
             count += 1;
         }
         let found = match &self.records {
-            _ if count == 0 => Ok([Stored::default(); TOGETHER]),
+            _ if count == 0 => Ok([StoredRecord::default(); LOOKUP_BATCH_SIZE]),
             Some(records) => records.find(finder, &revisions[..count]),
             None => Err(0),
         };
-        found.map_err(|i| damaged(revisions[i]))
+        found.map_err(|i| corrupt_record(revisions[i]))
     }
 }
 
-fn damaged((main, sub): Revision) -> Damaged {
-    Damaged { main, sub }
+fn corrupt_record((main, sub): Revision) -> CorruptRecord {
+    CorruptRecord { main, sub }
 }
 
 /// Of an entry that names one.
@@ -97,7 +97,7 @@ fn revision_of(entry: &[u32]) -> Revision {
 }
 
 /// Whether an entry of the table tells where the record is.
-fn is_named(entry: &[u32]) -> bool {
+fn is_revision(entry: &[u32]) -> bool {
     entry[1] < FIELDS
 }
 

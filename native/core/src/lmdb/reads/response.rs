@@ -1,8 +1,8 @@
 //! The answer to a range of many keys. It is read in slices, several at a time, and leaves in parts, in order.
 
-use super::record_refs::{Named, Sink, frame};
-use super::sort::{Gathered, Order};
-use super::{Damaged, Read, Turn, lock};
+use super::record_refs::{RecordRefs, Sink, frame};
+use super::sort::{SortBuffer, SortOrder};
+use super::{CorruptRecord, Read, ReadStep, lock};
 use crate::edge::{REPLY_HEADER_BYTES, reply_kind, reply_to_call, seal_reply};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
@@ -10,34 +10,34 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 /// A part leaves once it has this size.
 const PART_BYTES: usize = 256 << 10;
 /// What a slice may hold while those before it are read.
-const HELD_BYTES_MAX: usize = 2 << 20;
+const BUFFERED_BYTES_MAX: usize = 2 << 20;
 /// How long one response may be: gRPC's limit as etcd sets it.
 pub const RESPONSE_BYTES_MAX: usize = i32::MAX as usize;
 
 /// What the slices of an answer share.
-pub struct Answer {
+pub struct RangeResponse {
     call: u32,
     /// The slice whose parts may leave.
     turn: Mutex<u32>,
-    turned: Condvar,
+    turn_changed: Condvar,
     /// What the slices before have read, if the records are to be sorted.
-    gathered: Option<Mutex<Gathered>>,
+    sort_buffer: Option<Mutex<SortBuffer>>,
     sent_bytes: AtomicUsize,
     /// Nobody waits for it any more, or it cannot be read.
-    is_dropped: AtomicBool,
+    is_canceled: AtomicBool,
 }
 
-impl Answer {
+impl RangeResponse {
     /// Without an order the records leave as they come.
     #[must_use]
-    pub fn new(call: u32, order: Option<Order>) -> Self {
+    pub fn new(call: u32, order: Option<SortOrder>) -> Self {
         Self {
             call,
             turn: Mutex::new(0),
-            turned: Condvar::new(),
-            gathered: order.map(|order| Mutex::new(Gathered::new(order))),
+            turn_changed: Condvar::new(),
+            sort_buffer: order.map(|order| Mutex::new(SortBuffer::new(order))),
             sent_bytes: AtomicUsize::new(0),
-            is_dropped: AtomicBool::new(false),
+            is_canceled: AtomicBool::new(false),
         }
     }
 
@@ -47,8 +47,8 @@ impl Answer {
     }
 
     /// Nothing more need be read of it.
-    pub fn forsake(&self) {
-        self.is_dropped.store(true, Ordering::Relaxed);
+    pub fn cancel(&self) {
+        self.is_canceled.store(true, Ordering::Relaxed);
     }
 
     fn is_turn_of(&self, slice: u32) -> bool {
@@ -60,7 +60,7 @@ impl Answer {
         let mut turn = lock(&self.turn);
         while *turn != slice {
             turn = self
-                .turned
+                .turn_changed
                 .wait(turn)
                 .unwrap_or_else(PoisonError::into_inner);
         }
@@ -68,72 +68,76 @@ impl Answer {
 
     fn end_turn(&self) {
         *lock(&self.turn) += 1;
-        self.turned.notify_all();
+        self.turn_changed.notify_all();
     }
 }
 
 /// Some of an answer's records.
 pub struct Slice {
-    pub answer: Arc<Answer>,
+    pub response: Arc<RangeResponse>,
     /// From 0 on; they are begun in this order.
     pub number: u32,
     pub is_last: bool,
-    pub named: Named,
+    pub refs: RecordRefs,
 }
 
 impl Read for Slice {
     /// The result is how many bytes of the response these were; infinite when they have made it longer than it may be.
-    fn read(&self) -> Result<Turn, Damaged> {
-        let mut parts = Parts::new(self);
-        let read = match &self.answer.gathered {
-            None => self.put_all(&mut parts),
-            Some(before) => self.gather(before, &mut parts),
+    fn read(&self) -> Result<ReadStep, CorruptRecord> {
+        let mut parts = PartWriter::new(self);
+        let read = match &self.response.sort_buffer {
+            None => self.write_all(&mut parts),
+            Some(before) => self.collect_and_sort(before, &mut parts),
         };
         if read.is_err() {
-            self.answer.forsake();
+            self.response.cancel();
         }
-        self.answer.wait_for_turn_of(self.number);
-        if !self.answer.is_dropped.load(Ordering::Relaxed) {
-            parts.end();
+        self.response.wait_for_turn_of(self.number);
+        if !self.response.is_canceled.load(Ordering::Relaxed) {
+            parts.finish();
         }
-        self.answer.end_turn();
-        read.map(|()| Turn::Ended(parts.result))
+        self.response.end_turn();
+        read.map(|()| ReadStep::Done(parts.result))
     }
 }
 
 impl Slice {
     /// Adds the records to those of the slices before. The last slice gives all of them.
-    fn gather(&self, before: &Mutex<Gathered>, parts: &mut Parts) -> Result<(), Damaged> {
-        let mut own = lock(before).another();
-        let read = self.put_all(&mut own);
+    fn collect_and_sort(
+        &self,
+        before: &Mutex<SortBuffer>,
+        parts: &mut PartWriter,
+    ) -> Result<(), CorruptRecord> {
+        let mut own = lock(before).empty_like();
+        let read = self.write_all(&mut own);
         own.sort();
-        self.answer.wait_for_turn_of(self.number);
-        let mut gathered = lock(before);
-        gathered.append(own);
-        if gathered.length() > RESPONSE_BYTES_MAX {
-            parts.refuse();
+        self.response.wait_for_turn_of(self.number);
+        let mut sort_buffer = lock(before);
+        sort_buffer.append(own);
+        if sort_buffer.length() > RESPONSE_BYTES_MAX {
+            parts.fail_too_large();
         } else if self.is_last && read.is_ok() {
-            gathered.give(parts);
+            sort_buffer.write_to(parts);
         }
         read
     }
 
-    fn put_all(&self, sink: &mut impl Sink) -> Result<(), Damaged> {
-        let is_dropped = &self.answer.is_dropped;
-        self.named
-            .put_into(sink, |_| !is_dropped.load(Ordering::Relaxed))
+    fn write_all(&self, sink: &mut impl Sink) -> Result<(), CorruptRecord> {
+        let is_canceled = &self.response.is_canceled;
+        self.refs
+            .write_to(sink, |_| !is_canceled.load(Ordering::Relaxed))
     }
 }
 
 /// The slice's bytes on their way to the edge.
-struct Parts<'s> {
+struct PartWriter<'s> {
     slice: &'s Slice,
     /// A reply's header, then its message.
     buffer: Vec<u8>,
     result: f64,
 }
 
-impl<'s> Parts<'s> {
+impl<'s> PartWriter<'s> {
     fn new(slice: &'s Slice) -> Self {
         Self {
             slice,
@@ -142,27 +146,29 @@ impl<'s> Parts<'s> {
         }
     }
 
-    fn leave_if_possible(&mut self) {
-        let Slice { answer, number, .. } = self.slice;
-        if !answer.is_turn_of(*number) {
-            if self.buffer.len() < HELD_BYTES_MAX {
+    fn send_if_possible(&mut self) {
+        let Slice {
+            response, number, ..
+        } = self.slice;
+        if !response.is_turn_of(*number) {
+            if self.buffer.len() < BUFFERED_BYTES_MAX {
                 return;
             }
-            answer.wait_for_turn_of(*number);
+            response.wait_for_turn_of(*number);
         }
-        if !answer.is_dropped.load(Ordering::Relaxed) {
+        if !response.is_canceled.load(Ordering::Relaxed) {
             self.send(reply_kind::PART);
         }
         self.buffer = new_buffer();
     }
 
     fn send(&mut self, kind: u8) {
-        let Answer {
+        let RangeResponse {
             call, sent_bytes, ..
-        } = &*self.slice.answer;
+        } = &*self.slice.response;
         let length = self.buffer.len() - REPLY_HEADER_BYTES;
         if sent_bytes.fetch_add(length, Ordering::Relaxed) + length > RESPONSE_BYTES_MAX {
-            return self.refuse();
+            return self.fail_too_large();
         }
         self.result += length as f64;
         let mut reply = std::mem::take(&mut self.buffer);
@@ -176,15 +182,15 @@ impl<'s> Parts<'s> {
     }
 
     /// The response is longer than it may be.
-    fn refuse(&mut self) {
-        self.slice.answer.forsake();
+    fn fail_too_large(&mut self) {
+        self.slice.response.cancel();
         self.result = f64::INFINITY;
     }
 
     /// Sends what is left; it is the slice's turn.
-    fn end(&mut self) {
-        let is_whole = self.slice.answer.sent_bytes.load(Ordering::Relaxed) == 0;
-        match (self.slice.is_last, is_whole) {
+    fn finish(&mut self) {
+        let is_first_part = self.slice.response.sent_bytes.load(Ordering::Relaxed) == 0;
+        match (self.slice.is_last, is_first_part) {
             (true, true) => self.send(reply_kind::MESSAGE_AND_END),
             (true, false) => self.send(reply_kind::LAST_PART),
             (false, _) if self.buffer.len() > REPLY_HEADER_BYTES => self.send(reply_kind::PART),
@@ -193,11 +199,11 @@ impl<'s> Parts<'s> {
     }
 }
 
-impl Sink for Parts<'_> {
+impl Sink for PartWriter<'_> {
     fn record(&mut self, record: &[u8]) {
         frame(&mut self.buffer, record);
         if self.buffer.len() >= PART_BYTES {
-            self.leave_if_possible();
+            self.send_if_possible();
         }
     }
 
@@ -216,20 +222,20 @@ fn new_buffer() -> Vec<u8> {
 mod tests {
     use super::*;
     use crate::edge::set_gateway_mailbox;
-    use crate::lmdb::reads::begin;
     use crate::lmdb::reads::record_refs::{KVS_TAG, RECORD};
+    use crate::lmdb::reads::submit;
     use crate::queue::mailbox::{Mailbox, PREFIX_BYTES};
 
     /// Of the gateway, whose replies come into a mailbox.
     const CALL: u32 = 0x8000_0001;
 
-    fn slice(answer: &Arc<Answer>, number: u32, record: &[u8], records: usize) -> Slice {
+    fn slice(response: &Arc<RangeResponse>, number: u32, record: &[u8], records: usize) -> Slice {
         let entry = [record.len() as u32, RECORD, 0];
         Slice {
-            answer: answer.clone(),
+            response: response.clone(),
             number,
             is_last: number == 49,
-            named: Named {
+            refs: RecordRefs {
                 table: entry.repeat(records),
                 bytes: record.repeat(records),
                 records: None,
@@ -239,15 +245,17 @@ mod tests {
 
     fn receive(mailbox: &Mailbox, into: &mut Vec<u8>) {
         let mut buffer = vec![0; 8 << 20];
-        let length = mailbox.receive(&mut buffer).expect("there is room");
+        let length = mailbox
+            .receive(&mut buffer)
+            .expect("the buffer is large enough");
         into.extend_from_slice(&buffer[..length]);
     }
 
     #[test]
-    fn slices_leave_in_order_though_threads_read_several_at_a_time() {
-        let (answers, done) = (Mailbox::open(1 << 20), Mailbox::open(1 << 20));
-        set_gateway_mailbox(Some(answers.clone()));
-        let answer = Arc::new(Answer::new(CALL, None));
+    fn sends_slices_in_order_although_they_are_read_concurrently() {
+        let (gateway, done) = (Mailbox::open(1 << 20), Mailbox::open(1 << 20));
+        set_gateway_mailbox(Some(gateway.clone()));
+        let response = Arc::new(RangeResponse::new(CALL, None));
         let mut expected = Vec::new();
         for number in 0..50 {
             let record = vec![number as u8; 100];
@@ -257,8 +265,8 @@ mod tests {
                 expected.extend_from_slice(&[KVS_TAG, 100]);
                 expected.extend_from_slice(&record);
             }
-            begin(
-                Box::new(slice(&answer, number, &record, records)),
+            submit(
+                Box::new(slice(&response, number, &record, records)),
                 number,
                 done.clone(),
             );
@@ -266,9 +274,9 @@ mod tests {
         let (mut reports, mut replies) = (Vec::new(), Vec::new());
         while reports.len() < 50 * (PREFIX_BYTES + 32) {
             receive(&done, &mut reports);
-            receive(&answers, &mut replies);
+            receive(&gateway, &mut replies);
         }
-        receive(&answers, &mut replies);
+        receive(&gateway, &mut replies);
         set_gateway_mailbox(None);
         let (mut found, mut kinds) = (Vec::new(), Vec::new());
         let mut rest = &replies[..];

@@ -8,7 +8,7 @@ use std::ops::Range;
 
 /// By what the records are sorted; equal ones stay in order of key.
 #[derive(Clone, Copy)]
-pub struct Order {
+pub struct SortOrder {
     /// The number of a field of KeyValue.
     pub field: u64,
     pub is_descending: bool,
@@ -17,8 +17,8 @@ pub struct Order {
 }
 
 /// Some of the records.
-pub struct Gathered {
-    order: Order,
+pub struct SortBuffer {
+    order: SortOrder,
     bytes: Vec<u8>,
     records: Vec<Record>,
     /// Fields of the response: the first ones stand before the records, the others behind them.
@@ -26,14 +26,14 @@ pub struct Gathered {
 }
 
 struct Record {
-    place: Range<usize>,
+    range: Range<usize>,
     /// What it is sorted by: a number, or bytes within the record.
     number: i64,
     text: Range<usize>,
 }
 
-impl Gathered {
-    pub fn new(order: Order) -> Self {
+impl SortBuffer {
+    pub fn new(order: SortOrder) -> Self {
         Self {
             order,
             bytes: Vec::new(),
@@ -43,7 +43,7 @@ impl Gathered {
     }
 
     /// For records of the same answer.
-    pub fn another(&self) -> Self {
+    pub fn empty_like(&self) -> Self {
         Self::new(self.order)
     }
 
@@ -57,7 +57,7 @@ impl Gathered {
         self.bytes.extend_from_slice(&next.bytes);
         self.records
             .extend(next.records.into_iter().map(|record| Record {
-                place: start + record.place.start..start + record.place.end,
+                range: start + record.range.start..start + record.range.end,
                 ..record
             }));
         self.fields.extend(next.fields);
@@ -68,51 +68,51 @@ impl Gathered {
 
     /// Puts them in order, and drops those that are not wanted.
     pub fn sort(&mut self) {
-        let by = |record: &Record| {
-            let text = &self.bytes[record.place.clone()][record.text.clone()];
+        let sort_key = |record: &Record| {
+            let text = &self.bytes[record.range.clone()][record.text.clone()];
             (record.number, text)
         };
         if self.order.is_descending {
-            self.records.sort_by(|a, b| by(b).cmp(&by(a)));
+            self.records.sort_by(|a, b| sort_key(b).cmp(&sort_key(a)));
         } else {
-            self.records.sort_by(|a, b| by(a).cmp(&by(b)));
+            self.records.sort_by(|a, b| sort_key(a).cmp(&sort_key(b)));
         }
         if self.records.len() > self.order.limit {
             self.records.truncate(self.order.limit);
-            self.drop_others();
+            self.compact();
         }
     }
 
-    fn drop_others(&mut self) {
+    fn compact(&mut self) {
         let all = mem::take(&mut self.bytes);
         for record in &mut self.records {
             let start = self.bytes.len();
-            self.bytes.extend_from_slice(&all[record.place.clone()]);
-            record.place = start..self.bytes.len();
+            self.bytes.extend_from_slice(&all[record.range.clone()]);
+            record.range = start..self.bytes.len();
         }
     }
 
     /// Gives the whole answer.
-    pub fn give(&mut self, sink: &mut impl Sink) {
+    pub fn write_to(&mut self, sink: &mut impl Sink) {
         self.sort();
         for (i, fields) in self.fields.iter().enumerate() {
             sink.fields(fields);
             if i == 0 {
                 for record in &self.records {
-                    sink.record(&self.bytes[record.place.clone()]);
+                    sink.record(&self.bytes[record.range.clone()]);
                 }
             }
         }
     }
 }
 
-impl Sink for Gathered {
+impl Sink for SortBuffer {
     fn record(&mut self, record: &[u8]) {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(record);
         let (number, text) = value_of(record, self.order.field).unwrap_or_default();
         self.records.push(Record {
-            place: start..self.bytes.len(),
+            range: start..self.bytes.len(),
             number,
             text,
         });

@@ -3,7 +3,7 @@
 use core::fmt::{self, Write};
 
 const LINE_BYTES: usize = 8192;
-const SECONDS_A_DAY: u64 = 86_400;
+const SECONDS_PER_DAY: u64 = 86_400;
 
 /// What does not fit is left out, the line's end apart.
 pub(super) struct Line {
@@ -47,9 +47,9 @@ impl Line {
 
     /// Time as the log has it, in UTC.
     pub fn time(&mut self, seconds: u64, microseconds: u32) {
-        let (year, month, day) = date(seconds / SECONDS_A_DAY);
+        let (year, month, day) = date(seconds / SECONDS_PER_DAY);
         let (hour, minute, second) = (
-            seconds % SECONDS_A_DAY / 3600,
+            seconds % SECONDS_PER_DAY / 3600,
             seconds % 3600 / 60,
             seconds % 60,
         );
@@ -79,17 +79,17 @@ fn date(day: u64) -> (u64, u64, u64) {
     const TO_1970: u64 = 719_468;
     let days = day + TO_1970;
     let era = days / DAYS_IN_400_YEARS;
-    let of_era = days % DAYS_IN_400_YEARS;
-    let year = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year + year / 4 - year / 100);
-    let month = (5 * of_year + 2) / 153;
-    let of_month = of_year - (153 * month + 2) / 5 + 1;
+    let day_of_era = days % DAYS_IN_400_YEARS;
+    let year = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
+    let day_of_year = day_of_era - (365 * year + year / 4 - year / 100);
+    let month = (5 * day_of_year + 2) / 153;
+    let day_of_month = day_of_year - (153 * month + 2) / 5 + 1;
     let (calendar_month, carry) = if month < 10 {
         (month + 3, 0)
     } else {
         (month - 9, 1)
     };
-    (era * 400 + year + carry, calendar_month, of_month)
+    (era * 400 + year + carry, calendar_month, day_of_month)
 }
 
 #[cfg(test)]
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_those_of_the_calendar() {
+    fn formats_timestamps_across_leap_years() {
         for (seconds, text) in [
             (0, "1970-01-01T00:00:00.000007Z"),
             (951_782_399, "2000-02-28T23:59:59.000007Z"),

@@ -17,10 +17,10 @@ mod proc_maps;
 mod signals;
 
 #[cfg(target_os = "linux")]
-pub use signals::end_by_name;
+pub use signals::install;
 
 /// Elsewhere than on Linux such an end stays as it is.
 #[cfg(not(target_os = "linux"))]
-pub fn end_by_name() -> std::io::Result<()> {
+pub fn install() -> std::io::Result<()> {
     Ok(())
 }

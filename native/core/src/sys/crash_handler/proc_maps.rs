@@ -28,7 +28,7 @@ impl Region {
 }
 
 /// What a fault's addresses lie in.
-pub(super) struct Search {
+pub(super) struct MapsSearch {
     address: u64,
     instruction: u64,
     stack: u64,
@@ -44,7 +44,7 @@ pub(super) struct Search {
     pub stack_end: u64,
 }
 
-impl Search {
+impl MapsSearch {
     /// `address`: what could not be reached; then the thread's instruction and stack pointer.
     pub fn new(address: u64, instruction: u64, stack: u64) -> Self {
         Self {
@@ -66,8 +66,8 @@ impl Search {
             if byte == b'\n' {
                 self.end_line();
                 self.line_bytes = 0;
-            } else if let Some(place) = self.line.get_mut(self.line_bytes) {
-                *place = byte;
+            } else if let Some(slot) = self.line.get_mut(self.line_bytes) {
+                *slot = byte;
                 self.line_bytes += 1;
             }
         }
@@ -76,17 +76,17 @@ impl Search {
     /// `start-end rights offset device inode   path`
     fn end_line(&mut self) {
         let line = &self.line[..self.line_bytes];
-        let Some((start, rest)) = number(line) else {
+        let Some((start, rest)) = parse_hex(line) else {
             return;
         };
-        let Some((end, rest)) = number(rest.get(1..).unwrap_or_default()) else {
+        let Some((end, rest)) = parse_hex(rest.get(1..).unwrap_or_default()) else {
             return;
         };
         let mut fields = rest
             .splitn(6, |byte| *byte == b' ')
             .filter(|f| !f.is_empty());
-        let rights = fields.next().unwrap_or_default();
-        let Some((offset, _)) = fields.next().and_then(number) else {
+        let permissions = fields.next().unwrap_or_default();
+        let Some((offset, _)) = fields.next().and_then(parse_hex) else {
             return;
         };
         let path = fields.nth(2).unwrap_or_default().trim_ascii_start();
@@ -107,7 +107,7 @@ impl Search {
         if name.starts_with(b"/") && (start..end).contains(&self.instruction) {
             self.code = region();
         }
-        if rights.contains(&b'x') && contains(name, LIBRARY) {
+        if permissions.contains(&b'x') && contains(name, LIBRARY) {
             self.library = start..end;
         }
         if (start..end).contains(&self.stack) {
@@ -121,7 +121,7 @@ fn contains(whole: &[u8], part: &[u8]) -> bool {
 }
 
 /// A hexadecimal number at the front, and what follows it.
-fn number(bytes: &[u8]) -> Option<(u64, &[u8])> {
+fn parse_hex(bytes: &[u8]) -> Option<(u64, &[u8])> {
     let digits = bytes.iter().take_while(|b| b.is_ascii_hexdigit()).count();
     let (front, rest) = bytes.split_at(digits);
     let text = core::str::from_utf8(front).ok()?;
@@ -140,8 +140,8 @@ mod tests {
 7f3000000000-7f3000400000 r--s 00000000 fe:01 99  /d/db (deleted)
 ";
 
-    fn search(address: u64, stack: u64, chunk: usize) -> Search {
-        let mut search = Search::new(address, 0x40_1000, stack);
+    fn search(address: u64, stack: u64, chunk: usize) -> MapsSearch {
+        let mut search = MapsSearch::new(address, 0x40_1000, stack);
         for bytes in MAPS.as_bytes().chunks(chunk) {
             search.feed(bytes);
         }
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_in_a_database_is_a_place_in_its_file() {
+    fn maps_a_database_address_to_its_file_offset() {
         for chunk in [1, 7, 4096] {
             let found = search(0x7f00_0000_3010, 0, chunk);
             let region = found.database.expect("a region");
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn the_librarys_instructions_the_program_and_the_stacks_end_are_found() {
+    fn finds_the_lmdb_code_the_executable_and_the_stack_end() {
         let found = search(0, 0x7f10_0000_0800, 64);
         assert_eq!(found.library, 0x7f20_0000_0000..0x7f20_0008_0000);
         assert_eq!(found.stack_end, 0x7f10_0000_1000);
@@ -171,8 +171,8 @@ mod tests {
     }
 
     #[test]
-    fn lines_that_are_none_or_too_long_are_passed_over() {
-        let mut found = Search::new(0x10, 0x10, 0x10);
+    fn skips_malformed_and_overlong_lines() {
+        let mut found = MapsSearch::new(0x10, 0x10, 0x10);
         found.feed(b"nonsense\n\n-\n00-\n00-20 r\n00000000-");
         found.feed(&[b'7'; 10_000]);
         assert_eq!(found.stack_end, 0);

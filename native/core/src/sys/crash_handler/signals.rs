@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use libc::{c_int, c_void, sigaction, siginfo_t, ucontext_t};
 
 use super::log_line::Line;
-use super::proc_maps::Search;
+use super::proc_maps::MapsSearch;
 use crate::sys::exit::exit_now;
 
 const PAGE_BYTES: u64 = 4096;
@@ -21,20 +21,20 @@ const SIGNALS: [c_int; 3] = [libc::SIGSEGV, libc::SIGBUS, libc::SIGABRT];
 /// Who handled each of them before.
 static PREVIOUS: [OnceLock<sigaction>; 3] = [const { OnceLock::new() }; 3];
 /// A thread is writing the line already.
-static ENDING: AtomicBool = AtomicBool::new(false);
+static IS_REPORTING: AtomicBool = AtomicBool::new(false);
 
 /// Lets faults in the database end the process by name, from now on in all threads.
 ///
 /// # Errors
 /// What the system says; then faults end the process as before.
-pub fn end_by_name() -> io::Result<()> {
+pub fn install() -> io::Result<()> {
     SIGNALS
         .iter()
         .zip(&PREVIOUS)
-        .try_for_each(|(signal, previous)| take(*signal, previous))
+        .try_for_each(|(signal, previous)| install_for(*signal, previous))
 }
 
-fn take(signal: c_int, previous: &OnceLock<sigaction>) -> io::Result<()> {
+fn install_for(signal: c_int, previous: &OnceLock<sigaction>) -> io::Result<()> {
     if previous.get().is_some() {
         return Ok(());
     }
@@ -78,25 +78,25 @@ extern "C" fn on_fault(signal: c_int, info: *mut siginfo_t, context: *mut c_void
     // An abort is sent by this process itself; faults that others send have no address.
     let is_abort = signal == libc::SIGABRT && information.si_code == libc::SI_TKILL;
     if information.si_code > 0 || is_abort {
-        let (instruction, stack) = place(context);
+        let (instruction, stack) = registers(context);
         let address = if is_abort {
             0
         } else {
             // SAFETY: a fault of the kernel's has an address.
             unsafe { information.si_addr() as u64 }
         };
-        name_end(Fault {
+        report_fault(Fault {
             signal,
             address,
             instruction,
             stack,
         });
     }
-    pass_on(signal, info, context);
+    forward_signal(signal, info, context);
 }
 
 /// Where the thread was: its instruction and its stack pointer.
-fn place(context: *mut c_void) -> (u64, u64) {
+fn registers(context: *mut c_void) -> (u64, u64) {
     // SAFETY: with SA_SIGINFO the kernel hands over the thread's whole context.
     let context = unsafe { &*context.cast::<ucontext_t>() };
     let machine = &context.uc_mcontext;
@@ -112,7 +112,7 @@ fn place(context: *mut c_void) -> (u64, u64) {
 }
 
 /// Whether LMDB is what runs, or what has called it.
-fn is_in_library(fault: Fault, search: &Search) -> bool {
+fn is_in_library(fault: Fault, search: &MapsSearch) -> bool {
     if search.library.contains(&fault.instruction) {
         return true;
     }
@@ -129,32 +129,32 @@ fn is_in_library(fault: Fault, search: &Search) -> bool {
     false
 }
 
-fn name_end(fault: Fault) {
-    let mut search = Search::new(fault.address, fault.instruction, fault.stack);
+fn report_fault(fault: Fault) {
+    let mut search = MapsSearch::new(fault.address, fault.instruction, fault.stack);
     read_maps(&mut search);
-    let is_of_database = search.database.is_some() || is_in_library(fault, &search);
+    let is_database_fault = search.database.is_some() || is_in_library(fault, &search);
     // An abort says why by itself; and WebAssembly, which V8 compiles, may fault without harm.
     let is_crash = fault.signal != libc::SIGABRT && search.code.is_some();
-    if !is_of_database && !is_crash {
+    if !is_database_fault && !is_crash {
         return;
     }
-    if ENDING.swap(true, Ordering::SeqCst) {
+    if IS_REPORTING.swap(true, Ordering::SeqCst) {
         // The first thread ends the process.
         loop {
             // SAFETY: it takes nothing.
             unsafe { libc::pause() };
         }
     }
-    let line = describe(fault, &search, is_of_database);
+    let line = describe(fault, &search, is_database_fault);
     let bytes = line.as_bytes();
     // SAFETY: `bytes` is readable for its length; what stderr does not take is lost.
     let _ = unsafe { libc::write(libc::STDERR_FILENO, bytes.as_ptr().cast(), bytes.len()) };
-    if is_of_database {
+    if is_database_fault {
         exit_now(EXIT_CODE);
     }
 }
 
-fn read_maps(search: &mut Search) {
+fn read_maps(search: &mut MapsSearch) {
     // SAFETY: the path ends with a zero.
     let fd = unsafe {
         libc::open(
@@ -178,7 +178,7 @@ fn read_maps(search: &mut Search) {
     unsafe { libc::close(fd) };
 }
 
-fn describe(fault: Fault, search: &Search, is_of_database: bool) -> Line {
+fn describe(fault: Fault, search: &MapsSearch, is_database_fault: bool) -> Line {
     let mut now = libc::timespec {
         tv_sec: 0,
         tv_nsec: 0,
@@ -188,7 +188,7 @@ fn describe(fault: Fault, search: &Search, is_of_database: bool) -> Line {
     let mut line = Line::new();
     line.print(format_args!("{{\"level\":\"fatal\",\"ts\":\""));
     line.time(now.tv_sec as u64, (now.tv_nsec / 1000) as u32);
-    let message = if is_of_database {
+    let message = if is_database_fault {
         "failed to read the database"
     } else {
         "the process has crashed"
@@ -197,25 +197,25 @@ fn describe(fault: Fault, search: &Search, is_of_database: bool) -> Line {
         "\",\"caller\":\"crash_handler/signals.rs:{}\",\"msg\":\"{message}\",\"error\":\"",
         line!()
     ));
-    name_place(&mut line, fault, search, is_of_database);
+    describe_location(&mut line, fault, search, is_database_fault);
     let name = match fault.signal {
         libc::SIGBUS => "SIGBUS",
         libc::SIGABRT => "SIGABRT",
         _ => "SIGSEGV",
     };
-    let cause = if is_of_database {
-        "the disk failed, the file was cut short, or a page has rotted"
+    let cause = if is_database_fault {
+        "the disk failed, the file was truncated, or a page is corrupt"
     } else {
-        "this is a fault of the program, or a page of the database has rotted"
+        "this is a bug, or a page of the database is corrupt"
     };
     line.print(format_args!(
-        " ({name}): {cause}. Nothing was changed. Start again: the whole database is checked then; if it is refused, \
-         replace this member, or restore a snapshot\"}}\n"
+        " ({name}): {cause}. Nothing was changed. Restart the member to check the whole database; if the check fails, \
+         replace this member or restore a snapshot\"}}\n"
     ));
     line
 }
 
-fn name_place(line: &mut Line, fault: Fault, search: &Search, is_of_database: bool) {
+fn describe_location(line: &mut Line, fault: Fault, search: &MapsSearch, is_database_fault: bool) {
     let address = fault.address;
     match (&search.database, &search.code) {
         (Some(region), _) => {
@@ -225,33 +225,35 @@ fn name_place(line: &mut Line, fault: Fault, search: &Search, is_of_database: bo
             line.print(format_args!(" cannot be read"));
         }
         _ if fault.signal == libc::SIGABRT => {
-            line.print(format_args!("a page of it is not what LMDB expects"));
+            line.print(format_args!("a database page failed an LMDB assertion"));
         }
-        (None, Some(code)) if !is_of_database => {
+        (None, Some(code)) if !is_database_fault => {
             line.text(code.path());
             let at = code.file_offset(fault.instruction);
             line.print(format_args!(
-                " at {at:#x} was led to the address {address:#x}"
+                " at {at:#x} accessed the invalid address {address:#x}"
             ));
         }
-        _ => line.print(format_args!("LMDB was led to the address {address:#x}")),
+        _ => line.print(format_args!(
+            "LMDB accessed the invalid address {address:#x}"
+        )),
     }
 }
 
 /// To who handled the signal before, or to the system.
-fn pass_on(signal: c_int, info: *mut siginfo_t, context: *mut c_void) {
-    let place = SIGNALS.iter().position(|each| *each == signal);
-    match place.and_then(|place| PREVIOUS[place].get()) {
+fn forward_signal(signal: c_int, info: *mut siginfo_t, context: *mut c_void) {
+    let index = SIGNALS.iter().position(|each| *each == signal);
+    match index.and_then(|index| PREVIOUS[index].get()) {
         Some(action)
             if action.sa_sigaction != libc::SIG_DFL && action.sa_sigaction != libc::SIG_IGN =>
         {
-            call(action, signal, info, context);
+            call_handler(action, signal, info, context);
         }
-        _ => end_by_signal(signal, info),
+        _ => terminate_by_signal(signal, info),
     }
 }
 
-fn call(action: &sigaction, signal: c_int, info: *mut siginfo_t, context: *mut c_void) {
+fn call_handler(action: &sigaction, signal: c_int, info: *mut siginfo_t, context: *mut c_void) {
     let handler = action.sa_sigaction as *const ();
     if action.sa_flags & libc::SA_SIGINFO != 0 {
         // SAFETY: with this flag, who set the action has given such a function.
@@ -266,7 +268,7 @@ fn call(action: &sigaction, signal: c_int, info: *mut siginfo_t, context: *mut c
 }
 
 /// A fault comes again at once; a signal that somebody sent has to be raised again.
-fn end_by_signal(signal: c_int, info: *mut siginfo_t) {
+fn terminate_by_signal(signal: c_int, info: *mut siginfo_t) {
     // SAFETY: the default action takes any signal.
     unsafe { libc::signal(signal, libc::SIG_DFL) };
     // SAFETY: the kernel hands over a whole record.

@@ -8,8 +8,8 @@
 
 use crate::edge::socket::{Address, ListenError, Listener, Socket, prepare, write_some};
 use crate::tls::{
-    Arrival, HANDSHAKE_WITHIN, Handshakes, Outcome, Progress, Rules, RulesDoor, Settings,
-    TlsStream, reason,
+    AcceptedConnection, HANDSHAKE_TIMEOUT, HandshakeOutcome, HandshakePool, HandshakeProgress,
+    TlsConfig, TlsConfigHandle, TlsSettings, TlsStream, describe_failure,
 };
 use mio::event::Event;
 use mio::{Events, Poll, Token, Waker};
@@ -25,15 +25,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-pub use crate::tls::{DialRules, Rejected};
+pub use crate::tls::{DialConfig, Rejected};
 
 /// Clients beyond it wait to be accepted until others have gone.
 const CONNECTIONS_MAX: usize = 1024;
 /// Maximum number of dials in flight; more of them fail.
 const DIALS_MAX: usize = 64;
-const CONNECT_WITHIN: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// When clients wait, or the process has no file descriptor left, accepting is tried again after so long.
-const AGAIN_AFTER: Duration = Duration::from_millis(20);
+const ACCEPT_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 const BUFFER_BYTES: usize = 64 << 10;
 /// What JavaScript has sent before it closed a connection goes on to whoever takes it; who does not has so long.
 const LINGER: Duration = Duration::from_secs(10);
@@ -43,14 +43,14 @@ const HANDSHAKE_THREADS: usize = 1;
 const WAKER: Token = Token(0);
 const LISTENERS: Token = Token(1);
 /// From here on a connection has two, the first for its side with TLS.
-const CONNECTIONS: usize = 2;
+const FIRST_CONNECTION_TOKEN: usize = 2;
 
 /// What has happened since the last time.
 #[derive(Default)]
-pub struct News {
+pub struct SocketEvents {
     pub accepted: Vec<Accepted>,
     pub rejected: Vec<Rejected>,
-    pub failed: Vec<Failed>,
+    pub failed: Vec<DialFailure>,
 }
 
 /// A client that has been let in.
@@ -63,7 +63,7 @@ pub struct Accepted {
 }
 
 /// A connection that was dialled, and could not be made or has broken.
-pub struct Failed {
+pub struct DialFailure {
     pub dial: u32,
     /// Of the system, or 0.
     pub errno: i32,
@@ -76,7 +76,7 @@ pub struct Failed {
 pub struct TlsSockets {
     shared: Arc<Shared>,
     /// There are some if clients may come.
-    rules: Option<RulesDoor>,
+    listener_config: Option<TlsConfigHandle>,
     dials: AtomicU32,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
@@ -84,18 +84,18 @@ pub struct TlsSockets {
 /// What all threads share.
 struct Shared {
     waker: Waker,
-    inbox: Mutex<Vec<Arrived>>,
-    news: Mutex<News>,
+    inbox: Mutex<Vec<PumpItem>>,
+    socket_events: Mutex<SocketEvents>,
     /// Tells JavaScript that there is news.
     wake: Mutex<Option<Box<dyn Fn() + Send>>>,
-    dialling: AtomicUsize,
+    dials_in_flight: AtomicUsize,
     closing: AtomicBool,
 }
 
 /// For the pump.
-enum Arrived {
+enum PumpItem {
     Listener(OpenListener),
-    Dialled(Connection),
+    Dialed(Connection),
 }
 
 struct OpenListener {
@@ -115,17 +115,17 @@ pub struct Destination {
 impl TlsSockets {
     /// `listening` is for clients, if any may come. `wake` is called when there is news. Errors are worded as Go's.
     pub fn start(
-        listening: Option<&Settings>,
+        listening: Option<&TlsSettings>,
         wake: Box<dyn Fn() + Send>,
     ) -> Result<TlsSockets, String> {
-        let system = |error: io::Error| error.to_string();
-        let poll = Poll::new().map_err(system)?;
+        let to_text = |error: io::Error| error.to_string();
+        let poll = Poll::new().map_err(to_text)?;
         let shared = Arc::new(Shared {
-            waker: Waker::new(poll.registry(), WAKER).map_err(system)?,
+            waker: Waker::new(poll.registry(), WAKER).map_err(to_text)?,
             inbox: Mutex::default(),
-            news: Mutex::default(),
+            socket_events: Mutex::default(),
             wake: Mutex::new(Some(wake)),
-            dialling: AtomicUsize::new(0),
+            dials_in_flight: AtomicUsize::new(0),
             closing: AtomicBool::new(false),
         });
         let handshakes = match listening {
@@ -133,11 +133,11 @@ impl TlsSockets {
             Some(settings) => {
                 let waking = shared.clone();
                 let wake = Box::new(move || waking.wake_pump());
-                let rules = Rules::new(settings, &[])?;
-                Some(Handshakes::start(rules, HANDSHAKE_THREADS, wake).map_err(system)?)
+                let config = TlsConfig::new(settings, &[])?;
+                Some(HandshakePool::start(config, HANDSHAKE_THREADS, wake).map_err(to_text)?)
             }
         };
-        let rules = handshakes.as_ref().map(Handshakes::rules);
+        let listener_config = handshakes.as_ref().map(HandshakePool::config_handle);
         let pump = Pump {
             poll,
             shared: shared.clone(),
@@ -146,16 +146,16 @@ impl TlsSockets {
             connections: HashMap::new(),
             next: 0,
             busy: Vec::new(),
-            accepts: false,
+            accept_pending: false,
             buffer: vec![0; BUFFER_BYTES],
         };
         let thread = std::thread::Builder::new()
             .name("tls-sockets".into())
             .spawn(move || pump.run())
-            .map_err(system)?;
+            .map_err(to_text)?;
         Ok(TlsSockets {
             shared,
-            rules,
+            listener_config,
             dials: AtomicU32::new(0),
             thread: Mutex::new(Some(thread)),
         })
@@ -165,7 +165,7 @@ impl TlsSockets {
     pub fn listen(&self, address: &Address, checks_hosts: bool) -> Result<String, ListenError> {
         let listener = Listener::open(address, false)?;
         let bound = listener.local_address();
-        self.shared.bring(Arrived::Listener(OpenListener {
+        self.shared.send_to_pump(PumpItem::Listener(OpenListener {
             listener,
             checks_hosts,
         }));
@@ -173,45 +173,46 @@ impl TlsSockets {
     }
 
     /// The connection's number and its plain end, which takes bytes at once. `News` tells if it fails.
-    pub fn dial(&self, destination: Destination, rules: DialRules) -> io::Result<(u32, OwnedFd)> {
+    pub fn dial(&self, destination: Destination, config: DialConfig) -> io::Result<(u32, OwnedFd)> {
         let dial = self.dials.fetch_add(1, Ordering::Relaxed);
         let (near, far) = plain_pair()?;
         let shared = self.shared.clone();
-        if shared.dialling.fetch_add(1, Ordering::SeqCst) >= DIALS_MAX {
-            shared.dialling.fetch_sub(1, Ordering::SeqCst);
-            return Err(io::Error::other("too many connections are being made"));
+        if shared.dials_in_flight.fetch_add(1, Ordering::SeqCst) >= DIALS_MAX {
+            shared.dials_in_flight.fetch_sub(1, Ordering::SeqCst);
+            return Err(io::Error::other("too many concurrent connection attempts"));
         }
         let run = move || {
-            match connect(&destination, &rules) {
+            match connect(&destination, &config) {
                 Ok(secure) => {
                     let connection = Connection::new(secure, near, Some(dial));
-                    shared.bring(Arrived::Dialled(connection));
+                    shared.send_to_pump(PumpItem::Dialed(connection));
                 }
-                Err((errno, why)) => shared.failed(Failed {
+                Err((errno, why)) => shared.report_failure(DialFailure {
                     dial,
                     errno,
                     why,
                     _plain: near,
                 }),
             }
-            shared.dialling.fetch_sub(1, Ordering::SeqCst);
+            shared.dials_in_flight.fetch_sub(1, Ordering::SeqCst);
         };
         let thread = std::thread::Builder::new().name("tls-dial".into());
         if let Err(error) = thread.spawn(run) {
-            self.shared.dialling.fetch_sub(1, Ordering::SeqCst);
+            self.shared.dials_in_flight.fetch_sub(1, Ordering::SeqCst);
             return Err(error);
         }
         Ok((dial, far))
     }
 
-    pub fn take(&self) -> News {
-        std::mem::take(&mut lock(&self.shared.news))
+    /// Returns and clears the pending events.
+    pub fn take_events(&self) -> SocketEvents {
+        std::mem::take(&mut lock(&self.shared.socket_events))
     }
 
     /// For handshakes from now on. Where an error is returned, all stays as it was.
-    pub fn set_tls(&self, listening: &Settings) -> Result<(), String> {
-        if let Some(door) = &self.rules {
-            door.set(Rules::new(listening, &[])?);
+    pub fn set_tls(&self, listening: &TlsSettings) -> Result<(), String> {
+        if let Some(handle) = &self.listener_config {
+            handle.set(TlsConfig::new(listening, &[])?);
         }
         Ok(())
     }
@@ -238,17 +239,17 @@ impl Shared {
         let _ = self.waker.wake();
     }
 
-    fn bring(&self, arrived: Arrived) {
-        lock(&self.inbox).push(arrived);
+    fn send_to_pump(&self, item: PumpItem) {
+        lock(&self.inbox).push(item);
         self.wake_pump();
     }
 
-    fn failed(&self, failed: Failed) {
-        self.tell(|news| news.failed.push(failed));
+    fn report_failure(&self, failed: DialFailure) {
+        self.push_event(|socket_events| socket_events.failed.push(failed));
     }
 
-    fn tell(&self, add: impl FnOnce(&mut News)) {
-        add(&mut lock(&self.news));
+    fn push_event(&self, add: impl FnOnce(&mut SocketEvents)) {
+        add(&mut lock(&self.socket_events));
         if let Some(wake) = &*lock(&self.wake) {
             wake();
         }
@@ -256,7 +257,7 @@ impl Shared {
 }
 
 /// A connection that has shaken hands; or why there is none, with the system's number for that or 0.
-fn connect(destination: &Destination, rules: &DialRules) -> Result<Socket, (i32, String)> {
+fn connect(destination: &Destination, config: &DialConfig) -> Result<Socket, (i32, String)> {
     let Destination {
         address,
         server_name,
@@ -264,7 +265,7 @@ fn connect(destination: &Destination, rules: &DialRules) -> Result<Socket, (i32,
     } = destination;
     let name =
         ServerName::try_from(server_name.clone()).map_err(|error| (0, format!("tls: {error}")))?;
-    let (place, socket) = match address {
+    let (target, socket) = match address {
         Address::Tcp { host, port } if host.contains(':') => (
             format!("tcp [{host}]:{port}"),
             connect_tcp(host, *port, *local),
@@ -279,10 +280,10 @@ fn connect(destination: &Destination, rules: &DialRules) -> Result<Socket, (i32,
         ),
     };
     let socket = socket.map_err(|error| {
-        let why = format!("dial {place}: {}", connect_error_text(&error));
+        let why = format!("dial {target}: {}", connect_error_text(&error));
         (error.raw_os_error().unwrap_or(0), why)
     })?;
-    shake_hands(socket, rules, name).map_err(|why| (0, why))
+    client_handshake(socket, config, name).map_err(|why| (0, why))
 }
 
 /// Words a system error as Go does: "connect: connection refused".
@@ -313,42 +314,42 @@ fn connect_to(address: SocketAddr, local: Option<IpAddr>) -> io::Result<Socket> 
     if let Some(local) = local {
         socket.bind(&SocketAddr::new(local, 0).into())?;
     }
-    socket.connect_timeout(&address.into(), CONNECT_WITHIN)?;
+    socket.connect_timeout(&address.into(), CONNECT_TIMEOUT)?;
     socket.set_nonblocking(true)?;
     let stream = mio::net::TcpStream::from_std(socket.into());
     prepare(&stream);
     Ok(Socket::Tcp(stream))
 }
 
-fn shake_hands(
+fn client_handshake(
     mut socket: Socket,
-    rules: &DialRules,
+    config: &DialConfig,
     name: ServerName<'static>,
 ) -> Result<Socket, String> {
-    let system = |error: io::Error| error.to_string();
-    let mut poll = Poll::new().map_err(system)?;
-    socket.register(poll.registry(), WAKER).map_err(system)?;
-    let mut stream = TlsStream::dial(socket, rules, name).map_err(|error| error.to_string())?;
-    let until = Instant::now() + HANDSHAKE_WITHIN;
+    let to_text = |error: io::Error| error.to_string();
+    let mut poll = Poll::new().map_err(to_text)?;
+    socket.register(poll.registry(), WAKER).map_err(to_text)?;
+    let mut stream = TlsStream::dial(socket, config, name).map_err(|error| error.to_string())?;
+    let deadline = Instant::now() + HANDSHAKE_TIMEOUT;
     let mut events = Events::with_capacity(1);
     loop {
-        match stream.shake_hands() {
-            Ok(Progress::Done) => break,
-            Ok(Progress::Waits) => {}
-            Err(failure) => return Err(reason(failure, true).0),
+        match stream.handshake() {
+            Ok(HandshakeProgress::Done) => break,
+            Ok(HandshakeProgress::WouldBlock) => {}
+            Err(failure) => return Err(describe_failure(failure, true).0),
         }
-        let left = until.saturating_duration_since(Instant::now());
+        let left = deadline.saturating_duration_since(Instant::now());
         if left.is_zero() {
             return Err("tls: handshake: i/o timeout".into());
         }
         match poll.poll(&mut events, Some(left)) {
-            Err(error) if error.kind() != ErrorKind::Interrupted => return Err(system(error)),
+            Err(error) if error.kind() != ErrorKind::Interrupted => return Err(to_text(error)),
             _ => {}
         }
     }
     let mut socket = Socket::Tls(Box::new(stream));
     // The pump registers it anew.
-    socket.deregister(poll.registry()).map_err(system)?;
+    socket.deregister(poll.registry()).map_err(to_text)?;
     Ok(socket)
 }
 
@@ -364,14 +365,14 @@ fn plain_pair() -> io::Result<(Socket, OwnedFd)> {
 struct Pump {
     poll: Poll,
     shared: Arc<Shared>,
-    handshakes: Option<Handshakes>,
+    handshakes: Option<HandshakePool>,
     listeners: Vec<OpenListener>,
     connections: HashMap<usize, Connection>,
     next: usize,
     /// Connections that may have something to move.
     busy: Vec<usize>,
     /// Clients may wait to be accepted.
-    accepts: bool,
+    accept_pending: bool,
     buffer: Vec<u8>,
 }
 
@@ -380,7 +381,7 @@ impl Pump {
         let mut events = Events::with_capacity(256);
         while !self.shared.closing.load(Ordering::SeqCst) {
             let timeout = if self.busy.is_empty() {
-                self.accepts.then_some(AGAIN_AFTER)
+                self.accept_pending.then_some(ACCEPT_RETRY_INTERVAL)
             } else {
                 Some(Duration::ZERO)
             };
@@ -392,23 +393,23 @@ impl Pump {
                 continue;
             }
             for event in &events {
-                self.event(event);
+                self.handle_event(event);
             }
-            let arrived = std::mem::take(&mut *lock(&self.shared.inbox));
-            for arrived in arrived {
-                self.take_in(arrived);
+            let items = std::mem::take(&mut *lock(&self.shared.inbox));
+            for item in items {
+                self.register_item(item);
             }
             self.accept();
             self.take_handshakes();
             for id in std::mem::take(&mut self.busy) {
-                self.go_on(id);
+                self.transfer(id);
             }
         }
     }
 
-    fn event(&mut self, event: &Event) {
-        let Some(index) = event.token().0.checked_sub(CONNECTIONS) else {
-            self.accepts |= event.token() == LISTENERS;
+    fn handle_event(&mut self, event: &Event) {
+        let Some(index) = event.token().0.checked_sub(FIRST_CONNECTION_TOKEN) else {
+            self.accept_pending |= event.token() == LISTENERS;
             return;
         };
         let id = index / 2;
@@ -419,40 +420,40 @@ impl Pump {
                 &mut connection.outgoing
             };
             flow.ready |= event.is_readable();
-            flow.ending |= event.is_read_closed();
+            flow.eof_pending |= event.is_read_closed();
             if index % 2 == 1 && event.is_write_closed() {
-                connection.give_up_soon();
+                connection.start_linger();
             }
-            connection.mark(id, &mut self.busy);
+            connection.mark_busy(id, &mut self.busy);
         }
     }
 
-    fn take_in(&mut self, arrived: Arrived) {
-        match arrived {
-            Arrived::Dialled(connection) => self.add(connection),
-            Arrived::Listener(mut open) => {
+    fn register_item(&mut self, item: PumpItem) {
+        match item {
+            PumpItem::Dialed(connection) => self.add(connection),
+            PumpItem::Listener(mut open) => {
                 let registered = open.listener.register(self.poll.registry(), LISTENERS);
-                registered.expect("the poll takes any socket");
+                registered.expect("the listener can be registered");
                 self.listeners.push(open);
-                self.accepts = true;
+                self.accept_pending = true;
             }
         }
     }
 
     fn accept(&mut self) {
-        let Some(handshakes) = self.handshakes.as_mut().filter(|_| self.accepts) else {
+        let Some(handshakes) = self.handshakes.as_mut().filter(|_| self.accept_pending) else {
             return;
         };
-        for (door, open) in self.listeners.iter().enumerate() {
+        for (listener, open) in self.listeners.iter().enumerate() {
             loop {
                 if self.connections.len() + handshakes.pending >= CONNECTIONS_MAX {
                     return;
                 }
                 match open.listener.accept() {
-                    Ok((socket, remote)) => handshakes.begin(Arrival {
+                    Ok((socket, remote)) => handshakes.submit(AcceptedConnection {
                         socket,
                         remote,
-                        door,
+                        listener,
                         accepts_plain: false,
                         checks_host: open.checks_hosts,
                     }),
@@ -465,29 +466,31 @@ impl Pump {
                 }
             }
         }
-        self.accepts = false;
+        self.accept_pending = false;
     }
 
     fn take_handshakes(&mut self) {
-        let outcomes = self.handshakes.as_mut().map(Handshakes::take);
+        let outcomes = self.handshakes.as_mut().map(HandshakePool::take_outcomes);
         for outcome in outcomes.into_iter().flatten() {
             match outcome {
-                Outcome::Gone => {}
-                Outcome::Rejected(rejected) => {
-                    self.shared.tell(|news| news.rejected.push(*rejected));
+                HandshakeOutcome::Closed => {}
+                HandshakeOutcome::Rejected(rejected) => {
+                    self.shared
+                        .push_event(|socket_events| socket_events.rejected.push(*rejected));
                 }
-                Outcome::Admitted(one) => {
+                HandshakeOutcome::Admitted(admitted) => {
                     // Without a file descriptor it goes as it has come.
                     let Ok((near, plain)) = plain_pair() else {
                         continue;
                     };
-                    self.add(Connection::new(one.socket, near, None));
+                    self.add(Connection::new(admitted.socket, near, None));
                     let accepted = Accepted {
                         plain,
-                        listener: one.door,
-                        remote: one.remote,
+                        listener: admitted.listener,
+                        remote: admitted.remote,
                     };
-                    self.shared.tell(|news| news.accepted.push(accepted));
+                    self.shared
+                        .push_event(|socket_events| socket_events.accepted.push(accepted));
                 }
             }
         }
@@ -497,33 +500,33 @@ impl Pump {
         let id = self.next;
         self.next += 1;
         let registry = self.poll.registry();
-        let token = CONNECTIONS + id * 2;
+        let token = FIRST_CONNECTION_TOKEN + id * 2;
         let registered = connection
             .secure
             .register(registry, Token(token))
             .and_then(|()| connection.plain.register(registry, Token(token + 1)));
         if registered.is_ok() {
-            connection.mark(id, &mut self.busy);
+            connection.mark_busy(id, &mut self.busy);
             self.connections.insert(id, connection);
         }
     }
 
-    fn go_on(&mut self, id: usize) {
+    fn transfer(&mut self, id: usize) {
         let Some(connection) = self.connections.get_mut(&id) else {
             return;
         };
         connection.is_busy = false;
-        match connection.go_on(&mut self.buffer) {
-            Ok(true) => connection.mark(id, &mut self.busy),
+        match connection.transfer(&mut self.buffer) {
+            Ok(true) => connection.mark_busy(id, &mut self.busy),
             // JavaScript sends no more, and so wants no more either.
             Ok(false) if connection.outgoing.ended => {
                 self.connections.remove(&id);
             }
             Ok(false) => {}
             Err(error) => {
-                let broken = self.connections.remove(&id).expect("it is there");
+                let broken = self.connections.remove(&id).expect("the connection exists");
                 if let Some(dial) = broken.dial {
-                    self.shared.failed(Failed {
+                    self.shared.report_failure(DialFailure {
                         dial,
                         errno: error.raw_os_error().unwrap_or(0),
                         why: error.to_string(),
@@ -563,14 +566,14 @@ impl Connection {
         }
     }
 
-    fn mark(&mut self, id: usize, busy: &mut Vec<usize>) {
+    fn mark_busy(&mut self, id: usize, busy: &mut Vec<usize>) {
         if !std::mem::replace(&mut self.is_busy, true) {
             busy.push(id);
         }
     }
 
     /// Nobody waits for it any more.
-    fn give_up_soon(&mut self) {
+    fn start_linger(&mut self) {
         if let Socket::Tls(stream) = &mut self.secure
             && let Socket::Tcp(tcp) = stream.socket_mut()
         {
@@ -580,16 +583,16 @@ impl Connection {
     }
 
     /// Moves a buffer each way at most. `true`: there may be more. An error is one of the side with TLS.
-    fn go_on(&mut self, buffer: &mut [u8]) -> io::Result<bool> {
+    fn transfer(&mut self, buffer: &mut [u8]) -> io::Result<bool> {
         let (secure, plain) = (&mut self.secure, &mut self.plain);
-        let Ok(mut more) = self.outgoing.go_on(plain, secure, buffer) else {
+        let Ok(mut more) = self.outgoing.transfer(plain, secure, buffer) else {
             // JavaScript has closed its end and not read all.
             self.outgoing.ended = true;
             return Ok(false);
         };
         // If the other side takes no more, it may have said why.
         self.incoming.ready |= self.outgoing.ended;
-        more |= self.incoming.go_on(secure, plain, buffer)?;
+        more |= self.incoming.transfer(secure, plain, buffer)?;
         Ok(more)
     }
 }
@@ -598,23 +601,28 @@ impl Connection {
 #[derive(Default)]
 struct Flow {
     /// Read, and not taken yet.
-    held: Vec<u8>,
+    unsent: Vec<u8>,
     /// There may be something to read.
     ready: bool,
     /// The end is known to be among that: a short read does not mean that nothing more comes.
-    ending: bool,
+    eof_pending: bool,
     /// The end has been passed on.
     ended: bool,
 }
 
 impl Flow {
     /// Moves a buffer at most. `true`: there may be more. An error is one of `from`.
-    fn go_on(&mut self, from: &mut Socket, to: &mut Socket, buffer: &mut [u8]) -> io::Result<bool> {
-        if !self.held.is_empty() {
-            let held = std::mem::take(&mut self.held);
-            self.pass_on(&held, to);
+    fn transfer(
+        &mut self,
+        from: &mut Socket,
+        to: &mut Socket,
+        buffer: &mut [u8],
+    ) -> io::Result<bool> {
+        if !self.unsent.is_empty() {
+            let unsent = std::mem::take(&mut self.unsent);
+            self.write_or_buffer(&unsent, to);
         }
-        if self.ended || !self.ready || !self.held.is_empty() {
+        if self.ended || !self.ready || !self.unsent.is_empty() {
             return Ok(false);
         }
         match from.read(buffer) {
@@ -623,20 +631,20 @@ impl Flow {
                 self.ended = true;
             }
             Ok(count) => {
-                self.ready = count == buffer.len() || self.ending;
-                self.pass_on(&buffer[..count], to);
+                self.ready = count == buffer.len() || self.eof_pending;
+                self.write_or_buffer(&buffer[..count], to);
             }
             Err(error) if error.kind() == ErrorKind::WouldBlock => self.ready = false,
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             Err(error) => return Err(error),
         }
-        Ok(self.ready && !self.ended && self.held.is_empty())
+        Ok(self.ready && !self.ended && self.unsent.is_empty())
     }
 
     /// What is not taken now is held; who has gone takes nothing.
-    fn pass_on(&mut self, bytes: &[u8], to: &mut Socket) {
+    fn write_or_buffer(&mut self, bytes: &[u8], to: &mut Socket) {
         match write_some(to, bytes) {
-            Some(count) => self.held.extend_from_slice(&bytes[count..]),
+            Some(count) => self.unsent.extend_from_slice(&bytes[count..]),
             None => self.ended = true,
         }
     }

@@ -9,8 +9,8 @@ const OWN: &[u8] = include_bytes!("../testdata/client.pem");
 const OWN_KEY: &[u8] = include_bytes!("../testdata/client.key");
 
 /// Of members that show one certificate, with the common name "client", and take only those with `common_name`.
-fn settings(common_name: &str) -> Settings {
-    Settings {
+fn settings(common_name: &str) -> TlsSettings {
+    TlsSettings {
         certificate: OWN.into(),
         key: OWN_KEY.into(),
         trusted_cas: Some(CA.into()),
@@ -20,33 +20,33 @@ fn settings(common_name: &str) -> Settings {
         allows_tls12: true,
         allows_tls13: true,
         cipher_suites: vec![],
-        names_users: false,
+        identifies_users: false,
     }
 }
 
-struct Rig {
+struct Harness {
     sockets: TlsSockets,
     woken: Receiver<()>,
     port: u16,
-    dialling: DialRules,
+    dialing: DialConfig,
 }
 
-impl Rig {
-    fn new(listening: &str, dialling: &str) -> Rig {
+impl Harness {
+    fn new(listening: &str, dialing: &str) -> Harness {
         let (wake, woken) = channel();
-        let wake = Box::new(move || wake.send(()).expect("the test goes on"));
+        let wake = Box::new(move || wake.send(()).expect("the test is running"));
         let sockets = TlsSockets::start(Some(&settings(listening)), wake);
-        let sockets = sockets.expect("good settings");
+        let sockets = sockets.expect("valid settings");
         let address = Address::Tcp {
             host: "127.0.0.1".into(),
             port: 0,
         };
         let bound = sockets.listen(&address, true).expect("a free port");
         let port = bound.parse::<SocketAddr>().expect("an address").port();
-        Rig {
+        Harness {
             sockets,
             woken,
-            dialling: DialRules::new(&settings(dialling), vec![]).expect("good settings"),
+            dialing: DialConfig::new(&settings(dialing), vec![]).expect("valid settings"),
             port,
         }
     }
@@ -61,28 +61,32 @@ impl Rig {
             local: None,
         };
         self.sockets
-            .dial(destination, self.dialling.clone())
+            .dial(destination, self.dialing.clone())
             .expect("a pair")
             .1
             .into()
     }
 
     /// What is told next.
-    fn news(&self) -> News {
-        self.woken.recv().expect("the sockets are there");
-        self.sockets.take()
+    fn events(&self) -> SocketEvents {
+        self.woken.recv().expect("the sockets are open");
+        self.sockets.take_events()
     }
 
     /// Both ends of a connection.
     fn connected(&self) -> (UnixStream, UnixStream) {
-        let dialled = self.dial(self.port);
-        let accepted = self.news().accepted.pop().expect("somebody has come");
+        let dialed = self.dial(self.port);
+        let accepted = self
+            .events()
+            .accepted
+            .pop()
+            .expect("a connection was accepted");
         assert_eq!(accepted.listener, 0);
-        (dialled, accepted.plain.into())
+        (dialed, accepted.plain.into())
     }
 }
 
-impl Drop for Rig {
+impl Drop for Harness {
     fn drop(&mut self) {
         self.sockets.close();
     }
@@ -93,69 +97,72 @@ fn bytes(count: u32) -> Vec<u8> {
 }
 
 #[test]
-fn bytes_go_both_ways_and_then_the_end() {
-    let rig = Rig::new("client", "client");
-    let (mut dialled, mut accepted) = rig.connected();
-    dialled.write_all(b"question").expect("taken");
-    let mut question = [0; 8];
-    accepted.read_exact(&mut question).expect("it comes");
-    assert_eq!(&question, b"question");
+fn forwards_data_in_both_directions_and_then_eof() {
+    let harness = Harness::new("client", "client");
+    let (mut dialed, mut accepted) = harness.connected();
+    dialed.write_all(b"question").expect("write");
+    let mut request = [0; 8];
+    accepted.read_exact(&mut request).expect("read");
+    assert_eq!(&request, b"question");
     let sent = bytes(3_000_000);
-    let answer = sent.clone();
-    let writer = std::thread::spawn(move || accepted.write_all(&answer));
+    let response = sent.clone();
+    let writer = std::thread::spawn(move || accepted.write_all(&response));
     let mut received = Vec::new();
-    dialled.read_to_end(&mut received).expect("all of it");
-    assert!(received == sent, "it is not what was sent");
-    writer.join().expect("no panic").expect("taken");
+    dialed.read_to_end(&mut received).expect("read");
+    assert!(received == sent, "received data differs from sent data");
+    writer.join().expect("no panic").expect("write");
 }
 
 #[test]
-fn who_reads_nothing_is_sent_no_more_than_sockets_hold() {
-    let rig = Rig::new("client", "client");
-    let (mut dialled, mut accepted) = rig.connected();
+fn applies_backpressure_when_the_receiver_does_not_read() {
+    let harness = Harness::new("client", "client");
+    let (mut dialed, mut accepted) = harness.connected();
     let sent = bytes(64 << 20);
     // Nothing is taken for so long: all that holds anything is full.
-    let patience = Some(Duration::from_millis(500));
-    dialled.set_write_timeout(patience).expect("a socket");
-    let mut taken = 0;
-    while let Ok(count) = dialled.write(&sent[taken..])
+    let timeout = Some(Duration::from_millis(500));
+    dialed.set_write_timeout(timeout).expect("a socket");
+    let mut written = 0;
+    while let Ok(count) = dialed.write(&sent[written..])
         && count > 0
     {
-        taken += count;
+        written += count;
     }
-    assert!(taken < sent.len(), "{taken} bytes wait somewhere");
-    drop(dialled);
+    assert!(written < sent.len(), "{written} bytes were buffered");
+    drop(dialed);
     let mut received = Vec::new();
-    accepted.read_to_end(&mut received).expect("all of it");
-    assert!(received == sent[..taken], "it is not what was sent");
+    accepted.read_to_end(&mut received).expect("read");
+    assert!(
+        received == sent[..written],
+        "received data differs from sent data"
+    );
 }
 
 #[test]
-fn who_is_refused_hears_why() {
-    let reasons = |listening: &str, dialling: &str| {
-        let rig = Rig::new(listening, dialling);
-        let _plain = rig.dial(rig.port);
+fn reports_a_rejection_on_both_sides() {
+    let reasons = |listening: &str, dialing: &str| {
+        let harness = Harness::new(listening, dialing);
+        let _plain = harness.dial(harness.port);
         let (mut server, mut client) = (None, None);
         while server.is_none() || client.is_none() {
-            let mut news = rig.news();
-            server = server.or(news.rejected.pop().map(|rejected| rejected.why));
-            client = client.or(news.failed.pop().map(|failed| failed.why));
+            let mut events = harness.events();
+            server = server.or(events.rejected.pop().map(|rejected| rejected.why));
+            client = client.or(events.failed.pop().map(|failed| failed.why));
         }
         (server.unwrap_or_default(), client.unwrap_or_default())
     };
-    let refusal = || "client certificate authentication failed".to_string();
+    let rejection = || "client certificate authentication failed".to_string();
     let alert = || "remote error: tls: bad certificate".to_string();
-    assert_eq!(reasons("other", "client"), (refusal(), alert()));
-    assert_eq!(reasons("client", "other"), (alert(), refusal()));
+    assert_eq!(reasons("other", "client"), (rejection(), alert()));
+    assert_eq!(reasons("client", "other"), (alert(), rejection()));
 }
 
 #[test]
-fn a_port_where_nobody_listens_is_told_by_the_systems_number() {
-    let rig = Rig::new("client", "client");
+fn reports_the_errno_for_a_closed_port() {
+    let harness = Harness::new("client", "client");
     let free = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let port = free.local_addr().expect("bound").port();
     drop(free);
-    let _plain = rig.dial(port);
-    let failed = rig.news().failed.pop().expect("nobody is there");
+    let _plain = harness.dial(port);
+    let failed = harness.events().failed.pop().expect("the dial failed");
     assert_eq!((failed.dial, failed.errno), (0, libc::ECONNREFUSED));
 }

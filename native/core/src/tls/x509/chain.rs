@@ -64,7 +64,7 @@ impl Roots {
         purpose: Purpose,
         now: i64,
     ) -> Result<(), ChainError> {
-        check_alone(leaf, now)?;
+        check_certificate(leaf, now)?;
         if self.0.iter().any(|root| root.der == leaf.der) {
             return check_path(&[leaf], purpose);
         }
@@ -127,7 +127,7 @@ fn attempts<'a>(
 }
 
 /// The checks that apply to a certificate in any position.
-fn check_alone(certificate: &Certificate, now: i64) -> Result<(), ChainError> {
+fn check_certificate(certificate: &Certificate, now: i64) -> Result<(), ChainError> {
     let Certificate {
         not_before,
         not_after,
@@ -166,7 +166,7 @@ fn check_issuer(issuer: &Certificate, is_anchor: bool, now: i64) -> Result<(), S
         issuer
             .key_type
             .check_usable()
-            .and(check_alone(issuer, now).map_err(ChainError::into_text))
+            .and(check_certificate(issuer, now).map_err(ChainError::into_text))
     };
     checked.map_err(|cause| {
         format!(

@@ -16,13 +16,13 @@ impl RevokedSerials {
             .filter(|block| block.label == "X509 CRL");
         let lists: Vec<Vec<u8>> = blocks.map(|block| block.der).collect();
         // PEM skips a damaged block, which would reinstate the certificates in it.
-        let begun = file
+        let begin_count = file
             .windows(19)
             .filter(|text| text == b"-----BEGIN X509 CRL")
             .count();
         let serials = match lists.len() {
             0 => serials(file),
-            count if count == begun => {
+            count if count == begin_count => {
                 let each: Option<Vec<_>> = lists.iter().map(|list| serials(list)).collect();
                 each.map(|each| each.concat())
             }

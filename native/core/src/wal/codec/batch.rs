@@ -16,13 +16,13 @@ const PADDING_BYTE: u8 = 0xff;
 
 /// Where a batch lies; its head's CRC starts from this.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct BatchLocation {
     pub segment_id: u32,
     pub sequence: u64,
     pub offset: u64,
 }
 
-impl Place {
+impl BatchLocation {
     fn seed(&self) -> u32 {
         let mut bytes = [0; 20];
         bytes[..4].copy_from_slice(&self.segment_id.to_le_bytes());
@@ -56,13 +56,13 @@ pub fn is_zero(bytes: &[u8]) -> bool {
 
 /// Completes a batch in place: `batch[..used]` holds room for the head and then records without CRC,
 /// `batch.len()` is `used` in whole blocks. Returns the chain for the next batch.
-pub fn seal(batch: &mut [u8], used: usize, place: Place, chain: Chain) -> Chain {
+pub fn seal(batch: &mut [u8], used: usize, location: BatchLocation, chain: Chain) -> Chain {
     assert_eq!(batch.len(), padded(used), "seal: batch length");
     put_batch_head(batch, used, chain);
-    let mut crc = put_checksums(batch, used, place);
+    let mut crc = put_checksums(batch, used, location);
     batch[used..].fill(PADDING_BYTE);
     if has_zero_sector(batch) {
-        crc = seal_masked(batch, used, place);
+        crc = seal_masked(batch, used, location);
     }
     Chain {
         number: chain.number + 1,
@@ -81,8 +81,8 @@ fn put_batch_head(batch: &mut [u8], used: usize, chain: Chain) {
 }
 
 /// Fills in the records' checksums and returns the last one.
-fn put_checksums(batch: &mut [u8], used: usize, place: Place) -> u32 {
-    let mut crc = place.seed();
+fn put_checksums(batch: &mut [u8], used: usize, location: BatchLocation) -> u32 {
+    let mut crc = location.seed();
     let mut at = 0;
     while at < used {
         let length = u32_at(batch, at + 4) as usize;
@@ -101,7 +101,7 @@ fn has_zero_sector(batch: &[u8]) -> bool {
 /// Chooses a mask that leaves no sector zero, and redoes the CRCs, since the head names the mask.
 /// At most one mask a sector can fail, so the search ends.
 #[cold]
-fn seal_masked(batch: &mut [u8], used: usize, place: Place) -> u32 {
+fn seal_masked(batch: &mut [u8], used: usize, location: BatchLocation) -> u32 {
     let mut mask = 0x9e37_79b9_7f4a_7c15u64;
     while batch[SECTOR_BYTES..]
         .chunks_exact(SECTOR_BYTES)
@@ -110,7 +110,7 @@ fn seal_masked(batch: &mut [u8], used: usize, place: Place) -> u32 {
         mask = mask.wrapping_add(0x2545_f491_4f6c_dd1d);
     }
     batch[HEADER_BYTES + 16..HEADER_BYTES + 24].copy_from_slice(&mask.to_le_bytes());
-    let crc = put_checksums(batch, used, place);
+    let crc = put_checksums(batch, used, location);
     apply_mask(batch, mask);
     crc
 }
@@ -143,7 +143,7 @@ impl BatchHead {
 }
 
 /// Reads a batch's first sector. It is whole or not there at all, so an error is damage.
-pub fn read_batch_head(sector: &[u8], place: Place) -> Result<BatchHead, Malformed> {
+pub fn read_batch_head(sector: &[u8], location: BatchLocation) -> Result<BatchHead, Malformed> {
     let record = record_at(&sector[..BATCH_HEAD_BYTES], 0)?;
     if record.kind != Kind::BatchHead
         || record.length != BATCH_HEAD_BYTES
@@ -151,15 +151,15 @@ pub fn read_batch_head(sector: &[u8], place: Place) -> Result<BatchHead, Malform
     {
         return Err(Malformed("no batch head"));
     }
-    if crc32c::crc32c_append(place.seed(), &sector[4..BATCH_HEAD_BYTES]) != u32_at(sector, 0) {
-        return Err(Malformed("batch head checksum"));
+    if crc32c::crc32c_append(location.seed(), &sector[4..BATCH_HEAD_BYTES]) != u32_at(sector, 0) {
+        return Err(Malformed("batch head checksum mismatch"));
     }
     if u32_at(record.data, 0) != BATCH_MAGIC {
-        return Err(Malformed("batch head magic"));
+        return Err(Malformed("invalid batch head magic"));
     }
     let used = u32_at(record.data, 4) as usize;
     if !(BATCH_HEAD_BYTES..=RECORD_BYTES_MAX).contains(&used) {
-        return Err(Malformed("batch length"));
+        return Err(Malformed("invalid batch length"));
     }
     let chain = Chain {
         number: record.index,
@@ -179,7 +179,7 @@ pub fn is_torn(batch: &[u8]) -> bool {
 
 /// Unmasks a batch in place and checks every CRC and the padding. Returns the last CRC,
 /// or the position of the first damage.
-pub fn open_batch(batch: &mut [u8], head: &BatchHead) -> Result<u32, (usize, Malformed)> {
+pub fn verify_batch(batch: &mut [u8], head: &BatchHead) -> Result<u32, (usize, Malformed)> {
     if head.mask != 0 {
         apply_mask(batch, head.mask);
     }
@@ -189,7 +189,7 @@ pub fn open_batch(batch: &mut [u8], head: &BatchHead) -> Result<u32, (usize, Mal
         let record = record_at(&batch[..head.used], at).map_err(|malformed| (at, malformed))?;
         crc = crc32c::crc32c_append(crc, &batch[at + 4..at + record.length]);
         if crc != u32_at(batch, at) {
-            return Err((at, Malformed("record checksum")));
+            return Err((at, Malformed("record checksum mismatch")));
         }
         if record.kind == Kind::BatchHead {
             return Err((at, Malformed("batch head within a batch")));
@@ -200,7 +200,7 @@ pub fn open_batch(batch: &mut [u8], head: &BatchHead) -> Result<u32, (usize, Mal
         .iter()
         .position(|&byte| byte != PADDING_BYTE)
     {
-        Some(i) => Err((head.used + i, Malformed("batch padding"))),
+        Some(i) => Err((head.used + i, Malformed("invalid batch padding"))),
         None => Ok(crc),
     }
 }
@@ -210,17 +210,17 @@ mod tests {
     use super::*;
     use crate::wal::codec::{Entries, HardState, put_entries, put_hard_state, read_hard_state};
 
-    const PLACE: Place = Place {
+    const LOCATION: BatchLocation = BatchLocation {
         segment_id: 7,
         sequence: 3,
         offset: 8192,
     };
 
-    fn sealed(records: &[u8], place: Place, chain: Chain) -> (Vec<u8>, Chain) {
+    fn sealed(records: &[u8], location: BatchLocation, chain: Chain) -> (Vec<u8>, Chain) {
         let used = BATCH_HEAD_BYTES + records.len();
         let mut batch = vec![0; padded(used)];
         batch[BATCH_HEAD_BYTES..used].copy_from_slice(records);
-        let next = seal(&mut batch, used, place, chain);
+        let next = seal(&mut batch, used, location, chain);
         (batch, next)
     }
 
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sealed_batch_reads_back() {
+    fn a_sealed_batch_round_trips() {
         let mut records = entries_of(b"abcdefgh!");
         put_hard_state(
             &mut records,
@@ -249,11 +249,11 @@ mod tests {
             },
         );
         let chain = Chain { number: 4, crc: 99 };
-        let (mut batch, next) = sealed(&records, PLACE, chain);
-        let head = read_batch_head(&batch[..SECTOR_BYTES], PLACE).unwrap();
+        let (mut batch, next) = sealed(&records, LOCATION, chain);
+        let head = read_batch_head(&batch[..SECTOR_BYTES], LOCATION).unwrap();
         assert_eq!(head.chain, chain);
         assert_eq!(head.length(), batch.len());
-        assert_eq!(open_batch(&mut batch, &head), Ok(next.crc));
+        assert_eq!(verify_batch(&mut batch, &head), Ok(next.crc));
         let record = record_at(&batch, BATCH_HEAD_BYTES).unwrap();
         let entries = Entries::read(&record).unwrap();
         assert_eq!(
@@ -270,25 +270,25 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_counts_only_at_its_place() {
-        let (batch, _) = sealed(&entries_of(b"abc"), PLACE, Chain::default());
-        for place in [
-            Place {
+    fn a_batch_is_valid_only_at_its_location() {
+        let (batch, _) = sealed(&entries_of(b"abc"), LOCATION, Chain::default());
+        for location in [
+            BatchLocation {
                 segment_id: 8,
-                ..PLACE
+                ..LOCATION
             },
-            Place {
+            BatchLocation {
                 sequence: 4,
-                ..PLACE
+                ..LOCATION
             },
-            Place {
+            BatchLocation {
                 offset: 4096,
-                ..PLACE
+                ..LOCATION
             },
         ] {
             assert_eq!(
-                read_batch_head(&batch, place),
-                Err(Malformed("batch head checksum"))
+                read_batch_head(&batch, location),
+                Err(Malformed("batch head checksum mismatch"))
             );
         }
     }
@@ -301,24 +301,24 @@ mod tests {
             word.copy_from_slice(&0x9e37_79b9_7f4a_7c15u64.to_le_bytes());
         }
         let records = entries_of(&data);
-        let (mut batch, next) = sealed(&records, PLACE, Chain::default());
+        let (mut batch, next) = sealed(&records, LOCATION, Chain::default());
         assert!(!is_torn(&batch));
-        let head = read_batch_head(&batch, PLACE).unwrap();
+        let head = read_batch_head(&batch, LOCATION).unwrap();
         assert_ne!(head.mask, 0);
-        assert_eq!(open_batch(&mut batch, &head), Ok(next.crc));
+        assert_eq!(verify_batch(&mut batch, &head), Ok(next.crc));
         let record = record_at(&batch, BATCH_HEAD_BYTES).unwrap();
         assert_eq!(Entries::read(&record).unwrap().bytes, data);
     }
 
     #[test]
-    fn every_flipped_bit_is_seen() {
-        let (good, next) = sealed(&entries_of(b"abcdefgh"), PLACE, Chain::default());
+    fn detects_every_flipped_bit() {
+        let (good, next) = sealed(&entries_of(b"abcdefgh"), LOCATION, Chain::default());
         for bit in 0..good.len() * 8 {
             let mut batch = good.clone();
             batch[bit / 8] ^= 1 << (bit % 8);
-            let read = read_batch_head(&batch, PLACE)
+            let read = read_batch_head(&batch, LOCATION)
                 .map_err(|malformed| (0, malformed))
-                .and_then(|head| open_batch(&mut batch, &head));
+                .and_then(|head| verify_batch(&mut batch, &head));
             assert_ne!(read, Ok(next.crc), "bit {bit}");
         }
     }

@@ -16,7 +16,7 @@ pub fn put_entries(
 ) {
     assert!(
         !ends.is_empty() && ends.len() == types.len(),
-        "entries: ends and types"
+        "entries: ends and types must be nonempty and of equal length"
     );
     let mut head = [0; ENTRIES_HEAD_BYTES];
     head[..8].copy_from_slice(&term.to_le_bytes());
@@ -47,7 +47,7 @@ impl<'a> Entries<'a> {
     pub fn read(record: &Record<'a>) -> Result<Self, Malformed> {
         let data = record.data;
         if data.len() < ENTRIES_HEAD_BYTES {
-            return Err(Malformed("entries cut short"));
+            return Err(Malformed("truncated entries record"));
         }
         let (term, count, size) = (
             u64_at(data, 0),
@@ -56,13 +56,13 @@ impl<'a> Entries<'a> {
         );
         let rest = &data[ENTRIES_HEAD_BYTES..];
         if count == 0 || count > rest.len() / 5 || rest.len() != count * 5 + size {
-            return Err(Malformed("entries count"));
+            return Err(Malformed("invalid entry count"));
         }
         if term > SAFE_INTEGER_MAX
             || record.index == 0
             || record.index + count as u64 > SAFE_INTEGER_MAX
         {
-            return Err(Malformed("entries term or index"));
+            return Err(Malformed("invalid entry term or index"));
         }
         let (ends, rest) = rest.split_at(count * 4);
         let (types, bytes) = rest.split_at(count);
@@ -77,12 +77,12 @@ impl<'a> Entries<'a> {
         for i in 0..count {
             let end = entries.end(i);
             if end < last {
-                return Err(Malformed("entries ends"));
+                return Err(Malformed("invalid entry offsets"));
             }
             last = end;
         }
         if last != size {
-            return Err(Malformed("entries ends"));
+            return Err(Malformed("invalid entry offsets"));
         }
         Ok(entries)
     }
@@ -132,7 +132,7 @@ mod tests {
     use crate::wal::codec::record_at;
 
     #[test]
-    fn a_slice_of_entries_is_a_record_of_its_own() {
+    fn encodes_a_slice_of_entries_as_a_separate_record() {
         let records = {
             let mut out = Vec::new();
             put_entries(&mut out, 5, 10, &[2, 2, 8], &[0, 1, 0], b"abcdefgh");

@@ -27,8 +27,8 @@ mod entries;
 mod record;
 
 pub use batch::{
-    BATCH_HEAD_BYTES, BLOCK_BYTES, BatchHead, Chain, Place, SECTOR_BYTES, is_torn, is_zero,
-    open_batch, padded, read_batch_head, seal,
+    BATCH_HEAD_BYTES, BLOCK_BYTES, BatchHead, BatchLocation, Chain, SECTOR_BYTES, is_torn, is_zero,
+    padded, read_batch_head, seal, verify_batch,
 };
 pub use entries::{Entries, put_entries};
 #[cfg(test)]

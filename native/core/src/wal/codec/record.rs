@@ -105,7 +105,7 @@ pub fn record_at(bytes: &[u8], at: usize) -> Result<Record<'_>, Malformed> {
         .get(at..)
         .ok_or(Malformed("record outside its batch"))?;
     if rest.len() < HEADER_BYTES {
-        return Err(Malformed("record header cut short"));
+        return Err(Malformed("truncated record header"));
     }
     let length = u32_at(rest, 4) as usize;
     if length < HEADER_BYTES
@@ -113,16 +113,16 @@ pub fn record_at(bytes: &[u8], at: usize) -> Result<Record<'_>, Malformed> {
         || length > RECORD_BYTES_MAX
         || !length.is_multiple_of(8)
     {
-        return Err(Malformed("record length"));
+        return Err(Malformed("invalid record length"));
     }
-    let kind = Kind::from_u8(rest[8]).ok_or(Malformed("record kind"))?;
+    let kind = Kind::from_u8(rest[8]).ok_or(Malformed("invalid record kind"))?;
     let padding = rest[9] as usize;
     if padding > 7 || HEADER_BYTES + padding > length {
-        return Err(Malformed("record padding"));
+        return Err(Malformed("invalid record padding"));
     }
     let index = u64_at(rest, 16);
     if index > SAFE_INTEGER_MAX {
-        return Err(Malformed("record index"));
+        return Err(Malformed("invalid record index"));
     }
     let data = &rest[HEADER_BYTES..length - padding];
     Ok(Record {
@@ -193,7 +193,7 @@ pub fn put_segment_head(out: &mut Vec<u8>, segment_bytes: u64, last_index: u64) 
 
 pub fn read_hard_state(record: &Record<'_>) -> Result<HardState, Malformed> {
     if record.data.len() != 24 {
-        return Err(Malformed("hard state length"));
+        return Err(Malformed("invalid hard state length"));
     }
     let state = HardState {
         term: u64_at(record.data, 0),
@@ -201,18 +201,18 @@ pub fn read_hard_state(record: &Record<'_>) -> Result<HardState, Malformed> {
         commit: u64_at(record.data, 16),
     };
     if state.term > SAFE_INTEGER_MAX || state.commit > SAFE_INTEGER_MAX {
-        return Err(Malformed("hard state term or commit"));
+        return Err(Malformed("invalid hard state term or commit index"));
     }
     Ok(state)
 }
 
 pub fn read_snapshot_mark(record: &Record<'_>) -> Result<SnapshotMark, Malformed> {
     if record.data.len() < 8 {
-        return Err(Malformed("snapshot mark length"));
+        return Err(Malformed("invalid snapshot mark length"));
     }
     let term = u64_at(record.data, 0);
     if term > SAFE_INTEGER_MAX {
-        return Err(Malformed("snapshot mark term"));
+        return Err(Malformed("invalid snapshot mark term"));
     }
     let install = record.flags & FLAG_INSTALL != 0;
     Ok(SnapshotMark {
@@ -226,10 +226,10 @@ pub fn read_snapshot_mark(record: &Record<'_>) -> Result<SnapshotMark, Malformed
 /// A segment's size as its head says.
 pub fn read_segment_head(record: &Record<'_>) -> Result<u64, Malformed> {
     if record.data.len() != 16 {
-        return Err(Malformed("segment head length"));
+        return Err(Malformed("invalid segment head length"));
     }
     if u64_at(record.data, 0) != FORMAT_VERSION {
-        return Err(Malformed("segment format is of another version"));
+        return Err(Malformed("unsupported segment format version"));
     }
     Ok(u64_at(record.data, 8))
 }
@@ -256,7 +256,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn marks_and_segment_heads_read_back() {
+    fn snapshot_marks_and_segment_heads_round_trip() {
         let mark = SnapshotMark {
             index: 9,
             term: 2,

@@ -1,7 +1,7 @@
 //! A small log cut, flipped, zeroed and overwritten at every sector: each outcome is the right one.
 
 use super::mem_disk::{Faults, MemDisk};
-use super::model::{Model, create, open, options, plain, read_log};
+use super::model::{Model, create, normalized, open, options, read_log};
 use super::random::{Random, seed};
 use crate::wal::codec::{SECTOR_BYTES, is_zero, record_at};
 use crate::wal::error::WalError;
@@ -26,8 +26,8 @@ fn sample(appends: u64, entry_bytes_max: u64, seed: u64) -> Sample {
         let mut model = models.last().unwrap().clone();
         log.wal
             .append(&model.random_append(&mut random, entry_bytes_max), token);
-        log.follower.wait_durable(token);
-        models.push(plain(&model));
+        log.tracker.wait_durable(token);
+        models.push(normalized(&model));
     }
     log.wal.close();
     let (batches, appends_before) = batches(&disk);
@@ -66,10 +66,10 @@ fn batches(disk: &MemDisk) -> (Vec<(String, usize, usize)>, Vec<usize>) {
 }
 
 impl Sample {
-    fn damaged(&self, name: &str, damage: impl FnOnce(&mut Vec<u8>)) -> MemDisk {
+    fn corrupted_copy(&self, name: &str, corrupt: impl FnOnce(&mut Vec<u8>)) -> MemDisk {
         let disk = self.disk.copy();
         let mut bytes = disk.bytes(name);
-        damage(&mut bytes);
+        corrupt(&mut bytes);
         disk.set_bytes(name, bytes);
         disk
     }
@@ -78,18 +78,18 @@ impl Sample {
     fn expect(&self, disk: &MemDisk, appends: usize, what: &str) {
         let found = read_log(disk).unwrap_or_else(|error| panic!("{what}: {error}"));
         assert!(
-            plain(&found) == self.models[appends],
-            "{what}: not the log after {appends} appends"
+            normalized(&found) == self.models[appends],
+            "{what}: not the state after {appends} appends"
         );
     }
 
-    fn expect_refusal(&self, disk: &MemDisk, what: &str) -> (String, u64) {
+    fn expect_rejection(&self, disk: &MemDisk, what: &str) -> (String, u64) {
         match read_log(disk) {
             Err(WalError::Corrupt {
                 segment, offset, ..
             }) => (segment, offset),
             Err(error) => panic!("{what}: {error}"),
-            Ok(_) => panic!("{what}: read as if it were whole"),
+            Ok(_) => panic!("{what}: the corruption was not detected"),
         }
     }
 
@@ -100,7 +100,7 @@ impl Sample {
 
 /// (a) What was written after some moment is not there: that moment's acknowledged appends are.
 #[test]
-fn a_log_that_ends_at_any_sector_has_all_batches_before_it() {
+fn recovers_all_earlier_batches_when_the_wal_ends_at_any_sector() {
     let sample = sample(40, 3000, 1);
     let names: Vec<String> = sample
         .batches
@@ -109,14 +109,14 @@ fn a_log_that_ends_at_any_sector_has_all_batches_before_it() {
         .collect();
     for (i, (name, start, end)) in sample.batches.iter().enumerate() {
         for at in (*start..*end).step_by(SECTOR_BYTES) {
-            let disk = sample.damaged(name, |bytes| bytes[at..].fill(0));
+            let disk = sample.corrupted_copy(name, |bytes| bytes[at..].fill(0));
             for later in names.iter().filter(|later| *later > name) {
                 let zeros = vec![0; disk.bytes(later).len()];
                 disk.set_bytes(later, zeros);
             }
             let what = format!("{name} ends at {at}");
             if *start == 0 && i == 0 {
-                sample.expect_refusal(&disk, &what);
+                sample.expect_rejection(&disk, &what);
                 continue;
             }
             sample.expect(&disk, sample.appends_before[i], &what);
@@ -126,7 +126,7 @@ fn a_log_that_ends_at_any_sector_has_all_batches_before_it() {
 
 /// (a) A file that was shortened is not one that a crash left.
 #[test]
-fn a_segment_cut_short_is_refused() {
+fn rejects_a_truncated_segment() {
     let sample = sample(30, 3000, 2);
     let mut names: Vec<String> = sample
         .batches
@@ -136,16 +136,19 @@ fn a_segment_cut_short_is_refused() {
     names.dedup();
     for name in names {
         for at in (0..sample.disk.bytes(&name).len()).step_by(SECTOR_BYTES) {
-            let disk = sample.damaged(&name, |bytes| bytes.truncate(at));
-            let (segment, _) = sample.expect_refusal(&disk, &format!("{name} cut at {at}"));
-            assert!(segment >= name, "refused at {segment} where {name} was cut");
+            let disk = sample.corrupted_copy(&name, |bytes| bytes.truncate(at));
+            let (segment, _) = sample.expect_rejection(&disk, &format!("{name} cut at {at}"));
+            assert!(
+                segment >= name,
+                "rejected at {segment}, but {name} was truncated"
+            );
         }
     }
 }
 
 /// (b) A damaged sector is named, unless it is one of zeros in the newest batch.
 #[test]
-fn every_damaged_sector_is_refused_and_named() {
+fn reports_the_location_of_every_corrupt_sector() {
     let sample = sample(40, 3000, 3);
     let mut random = Random::new(33);
     let newest = sample.newest().clone();
@@ -154,21 +157,18 @@ fn every_damaged_sector_is_refused_and_named() {
         for at in (*start..*end).step_by(SECTOR_BYTES) {
             let other =
                 random.below((original.len() / SECTOR_BYTES) as u64) as usize * SECTOR_BYTES;
-            let damages: [(&str, Vec<u8>); 4] = [
+            let corruptions: [(&str, Vec<u8>); 4] = [
                 (
                     "flipped",
                     flipped(&original[at..at + SECTOR_BYTES], &mut random),
                 ),
                 ("random", random.bytes(SECTOR_BYTES)),
-                (
-                    "of another place",
-                    original[other..other + SECTOR_BYTES].to_vec(),
-                ),
+                ("misplaced", original[other..other + SECTOR_BYTES].to_vec()),
                 ("zero", vec![0; SECTOR_BYTES]),
             ];
-            for (kind, sector) in damages {
+            for (kind, sector) in corruptions {
                 let what = format!("{name} at {at} {kind}");
-                let disk = sample.damaged(name, |bytes| {
+                let disk = sample.corrupted_copy(name, |bytes| {
                     bytes[at..at + SECTOR_BYTES].copy_from_slice(&sector)
                 });
                 if sector == original[at..at + SECTOR_BYTES] {
@@ -176,11 +176,11 @@ fn every_damaged_sector_is_refused_and_named() {
                 } else if is_zero(&sector) && (name, start) == (&newest.0, &newest.1) {
                     sample.expect(&disk, sample.models.len() - 2, &what);
                 } else {
-                    let (segment, offset) = sample.expect_refusal(&disk, &what);
+                    let (segment, offset) = sample.expect_rejection(&disk, &what);
                     assert_eq!(&segment, name, "{what}");
                     assert!(
                         (*start as u64..*end as u64).contains(&offset),
-                        "{what}: named {offset}"
+                        "{what}: reported offset {offset}"
                     );
                 }
             }
@@ -197,23 +197,27 @@ fn flipped(sector: &[u8], random: &mut Random) -> Vec<u8> {
 
 /// (b) A batch that is whole, and at its place, but belongs to another history of the same segment.
 #[test]
-fn a_batch_that_does_not_follow_the_one_before_it_is_refused() {
+fn rejects_a_batch_that_breaks_the_chain() {
     let history = |fill: u8| {
         let disk = MemDisk::default();
         let log = create(&disk, options()).unwrap();
         let mut model = Model::default();
         for token in 1..=4 {
             log.wal.append(&model.append_one(fill), token);
-            log.follower.wait_durable(token);
+            log.tracker.wait_durable(token);
         }
         log.wal.close();
         disk
     };
     let (one, other) = (history(1), history(2));
-    let (places, _) = batches(&one);
-    assert_eq!(batches(&other).0, places, "the same segments and places");
+    let (locations, _) = batches(&one);
+    assert_eq!(
+        batches(&other).0,
+        locations,
+        "both histories have the same batch locations"
+    );
     // The head and the first batch of a history have nothing but what is the same before them.
-    for (name, start, end) in &places[2..] {
+    for (name, start, end) in &locations[2..] {
         let disk = one.copy();
         let mut bytes = disk.bytes(name);
         bytes[*start..*end].copy_from_slice(&other.bytes(name)[*start..*end]);
@@ -234,15 +238,15 @@ fn a_batch_that_does_not_follow_the_one_before_it_is_refused() {
 
 /// (b) Bits behind the log's end, where there should be zeros.
 #[test]
-fn bytes_behind_the_end_are_refused() {
+fn rejects_garbage_directly_after_the_end() {
     let sample = sample(10, 3000, 4);
     let (name, _, end) = sample.newest().clone();
     for at in (end..sample.disk.bytes(&name).len()).step_by(4096) {
         // A block that begins with zeros looks like a batch whose first sector was lost.
-        let disk = sample.damaged(&name, |bytes| bytes[at] = 1);
+        let disk = sample.corrupted_copy(&name, |bytes| bytes[at] = 1);
         if at == end {
-            let refused = sample.expect_refusal(&disk, "first block behind the end");
-            assert_eq!(refused, (name.clone(), end as u64));
+            let rejected = sample.expect_rejection(&disk, "first block after the end");
+            assert_eq!(rejected, (name.clone(), end as u64));
         } else {
             sample.expect(&disk, sample.models.len() - 1, "a later block");
         }
@@ -251,7 +255,7 @@ fn bytes_behind_the_end_are_refused() {
 
 /// (c) Any sectors of the newest batch may be missing.
 #[test]
-fn a_newest_batch_with_sectors_missing_is_cut() {
+fn truncates_a_last_batch_with_missing_sectors() {
     for (entry_bytes_max, seed) in [(60, 5), (5000, 6), (9000, 7)] {
         let sample = sample(12, entry_bytes_max, seed);
         let (name, start, end) = sample.newest().clone();
@@ -264,7 +268,7 @@ fn a_newest_batch_with_sectors_missing_is_cut() {
             } else {
                 random.next() & random.next()
             };
-            let disk = sample.damaged(&name, |bytes| {
+            let disk = sample.corrupted_copy(&name, |bytes| {
                 for sector in (0..sectors).filter(|sector| missing >> (sector % 64) & 1 == 1) {
                     let at = start + sector * SECTOR_BYTES;
                     bytes[at..at + SECTOR_BYTES].fill(0);
@@ -278,15 +282,15 @@ fn a_newest_batch_with_sectors_missing_is_cut() {
 }
 
 #[test]
-fn the_cut_area_is_zero_before_the_log_goes_on() {
+fn zeroes_a_torn_batch_before_appending() {
     let sample = sample(12, 9000, 6);
     let (name, start, end) = sample.newest().clone();
     for missing in [start, start + SECTOR_BYTES, end - SECTOR_BYTES] {
-        let disk = sample.damaged(&name, |bytes| {
+        let disk = sample.corrupted_copy(&name, |bytes| {
             bytes[missing..missing + SECTOR_BYTES].fill(0)
         });
         let (log, recovered, _) = open(&disk, options()).unwrap();
-        let (segment, from, length) = recovered.cut.unwrap();
+        let (segment, from, length) = recovered.torn_tail.unwrap();
         assert_eq!((&segment, from), (&name, start as u64));
         assert!(length > 0 && from + length <= end as u64);
         assert!(is_zero(&disk.bytes(&name)[start..]));
@@ -294,19 +298,22 @@ fn the_cut_area_is_zero_before_the_log_goes_on() {
         let records = model.random_append(&mut Random::new(99), 100);
         log.wal.append(&records, 1);
         log.wal.close();
-        assert!(plain(&read_log(&disk).unwrap()) == plain(&model));
+        assert!(normalized(&read_log(&disk).unwrap()) == normalized(&model));
     }
 }
 
 /// A power cut while the first batch after a cut is written: what is left of the one that was cut must not count.
 #[test]
-fn a_power_cut_behind_a_cut_leaves_nothing_of_what_was_cut() {
+fn a_power_failure_after_truncation_does_not_revive_the_torn_batch() {
     let sample = sample(12, 9000, 6);
     let (name, start, end) = sample.newest().clone();
-    let torn = sample.damaged(&name, |bytes| {
+    let torn = sample.corrupted_copy(&name, |bytes| {
         bytes[end - SECTOR_BYTES..end].fill(0);
     });
-    assert!(end - start > 2 * 4096, "it is longer than what comes after");
+    assert!(
+        end - start > 2 * 4096,
+        "the torn batch is longer than its replacement"
+    );
     let mut random = Random::new(3);
     let mut images = 0;
     for round in 0..200 {
@@ -324,8 +331,12 @@ fn a_power_cut_behind_a_cut_leaves_nothing_of_what_was_cut() {
             continue;
         };
         images += 1;
-        let found = plain(&read_log(&image).unwrap_or_else(|error| panic!("{round}: {error}")));
-        assert!(found == plain(&before) || found == plain(&after), "{round}");
+        let found =
+            normalized(&read_log(&image).unwrap_or_else(|error| panic!("{round}: {error}")));
+        assert!(
+            found == normalized(&before) || found == normalized(&after),
+            "{round}"
+        );
     }
     assert!(images > 50, "{images} images");
 }
@@ -343,7 +354,7 @@ fn mutated_logs_never_read_as_another_log() {
         .into_iter()
         .filter(|name| name.ends_with(".seg"))
         .collect();
-    let (mut refused, mut accepted) = (0, 0);
+    let (mut rejected, mut accepted) = (0, 0);
     for round in 0..3000 {
         let disk = sample.disk.copy();
         let mut zeroed = false;
@@ -354,25 +365,25 @@ fn mutated_logs_never_read_as_another_log() {
             disk.set_bytes(name, bytes);
         }
         match read_log(&disk) {
-            Err(WalError::Corrupt { .. }) => refused += 1,
+            Err(WalError::Corrupt { .. }) => rejected += 1,
             Err(error) => panic!("seed {seed} round {round}: {error}"),
             Ok(found) => {
                 accepted += 1;
-                let found = plain(&found);
+                let found = normalized(&found);
                 let which = sample.models.iter().rposition(|model| *model == found);
                 let lost = which.map(|which| sample.models.len() - 1 - which);
-                let right = if zeroed {
+                let is_correct = if zeroed {
                     lost.is_some()
                 } else {
                     lost == Some(0)
                 };
-                assert!(right, "seed {seed} round {round}: lost {lost:?}");
+                assert!(is_correct, "seed {seed} round {round}: lost {lost:?}");
             }
         }
     }
     assert!(
-        refused > 1000 && accepted > 10,
-        "{refused} refused, {accepted} accepted"
+        rejected > 1000 && accepted > 10,
+        "{rejected} rejected, {accepted} accepted"
     );
 }
 

@@ -4,19 +4,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::mem_disk::{Faults, MemDisk};
-use super::model::{Model, Opened, create, model_of, open, options, plain};
+use super::model::{Model, TestWal, create, model_of, normalized, open, options};
 use super::random::{Random, seed};
 use crate::wal::error::WalError;
 
 /// Appends at random until an image of the disk was taken. Returns the models after each append.
-fn write(log: &Opened, random: &mut Random, start: Model, captured: &AtomicU64) -> Vec<Model> {
+fn write(log: &TestWal, random: &mut Random, start: Model, captured: &AtomicU64) -> Vec<Model> {
     let mut models = vec![start];
     while captured.load(Ordering::SeqCst) == u64::MAX && models.len() < 300 {
         let mut model = models.last().unwrap().clone();
         let token = models.len() as u64;
         log.wal.append(&model.random_append(random, 4000), token);
         if random.below(3) == 0 {
-            log.follower.wait_durable(token);
+            log.tracker.wait_durable(token);
         }
         if random.below(10) == 0 {
             log.wal
@@ -28,15 +28,15 @@ fn write(log: &Opened, random: &mut Random, start: Model, captured: &AtomicU64) 
 }
 
 /// One life of a log up to a power cut at the operation `at`, and what is left behind.
-fn life(
+fn run_until_crash(
     disk: &MemDisk,
-    log: &Opened,
+    log: &TestWal,
     start: Model,
     at: u64,
     random: &mut Random,
 ) -> (MemDisk, Vec<Model>, usize) {
     let acknowledged = Arc::new(AtomicU64::new(u64::MAX));
-    let (follower, seen) = (log.follower.clone(), acknowledged.clone());
+    let (follower, seen) = (log.tracker.clone(), acknowledged.clone());
     disk.on_capture(Box::new(move || {
         seen.store(
             follower.acknowledged.load(Ordering::SeqCst),
@@ -60,7 +60,7 @@ fn life(
 }
 
 #[test]
-fn nothing_acknowledged_is_lost_over_many_power_cuts() {
+fn loses_no_acknowledged_data_across_many_power_failures() {
     let seed = seed(20_261_121);
     println!("SEED={seed}");
     let mut random = Random::new(seed);
@@ -68,19 +68,20 @@ fn nothing_acknowledged_is_lost_over_many_power_cuts() {
         let mut disk = MemDisk::default();
         let mut log = create(&disk, options()).unwrap();
         let mut model = Model::default();
-        for life_number in 0..6 {
+        for run in 0..6 {
             let at = random.below(400);
-            let (image, models, acknowledged) = life(&disk, &log, model, at, &mut random);
+            let (image, models, acknowledged) =
+                run_until_crash(&disk, &log, model, at, &mut random);
             drop(log);
             let (next, recovered, mut replay) = open(&image, options())
-                .unwrap_or_else(|e| panic!("seed {seed} round {round} life {life_number}: {e}"));
-            let found = plain(&model_of(&recovered, &mut replay).unwrap());
+                .unwrap_or_else(|e| panic!("seed {seed} round {round} run {run}: {e}"));
+            let found = normalized(&model_of(&recovered, &mut replay).unwrap());
             let which = models[acknowledged..]
                 .iter()
-                .position(|model| plain(model) == found);
+                .position(|model| normalized(model) == found);
             assert!(
                 which.is_some(),
-                "seed {seed} round {round} life {life_number}: acknowledged data is not there"
+                "seed {seed} round {round} run {run}: acknowledged data was lost"
             );
             assert_eq!(recovered.metadata, b"member 1");
             (disk, log, model) = (image, next, found);
@@ -89,7 +90,7 @@ fn nothing_acknowledged_is_lost_over_many_power_cuts() {
 }
 
 #[test]
-fn a_power_cut_while_a_log_is_made_leaves_none_or_a_whole_one() {
+fn a_power_failure_during_creation_leaves_no_wal_or_a_complete_one() {
     let mut random = Random::new(5);
     let mut whole = 0;
     for at in 0..12 {
@@ -109,7 +110,7 @@ fn a_power_cut_while_a_log_is_made_leaves_none_or_a_whole_one() {
                     whole += 1;
                 }
                 Err(WalError::Absent { .. }) => create(&image, options()).unwrap().wal.close(),
-                Err(error) => panic!("cut at {at}: {error}"),
+                Err(error) => panic!("power failure at {at}: {error}"),
             }
         }
     }

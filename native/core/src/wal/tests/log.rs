@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::mem_disk::{Faults, MemDisk};
-use super::model::{Model, Opened, create, model_of, open, options, plain, read_log};
+use super::model::{Model, TestWal, create, model_of, normalized, open, options, read_log};
 use super::random::Random;
 use crate::wal::codec::{HardState, SnapshotMark, put_entries, put_hard_state, put_snapshot_mark};
 use crate::wal::disk::{Disk, OsDisk};
@@ -12,7 +12,7 @@ use crate::wal::error::WalError;
 use crate::wal::log::Wal;
 use crate::wal::shared::{FLAG_FAILED, FLAG_SPACE_LOW, Options};
 use crate::wal::stats::STATS_NUMBERS;
-use crate::wal::writer::QUICK_BATCHES;
+use crate::wal::writer::FAST_BATCHES_MIN;
 
 fn entry(index: u64, data: &[u8]) -> Vec<u8> {
     let mut records = Vec::new();
@@ -44,12 +44,12 @@ fn mark(records: &mut Vec<u8>, index: u64) {
 }
 
 /// Appends committed entries `from..=to` of 5,000 bytes, one batch each.
-fn append_each(log: &Opened, from: u64, to: u64) {
+fn append_each(log: &TestWal, from: u64, to: u64) {
     for index in from..=to {
         let mut records = entry(index, &[index as u8; 5000]);
         commit(&mut records, index);
         log.wal.append(&records, index);
-        log.follower.wait_durable(index);
+        log.tracker.wait_durable(index);
     }
 }
 
@@ -77,7 +77,7 @@ fn a_new_log_is_empty_and_keeps_its_metadata() {
         (
             recovered.hard_state,
             recovered.last_index,
-            recovered.cut.clone()
+            recovered.torn_tail.clone()
         ),
         (None, 0, None)
     );
@@ -90,7 +90,7 @@ fn a_new_log_is_empty_and_keeps_its_metadata() {
 }
 
 #[test]
-fn a_directory_without_a_log_is_absent_and_a_second_opener_is_refused() {
+fn open_fails_if_the_wal_is_absent_or_locked() {
     let disk = MemDisk::default();
     assert!(matches!(
         open(&disk, options()),
@@ -104,7 +104,7 @@ fn a_directory_without_a_log_is_absent_and_a_second_opener_is_refused() {
 }
 
 #[test]
-fn a_folder_that_cannot_be_listed_is_not_an_absent_log() {
+fn an_unreadable_directory_is_not_reported_as_an_absent_wal() {
     let disk = MemDisk::default();
     create(&disk, options()).unwrap().wal.close();
     let list = |error| {
@@ -114,10 +114,10 @@ fn a_folder_that_cannot_be_listed_is_not_an_absent_log() {
         });
         open(&disk, options()).map(|_| ()).unwrap_err()
     };
-    let refused = list(libc::EACCES);
+    let denied = list(libc::EACCES);
     assert!(
-        matches!(&refused, WalError::Io { operation: "list", message, .. } if message.contains("denied")),
-        "{refused}"
+        matches!(&denied, WalError::Io { operation: "list", message, .. } if message.contains("denied")),
+        "{denied}"
     );
     assert!(matches!(list(libc::ENOENT), WalError::Absent { .. }));
 }
@@ -132,108 +132,108 @@ fn random_appends_read_back_over_many_segments() {
         log.wal
             .append(&model.random_append(&mut random, 3000), token);
         if random.below(4) == 0 {
-            log.follower.wait_durable(token);
+            log.tracker.wait_durable(token);
         }
     }
     log.wal.close();
     assert!(log.wal.failure().is_none());
     assert!(segments(&disk).len() > 5);
-    assert_eq!(plain(&read_log(&disk).unwrap()), plain(&model));
+    assert_eq!(normalized(&read_log(&disk).unwrap()), normalized(&model));
 }
 
 /// A log of 16 entries on a quick disk, with its first spare. It never rolls, so that only appends write.
-fn quick_log(disk: &MemDisk) -> Opened {
+fn fast_wal(disk: &MemDisk) -> TestWal {
     let large = Options {
         segment_bytes: 1 << 20,
         ..options()
     };
     let log = create(disk, large).unwrap();
     wait_for_segments(disk, 2);
-    for index in 1..=u64::from(QUICK_BATCHES) {
+    for index in 1..=u64::from(FAST_BATCHES_MIN) {
         log.wal.append(&entry(index, b"quick"), index);
-        log.follower.wait_durable(index);
+        log.tracker.wait_durable(index);
     }
     log
 }
 
 /// The writer's thread rests a moment after it has told of its last batch.
-fn append_here(log: &Opened, records: impl Fn(u64) -> Vec<u8>, first: u64) -> u64 {
+fn append_until_inline(log: &TestWal, records: impl Fn(u64) -> Vec<u8>, first: u64) -> u64 {
     for index in first.. {
-        if log.wal.append_here(&records(index), index) {
+        if log.wal.append_inline(&records(index), index) {
             return index;
         }
-        log.follower.wait_durable(index);
+        log.tracker.wait_durable(index);
     }
-    unreachable!("the disk is quick")
+    unreachable!("the disk is fast")
 }
 
 #[test]
-fn a_caller_writes_itself_when_the_log_rests_and_its_disk_is_quick() {
+fn writes_inline_when_idle_and_the_disk_is_fast() {
     let disk = MemDisk::default();
-    let log = quick_log(&disk);
-    let wakes = log.follower.wakes();
-    let index = append_here(&log, |index| entry(index, b"here"), 17);
+    let log = fast_wal(&disk);
+    let wakes = log.tracker.wakes();
+    let index = append_until_inline(&log, |index| entry(index, b"here"), 17);
     assert_eq!(log.wal.poll().durable, index);
-    assert!(log.follower.wakes() - wakes <= index - 17);
+    assert!(log.tracker.wakes() - wakes <= index - 17);
     log.wal.close();
     assert_eq!(read_log(&disk).unwrap().entries.len() as u64, index);
 }
 
 #[test]
-fn a_caller_does_not_wait_for_a_disk_that_was_slow() {
+fn does_not_write_inline_until_the_disk_has_been_fast() {
     let disk = MemDisk::default();
     let log = create(&disk, options()).unwrap();
-    assert!(!log.wal.append_here(&entry(1, b"too early"), 1));
-    log.follower.wait_durable(1);
+    assert!(!log.wal.append_inline(&entry(1, b"too early"), 1));
+    log.tracker.wait_durable(1);
     assert_eq!(read_log(&disk).unwrap().entries.len(), 1);
 }
 
 #[test]
-fn appends_of_thread_and_caller_read_back_in_order() {
+fn queued_and_inline_appends_read_back_in_order() {
     let mut random = Random::new(12);
     let disk = MemDisk::default();
     let log = create(&disk, options()).unwrap();
     let mut model = Model::default();
-    let mut here = 0;
+    let mut inline = 0;
     for token in 1..=2000 {
         let records = model.random_append(&mut random, 300);
         if random.below(20) == 0 {
             log.wal.append(&records, token);
-        } else if log.wal.append_here(&records, token) {
-            here += 1;
+        } else if log.wal.append_inline(&records, token) {
+            inline += 1;
             assert_eq!(log.wal.poll().durable, token);
         } else {
-            log.follower.wait_durable(token);
+            log.tracker.wait_durable(token);
         }
     }
     log.wal.close();
     assert!(log.wal.failure().is_none());
-    assert!(here > 100, "{here} of 2000");
+    assert!(inline > 100, "{inline} of 2000");
     assert!(segments(&disk).len() > 5);
-    assert_eq!(plain(&read_log(&disk).unwrap()), plain(&model));
+    assert_eq!(normalized(&read_log(&disk).unwrap()), normalized(&model));
 }
 
 #[test]
-fn a_failed_sync_of_a_caller_is_final() {
+fn a_failed_inline_sync_is_final() {
     let disk = MemDisk::default();
-    let log = quick_log(&disk);
-    let last = append_here(&log, |index| entry(index, b"here"), 17);
+    let log = fast_wal(&disk);
+    let last = append_until_inline(&log, |index| entry(index, b"here"), 17);
     disk.set_faults(Faults {
         sync: Some(disk.counts().1),
         ..Faults::default()
     });
-    assert!(!log.wal.append_here(&entry(last + 1, b"lost"), last + 1));
+    assert!(!log.wal.append_inline(&entry(last + 1, b"lost"), last + 1));
     // Was the disk slow a moment ago, the thread has taken it.
-    log.follower.wait(|_, flags| flags & FLAG_FAILED != 0);
+    log.tracker.wait(|_, flags| flags & FLAG_FAILED != 0);
     let writes = disk.counts().0;
-    assert!(!log.wal.append_here(&entry(last + 1, b"lost"), last + 2));
+    assert!(!log.wal.append_inline(&entry(last + 1, b"lost"), last + 2));
     log.wal.append(&entry(last + 1, b"lost"), last + 3);
     log.wal.close();
     assert_eq!((log.wal.poll().durable, disk.counts().0), (last, writes));
 }
 
 #[test]
-fn appends_go_on_behind_what_was_there() {
+fn appends_continue_after_reopening() {
     let disk = MemDisk::default();
     for round in 0..10 {
         let log = if round == 0 {
@@ -249,31 +249,31 @@ fn appends_go_on_behind_what_was_there() {
 }
 
 #[test]
-fn what_waits_goes_in_one_sync() {
+fn queued_appends_share_one_sync() {
     let disk = MemDisk::default();
     let log = create(&disk, options()).unwrap();
     let before = disk.counts().1;
     for index in 1..=1000 {
         log.wal.append(&entry(index, b"x"), index);
     }
-    log.follower.wait_durable(1000);
+    log.tracker.wait_durable(1000);
     let syncs = disk.counts().1 - before;
     log.wal.close();
     // One for the spare, and less than one for every ten appends.
     assert!(syncs < 100, "{syncs} syncs");
-    assert!(log.follower.wakes() <= syncs);
+    assert!(log.tracker.wakes() <= syncs);
     assert_eq!(read_log(&disk).unwrap().entries.len(), 1000);
 }
 
 #[test]
-fn batches_have_a_bound_and_one_append_may_exceed_it() {
+fn a_single_append_may_exceed_the_batch_size_limit() {
     let disk = MemDisk::default();
     let log = create(&disk, options()).unwrap();
     let large = Random::new(3).bytes(300_000);
     log.wal.append(&entry(1, b"small"), 1);
     log.wal.append(&entry(2, &large), 2);
     log.wal.append(&entry(3, b"small"), 3);
-    log.follower.wait_durable(3);
+    log.tracker.wait_durable(3);
     log.wal.close();
     let model = read_log(&disk).unwrap();
     assert_eq!(model.entries[&2].2, large);
@@ -291,7 +291,7 @@ fn batches_have_a_bound_and_one_append_may_exceed_it() {
 }
 
 #[test]
-fn released_segments_are_recycled_or_removed_and_those_behind_the_mark_stay() {
+fn recycles_or_removes_released_segments_but_keeps_those_after_the_mark() {
     let disk = MemDisk::default();
     let log = create(&disk, options()).unwrap();
     append_each(&log, 1, 100);
@@ -304,7 +304,7 @@ fn released_segments_are_recycled_or_removed_and_those_behind_the_mark_stay() {
     let mut records = Vec::new();
     mark(&mut records, 50);
     log.wal.append(&records, 1);
-    log.follower.wait_durable(1);
+    log.tracker.wait_durable(1);
     log.wal.release(100);
     wait_for_segments(&disk, 9);
     assert_eq!(
@@ -323,8 +323,8 @@ fn released_segments_are_recycled_or_removed_and_those_behind_the_mark_stay() {
     let (log, recovered, mut replay) = open(&disk, options()).unwrap();
     assert_eq!(recovered.mark.as_ref().unwrap().conf_state, b"conf");
     assert_eq!(
-        plain(&model_of(&recovered, &mut replay).unwrap()),
-        plain(&model)
+        normalized(&model_of(&recovered, &mut replay).unwrap()),
+        normalized(&model)
     );
     // A temporary file of the last run is gone.
     log.wal.close();
@@ -351,7 +351,7 @@ fn a_recycled_segment_is_zero_before_it_is_used() {
 
 /// Space that is only allocated costs a write of the file system's own at each sync of a fresh block.
 #[test]
-fn every_segment_is_written_all_over_before_it_is_used() {
+fn every_segment_is_fully_written_before_use() {
     let disk = MemDisk::default();
     let log = create(&disk, options()).unwrap();
     wait_for_segments(&disk, 2);
@@ -362,17 +362,17 @@ fn every_segment_is_written_all_over_before_it_is_used() {
 }
 
 #[test]
-fn missing_segments_are_refused() {
+fn rejects_a_wal_with_a_missing_segment() {
     let disk = MemDisk::default();
     let log = create(&disk, options()).unwrap();
     append_each(&log, 1, 40);
     log.wal.close();
     let names = segments(&disk);
     for (i, name) in names.iter().enumerate() {
-        let damaged = disk.copy();
-        damaged.remove(std::path::Path::new(name)).unwrap();
+        let incomplete = disk.copy();
+        incomplete.remove(std::path::Path::new(name)).unwrap();
         let spare_at_the_end = i + 1 == names.len();
-        assert_eq!(read_log(&damaged).is_ok(), spare_at_the_end, "{name}");
+        assert_eq!(read_log(&incomplete).is_ok(), spare_at_the_end, "{name}");
     }
 }
 
@@ -387,12 +387,12 @@ fn a_failed_sync_is_final() {
         ..Faults::default()
     });
     log.wal.append(&entry(4, b"lost"), 4);
-    log.follower.wait(|_, flags| flags & FLAG_FAILED != 0);
+    log.tracker.wait(|_, flags| flags & FLAG_FAILED != 0);
     let syncs = disk.counts().1;
     log.wal.append(&entry(5, b"after"), 5);
     log.wal.release(3);
     log.wal.close();
-    assert_eq!(log.follower.acknowledged.load(Ordering::SeqCst), 3);
+    assert_eq!(log.tracker.acknowledged.load(Ordering::SeqCst), 3);
     assert_eq!(disk.counts().1, syncs, "synced again after a failure");
     let failure = log.wal.failure().unwrap();
     assert!(
@@ -410,7 +410,7 @@ fn a_failed_sync_is_final() {
 
 /// The writer waits for a spare that cannot be made: it is told, whoever comes first, and nothing is written after.
 #[test]
-fn a_failed_preparer_ends_the_log_and_wakes_a_writer_that_waits_for_it() {
+fn a_preallocation_failure_stops_the_wal_and_wakes_a_waiting_writer() {
     for round in 0..100 {
         let disk = MemDisk::default();
         let log = create(&disk, options()).unwrap();
@@ -454,13 +454,13 @@ fn no_space_inside_a_batch_is_final() {
         ..Faults::default()
     });
     log.wal.append(&entry(2, b"lost"), 2);
-    log.follower.wait(|_, flags| flags & FLAG_FAILED != 0);
+    log.tracker.wait(|_, flags| flags & FLAG_FAILED != 0);
     assert!(log.wal.failure().unwrap().is_no_space());
-    assert_eq!(log.follower.acknowledged.load(Ordering::SeqCst), 1);
+    assert_eq!(log.tracker.acknowledged.load(Ordering::SeqCst), 1);
 }
 
 #[test]
-fn a_full_disk_is_told_while_there_is_still_room_and_so_is_its_end() {
+fn reports_low_space_early_and_clears_it_when_space_returns() {
     let disk = MemDisk::default();
     let log = create(&disk, options()).unwrap();
     wait_for_segments(&disk, 2);
@@ -470,21 +470,21 @@ fn a_full_disk_is_told_while_there_is_still_room_and_so_is_its_end() {
     });
     // Into the spare; another one cannot be made.
     append_each(&log, 1, 10);
-    log.follower.wait(|_, flags| flags & FLAG_SPACE_LOW != 0);
+    log.tracker.wait(|_, flags| flags & FLAG_SPACE_LOW != 0);
     append_each(&log, 11, 12);
     assert!(
         disk.names().iter().all(|name| !name.ends_with(".tmp")),
-        "space is held for nothing"
+        "a temporary file is wasting space"
     );
     disk.set_faults(Faults::default());
-    log.follower.wait(|_, flags| flags & FLAG_SPACE_LOW == 0);
+    log.tracker.wait(|_, flags| flags & FLAG_SPACE_LOW == 0);
     append_each(&log, 13, 40);
     log.wal.close();
     assert_eq!(read_log(&disk).unwrap().entries.len(), 40);
 }
 
 #[test]
-fn a_full_disk_ends_the_log_when_the_last_segment_is_full() {
+fn a_full_disk_stops_the_wal_when_the_last_segment_is_full() {
     let disk = MemDisk::default();
     let log = create(&disk, options()).unwrap();
     wait_for_segments(&disk, 2);
@@ -495,7 +495,7 @@ fn a_full_disk_ends_the_log_when_the_last_segment_is_full() {
     append_each(&log, 1, 30);
     let failure = log.wal.failure().unwrap();
     assert!(failure.is_no_space(), "{failure}");
-    let acknowledged = log.follower.acknowledged.load(Ordering::SeqCst);
+    let acknowledged = log.tracker.acknowledged.load(Ordering::SeqCst);
     log.wal.close();
     assert!(acknowledged > 10);
     assert_eq!(
@@ -505,7 +505,7 @@ fn a_full_disk_ends_the_log_when_the_last_segment_is_full() {
 }
 
 #[test]
-fn released_space_ends_a_shortage() {
+fn releasing_segments_clears_low_space() {
     let disk = MemDisk::default();
     let log = create(&disk, options()).unwrap();
     wait_for_segments(&disk, 2);
@@ -514,16 +514,16 @@ fn released_space_ends_a_shortage() {
         ..Faults::default()
     });
     append_each(&log, 1, 10);
-    log.follower.wait(|_, flags| flags & FLAG_SPACE_LOW != 0);
+    log.tracker.wait(|_, flags| flags & FLAG_SPACE_LOW != 0);
     let mut records = Vec::new();
     mark(&mut records, 10);
     log.wal.append(&records, 11);
     log.wal.release(10);
-    log.follower.wait(|_, flags| flags & FLAG_SPACE_LOW == 0);
+    log.tracker.wait(|_, flags| flags & FLAG_SPACE_LOW == 0);
 }
 
 #[test]
-fn without_direct_access_it_writes_through_the_cache() {
+fn falls_back_to_buffered_writes_without_direct_io() {
     let disk = MemDisk::default();
     disk.set_faults(Faults {
         no_direct: true,
@@ -558,15 +558,15 @@ fn without_fsync_nothing_is_synced_for_appends() {
 }
 
 #[test]
-fn what_no_member_may_write_is_refused_before_it_is_written() {
+fn rejects_invalid_records_before_writing_them() {
     type Case = (&'static str, fn(&mut Vec<u8>));
     let cases: [Case; 5] = [
         ("gap", |records| records.extend(entry(5, b"x"))),
-        ("rewrite of what is committed", |records| {
+        ("overwrites committed entries", |records| {
             records.extend(entry(2, b"x"))
         }),
         ("commit beyond the log", |records| commit(records, 9)),
-        ("commit goes back", |records| commit(records, 1)),
+        ("commit index decreases", |records| commit(records, 1)),
         ("mark beyond the log", |records| mark(records, 4)),
     ];
     for (name, make) in cases {
@@ -575,11 +575,11 @@ fn what_no_member_may_write_is_refused_before_it_is_written() {
         let mut records = [entry(1, b"a"), entry(2, b"b"), entry(3, b"c")].concat();
         commit(&mut records, 2);
         log.wal.append(&records, 1);
-        log.follower.wait_durable(1);
+        log.tracker.wait_durable(1);
         let mut records = Vec::new();
         make(&mut records);
         log.wal.append(&records, 2);
-        log.follower.wait_durable(2);
+        log.tracker.wait_durable(2);
         assert!(
             matches!(log.wal.failure(), Some(WalError::Invalid { .. })),
             "{name}"
@@ -612,7 +612,7 @@ fn segments_of_another_size_are_read_and_followed_by_new_ones() {
 
 /// Whether this process has a segment below `dir` open past the page cache, as the system says.
 #[cfg(target_os = "linux")]
-fn written_directly(dir: &std::path::Path) -> bool {
+fn is_open_with_direct_io(dir: &std::path::Path) -> bool {
     let is_direct = |entry: std::fs::DirEntry| -> Option<bool> {
         let target = std::fs::read_link(entry.path()).ok()?;
         if !target.starts_with(dir) || target.extension()? != "seg" {
@@ -631,7 +631,7 @@ fn written_directly(dir: &std::path::Path) -> bool {
 }
 
 #[test]
-fn the_real_disk_keeps_a_log() {
+fn round_trips_on_the_real_file_system() {
     let dir = std::env::temp_dir().join(format!("etcd-ts-wal-{}", std::process::id()));
     let _ = std::fs::remove_dir_all(&dir);
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
@@ -649,7 +649,7 @@ fn the_real_disk_keeps_a_log() {
         Err(WalError::Locked { .. })
     ));
     #[cfg(target_os = "linux")]
-    assert_eq!(written_directly(&dir), recovered.direct);
+    assert_eq!(is_open_with_direct_io(&dir), recovered.direct);
     wal.close();
     assert_eq!(wal.poll().durable, 200);
     let mut numbers = [0.0; STATS_NUMBERS];

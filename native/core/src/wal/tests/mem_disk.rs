@@ -122,9 +122,9 @@ impl State {
         }
         for (&number, inode) in &self.inodes {
             let mut data = inode.durable.clone();
-            let chance = random.below(101);
+            let survival_percent = random.below(101);
             for (at, sector) in &inode.pending {
-                if random.below(100) < chance {
+                if random.below(100) < survival_percent {
                     data.resize(data.len().max(at + sector.len()), 0);
                     data[*at..at + sector.len()].copy_from_slice(sector);
                 }

@@ -184,11 +184,11 @@ pub fn model_of(recovered: &Recovered, replay: &mut Replay) -> Result<Model, Wal
             for index in record.first_index..=record.last_index() {
                 let kind = record.types[(index - record.first_index) as usize];
                 let old = entries.insert(index, (record.term, kind, record.entry(index).to_vec()));
-                assert_eq!(old, None, "replay gave entry {index} twice");
+                assert_eq!(old, None, "replay returned entry {index} twice");
             }
             Ok::<(), Malformed>(())
         })
-        .expect("replay gives well-formed records");
+        .expect("replay returns well-formed records");
     }
     assert_eq!(
         entries
@@ -206,7 +206,7 @@ pub fn model_of(recovered: &Recovered, replay: &mut Replay) -> Result<Model, Wal
 }
 
 /// Models are compared with marks as plain ones: a segment head keeps only that.
-pub fn plain(model: &Model) -> Model {
+pub fn normalized(model: &Model) -> Model {
     let mut model = model.clone();
     if let Some(mark) = &mut model.mark {
         mark.install = false;
@@ -231,7 +231,7 @@ pub fn read_log(disk: &MemDisk) -> Result<Model, WalError> {
         hard_state: scan.state.hard_state,
         mark: scan.state.mark.clone(),
         last_index: scan.state.last_index,
-        cut: None,
+        torn_tail: None,
         direct: true,
     };
     model_of(
@@ -242,7 +242,7 @@ pub fn read_log(disk: &MemDisk) -> Result<Model, WalError> {
 
 /// Follows a log's progress.
 #[derive(Default)]
-pub struct Follower {
+pub struct ProgressTracker {
     wal: OnceLock<Weak<Wal>>,
     progress: Mutex<(u64, u32)>,
     changed: Condvar,
@@ -250,19 +250,19 @@ pub struct Follower {
     wakes: AtomicU64,
 }
 
-impl Follower {
+impl ProgressTracker {
     pub fn notify(self: &Arc<Self>) -> Notify {
-        let follower = self.clone();
+        let tracker = self.clone();
         Box::new(move || {
-            follower.wakes.fetch_add(1, Ordering::Relaxed);
-            follower.poll();
+            tracker.wakes.fetch_add(1, Ordering::Relaxed);
+            tracker.poll();
         })
     }
 
     pub fn attach(&self, wal: &Arc<Wal>) {
         self.wal
             .set(Arc::downgrade(wal))
-            .expect("one log a follower");
+            .expect("a tracker is attached to only one WAL");
         self.poll();
     }
 
@@ -271,7 +271,7 @@ impl Follower {
             // Both threads of a log tell of news: whoever looks first must also note it first.
             let mut progress = lock(&self.progress);
             let Progress { durable, flags } = wal.poll();
-            assert!(durable >= progress.0, "durable token went back");
+            assert!(durable >= progress.0, "the durable token decreased");
             *progress = (durable, flags);
             self.acknowledged.store(durable, Ordering::SeqCst);
             self.changed.notify_all();
@@ -297,31 +297,31 @@ impl Follower {
 }
 
 /// An open log with its follower.
-pub struct Opened {
+pub struct TestWal {
     pub wal: Arc<Wal>,
-    pub follower: Arc<Follower>,
+    pub tracker: Arc<ProgressTracker>,
 }
 
-impl Drop for Opened {
+impl Drop for TestWal {
     /// The follower may hold the log for a moment, so it is closed here, not when the last one drops it.
     fn drop(&mut self) {
         self.wal.close();
     }
 }
 
-pub fn create(disk: &MemDisk, options: Options) -> Result<Opened, WalError> {
-    let follower = Arc::new(Follower::default());
+pub fn create(disk: &MemDisk, options: Options) -> Result<TestWal, WalError> {
+    let tracker = Arc::new(ProgressTracker::default());
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
-    let wal = Arc::new(Wal::create(disk, options, b"member 1", follower.notify())?.0);
-    follower.attach(&wal);
-    Ok(Opened { wal, follower })
+    let wal = Arc::new(Wal::create(disk, options, b"member 1", tracker.notify())?.0);
+    tracker.attach(&wal);
+    Ok(TestWal { wal, tracker })
 }
 
-pub fn open(disk: &MemDisk, options: Options) -> Result<(Opened, Recovered, Replay), WalError> {
-    let follower = Arc::new(Follower::default());
+pub fn open(disk: &MemDisk, options: Options) -> Result<(TestWal, Recovered, Replay), WalError> {
+    let tracker = Arc::new(ProgressTracker::default());
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
-    let (wal, recovered, replay) = Wal::open(disk, options, follower.notify())?;
+    let (wal, recovered, replay) = Wal::open(disk, options, tracker.notify())?;
     let wal = Arc::new(wal);
-    follower.attach(&wal);
-    Ok((Opened { wal, follower }, recovered, replay))
+    tracker.attach(&wal);
+    Ok((TestWal { wal, tracker }, recovered, replay))
 }
