@@ -9,7 +9,7 @@
  */
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { InterferenceBench } from "./disturbance.js";
+import { InterferenceBench } from "./interference.js";
 
 const warmUpMs = 5000;
 const measuredMs = 20_000;

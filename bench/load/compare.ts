@@ -25,7 +25,7 @@ import {
 import { clusterScenarios, runScenarios, serverScenarios, type Scenario, type ServerRun } from "./scenarios.js";
 import { Server } from "./server.js";
 import { ServerCluster } from "./server-cluster.js";
-import type { Implementation, SystemUnderTest } from "./subject.js";
+import type { Implementation, SystemUnderTest } from "./system-under-test.js";
 import {
   mergedLatency,
   summarize,
@@ -48,7 +48,7 @@ import {
   type Readings,
   type Workload,
   type WorkloadSummary,
-} from "./trials/index.js";
+} from "./workloads/index.js";
 import { measureWal, type WalRun } from "./wal.js";
 
 /** Where each run leaves its JSON line and its pictures. */

@@ -16,8 +16,8 @@ import { writeThrough } from "../../src/platform/native/index.js";
 import { ourCommand, packageRoot } from "../../test/support/index.js";
 import { Server } from "./server.js";
 import { median } from "./statistics.js";
-import { InteractiveGenerator } from "./trials/commanded.js";
-import { WorkloadContext, type Readings } from "./trials/trial.js";
+import { InteractiveGenerator } from "./workloads/interactive-generator.js";
+import { WorkloadContext, type Readings } from "./workloads/workload.js";
 
 const { values } = parseArgs({
   options: {

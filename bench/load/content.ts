@@ -7,7 +7,7 @@ import { idleResidentMiB, type ResidentMiB } from "./machine.js";
 import type { BenchOptions } from "./options.js";
 import type { Tools } from "./scenarios.js";
 import { Server } from "./server.js";
-import type { Implementation } from "./subject.js";
+import type { Implementation } from "./system-under-test.js";
 
 const putsPerSecond = 8000;
 

@@ -7,7 +7,7 @@
  * Prints one JSON line: per turn and server p50, p99 and maximum without and with it, how long it took, and the sizes.
  */
 import { readStatus } from "../../test/support/index.js";
-import { InterferenceBench } from "./disturbance.js";
+import { InterferenceBench } from "./interference.js";
 import type { Server } from "./server.js";
 
 /** Resolves to the time that it took. */

@@ -9,7 +9,7 @@ import { encodeMessage, frame } from "../../test/support/index.js";
 import { busySeconds, processCpuSeconds } from "./machine.js";
 import { runForOutput, packageBin } from "./programs.js";
 import { newHistogram, recordFile, recordMs } from "./statistics.js";
-import { rangeKey, type Target } from "./subject.js";
+import { rangeKey, type Target } from "./system-under-test.js";
 
 /** CPU of one thread of the servers in the measured time. */
 export interface ThreadCpu {

@@ -16,7 +16,7 @@ import { readStages } from "./perf-stages.js";
 import { buildExamples, toolVersion } from "./programs.js";
 import { table } from "./report.js";
 import { Server } from "./server.js";
-import { rangeKey } from "./subject.js";
+import { rangeKey } from "./system-under-test.js";
 
 const usage = `npm run profile -- [options]
   --call put|range|serializable   (default put)

@@ -4,7 +4,7 @@ import { histogramDelta, Metrics, shareWithin, walFsync, type Histogram } from "
 import type { BenchOptions } from "./options.js";
 import { Server } from "./server.js";
 import { ServerCluster } from "./server-cluster.js";
-import { rangeKey, type Implementation, type Destination, type SystemUnderTest } from "./subject.js";
+import { rangeKey, type Implementation, type Destination, type SystemUnderTest } from "./system-under-test.js";
 
 /** Which program makes the load. */
 type Generator = "load" | "h2load" | "autocannon";

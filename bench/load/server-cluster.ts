@@ -2,7 +2,7 @@
 import { readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { Cluster, type ClusterMember } from "../../test/support/index.js";
-import { SystemUnderTest, type Implementation, type Destination, type Target } from "./subject.js";
+import { SystemUnderTest, type Implementation, type Destination, type Target } from "./system-under-test.js";
 
 export class ServerCluster extends SystemUnderTest {
   readonly implementation: Implementation;

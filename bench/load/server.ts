@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { mkdtempSync, rmSync } from "node:fs";
 import { CertificateAuthority } from "../../src/platform/tls/authority.test-support.js";
 import { freePorts, Member, until, type MemberOptions } from "../../test/support/index.js";
-import { SystemUnderTest, type Implementation, type Target } from "./subject.js";
+import { SystemUnderTest, type Implementation, type Target } from "./system-under-test.js";
 
 interface ServerOptions {
   /** It has a port with mutual TLS, too. */

@@ -14,17 +14,17 @@ import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { resultsDir } from "./compare.js";
-import { parseImplementations } from "./disturbance.js";
+import { parseImplementations } from "./interference.js";
 import { flatness, soakMetrics, type SoakReading } from "./flatness.js";
 import { describeMachine, residentMiB } from "./machine.js";
 import { drawCurves, type Curve } from "./plot.js";
 import { buildExamples } from "./programs.js";
 import { table, goalRows } from "./report.js";
 import { Server } from "./server.js";
-import type { Implementation } from "./subject.js";
-import { InteractiveGenerator } from "./trials/commanded.js";
-import { kubernetesFlags, type Step } from "./trials/kubernetes-trial.js";
-import { WorkloadContext } from "./trials/index.js";
+import type { Implementation } from "./system-under-test.js";
+import { InteractiveGenerator } from "./workloads/interactive-generator.js";
+import { kubernetesFlags, type Step } from "./workloads/kubernetes-workload.js";
+import { WorkloadContext } from "./workloads/index.js";
 
 const { values } = parseArgs({
   options: {

@@ -11,9 +11,9 @@ import { once } from "node:events";
 import { statSync } from "node:fs";
 import { join } from "node:path";
 import { etcdBinaries, packageRoot } from "../../test/support/index.js";
-import { InterferenceBench } from "./disturbance.js";
+import { InterferenceBench } from "./interference.js";
 import { median } from "./statistics.js";
-import { rangeKey } from "./subject.js";
+import { rangeKey } from "./system-under-test.js";
 
 const sampleCount = 21;
 const etcdctl = join(packageRoot, "dist", "bin", "etcdctl");

@@ -10,8 +10,8 @@ import type { BenchOptions, Grid } from "./options.js";
 import { buildExamples } from "./programs.js";
 import { formatNumber, table } from "./report.js";
 import { ServerCluster } from "./server-cluster.js";
-import { WorkloadContext, type Readings } from "./trials/index.js";
-import { outageMs, failLeaderUnderLoad } from "./trials/failover-trials.js";
+import { WorkloadContext, type Readings } from "./workloads/index.js";
+import { outageMs, failLeaderUnderLoad } from "./workloads/failover-workloads.js";
 
 /** One place of the grid. */
 interface Setting {

@@ -9,7 +9,7 @@ import {
   encodeRangeRequest,
   encodeTxnRequest,
 } from "../proto/index.js";
-import type { RequestStats } from "./request-facts.js";
+import type { RequestStats } from "./request-summary.js";
 import { RequestLog } from "./request-stats.js";
 
 const key = Buffer.from("k");

@@ -4,7 +4,7 @@
  * or more. Counts and contents are of KV's calls alone, as in etcd.
  */
 import { clockText, durationText, LogSampler, nowMs, type Logger } from "../platform/base/index.js";
-import type { RequestStats } from "./request-facts.js";
+import type { RequestStats } from "./request-summary.js";
 import { logTrace, tracedAfterMs } from "./request-trace.js";
 import { isMalformed, requestText, txnOpBytes } from "../proto/index.js";
 

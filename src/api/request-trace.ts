@@ -12,7 +12,7 @@ import {
   setFields,
   txnKinds,
 } from "../proto/index.js";
-import type { RequestStats } from "./request-facts.js";
+import type { RequestStats } from "./request-summary.js";
 
 /** A call that took so many milliseconds, or more, is traced. */
 export const tracedAfterMs = 100;

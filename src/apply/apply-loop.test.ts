@@ -13,7 +13,7 @@ import {
   type TxnRequestInit,
 } from "../proto/index.js";
 import { ApplyLoop } from "./apply-loop.js";
-import { InternalCallWriter, InternalOp } from "./leases/judged-calls.js";
+import { InternalCallWriter, InternalOp } from "./leases/internal-calls.js";
 import { appliedBefore } from "./leases/lease-events.js";
 import {
   ApplyMessageKind,
@@ -22,7 +22,7 @@ import {
   readProgress,
   type ApplyProgress,
 } from "./messages/messages.js";
-import { callRecord, parseReplies, raftTerm, Harness, type Reply } from "./rig.test-support.js";
+import { callRecord, parseReplies, raftTerm, Harness, type Reply } from "./harness.test-support.js";
 
 /** A mailbox's receiving side, as the addon frames messages. */
 class FakeMailbox {

@@ -13,7 +13,7 @@ import type { Backend } from "../storage/backend/index.js";
 import type { MvccStore } from "../storage/mvcc/index.js";
 import type { Applier } from "./write/applier.js";
 import type { LeaseEvents } from "./leases/lease-events.js";
-import type { Authorizer } from "./requests/judge.js";
+import type { Authorizer } from "./requests/authorizer.js";
 import type { InstallMark } from "./messages/control.js";
 import {
   ApplyMessageKind,

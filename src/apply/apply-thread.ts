@@ -25,14 +25,14 @@ import { Compactor, type CompactorOptions } from "./maintenance/compactor.js";
 import { type ApplyInit, defaultQuotaBytes, type FromApply, type ToApply } from "./messages/control.js";
 import { defragmentAtStart, Defragmenter } from "./maintenance/defragmenter.js";
 import { LeaseEvents } from "./leases/lease-events.js";
-import { Authorizer } from "./requests/judge.js";
+import { Authorizer } from "./requests/authorizer.js";
 import { ApplyMetrics, type KvCounts } from "./requests/metrics.js";
 import { Calls } from "./calls.js";
 import { HeaderWriter } from "./requests/response.js";
 import { loadCheckpoint, openStore, type OpenedStore } from "./maintenance/open-store.js";
 import { installAtStart, SnapshotInstaller, type SnapshotInstallerOptions } from "./maintenance/snapshot-installer.js";
 import { Watches } from "./watch/index.js";
-import { SerialQueue } from "./maintenance/one-at-a-time.js";
+import { SerialQueue } from "./maintenance/serial-queue.js";
 
 /** etcd's defaults, where nothing is said. */
 const progressIntervalMs = 600_000;

@@ -12,7 +12,7 @@ import { Mailbox, mailboxPrefixBytes } from "../platform/native/index.js";
 import { encodeRaftConfChange, encodeInternalRaftRequest } from "../proto/index.js";
 import type { ApplyInit, FromApply, ToApply } from "./messages/control.js";
 import { ApplyMessageWriter, emptyProgress, progressMessageBytes, readProgress } from "./messages/messages.js";
-import { memberId, methods } from "./rig.test-support.js";
+import { memberId, methods } from "./harness.test-support.js";
 
 type Ready = Extract<FromApply, { type: "ready" }>;
 

@@ -16,7 +16,7 @@ import {
   type RangeRequestInit,
   type RangeResponse,
 } from "../proto/index.js";
-import { InternalCallWriter, InternalOp } from "./leases/judged-calls.js";
+import { InternalCallWriter, InternalOp } from "./leases/internal-calls.js";
 import {
   callRecord,
   clusterId,
@@ -27,7 +27,7 @@ import {
   raftTerm,
   type Reply,
   type HarnessOptions,
-} from "./rig.test-support.js";
+} from "./harness.test-support.js";
 
 const all = { key: Buffer.from([0]), rangeEnd: Buffer.from([0]) };
 const rangeMethod = methods.indexOf("/etcdserverpb.KV/Range");

@@ -31,7 +31,7 @@ export {
   type ApplyProgress,
   type CallsHeader,
 } from "./messages/messages.js";
-export { InternalCallWriter, InternalOp, Permission } from "./leases/judged-calls.js";
+export { InternalCallWriter, InternalOp, Permission } from "./leases/internal-calls.js";
 export { appliedBefore, leaseMessageBytesMax, readLeaseEvents } from "./leases/lease-events.js";
 export type {
   ActiveAlarm,
@@ -45,5 +45,5 @@ export type {
   ToApplyWorker,
 } from "./messages/control.js";
 export { ApplyThread } from "./apply-thread.js";
-export { anonymousCaller, callersMax, invalidTokenCaller } from "./requests/judge.js";
+export { anonymousCaller, callersMax, invalidTokenCaller } from "./requests/authorizer.js";
 export { Quota, requestCost } from "./write/quota.js";

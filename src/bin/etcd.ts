@@ -45,7 +45,7 @@ import { registry } from "../platform/metrics/index.js";
 import { listenToPeers, PeerListenError } from "../peer/index.js";
 import { addServerMetrics, BootstrapError, DataDirError, EtcdServer } from "../server/index.js";
 import { CertificateExpiry, openClientTls, openPeerTls, TlsError } from "../platform/tls/index.js";
-import { exitBySignal } from "./end-by-signal.js";
+import { exitBySignal } from "./exit-by-signal.js";
 import { productVersion } from "./version.js";
 
 /** How long a stop may take, beside handing leadership over, before the process ends all the same. */

@@ -4,7 +4,7 @@ import { createLogger, type RootLogger } from "../platform/base/index.js";
 import { exactArguments, execute } from "../tools/cli/index.js";
 import { notifyServiceManager, writeBounded } from "../platform/native/index.js";
 import { proxies } from "../tools/proxy/index.js";
-import { exitBySignal } from "./end-by-signal.js";
+import { exitBySignal } from "./exit-by-signal.js";
 
 /**
  * Node's HTTP/2 client binds a function for each request, for tools that follow asynchronous calls. Node 20 does that by

@@ -365,7 +365,7 @@ export class EtcdClient {
   ): Promise<Uint8Array | null> {
     const address = plainAddress(endpoint, this.#options.tls !== undefined);
     if (address === null) return null;
-    const { callBlocking } = await import("./lone-call.js");
+    const { callBlocking } = await import("./blocking-call.js");
     return callBlocking(address, this.#headers(method, deadline), request, {
       waitMs: deadline === Infinity ? null : msUntil(deadline),
       responseBytesMax: this.#options.responseBytesMax ?? responseBytesMax,

@@ -16,7 +16,7 @@ import { emptyConfState } from "../proto/index.js";
 import { message, MessageType, type Message, type StepResult } from "../raft/index.js";
 import { HttpNetwork } from "./http-network.js";
 import type { PeerHandler, SnapshotBytes } from "./network.js";
-import type { PeerRpcResponse, PeerRpcCallback, PeerRpcRequest, PeerTopic } from "./questions.js";
+import type { PeerRpcResponse, PeerRpcCallback, PeerRpcRequest, PeerTopic } from "./peer-rpc.js";
 
 const clusterId = 0xcdf818194e3a8c32n;
 /** Nobody's outgoing connection comes from this address, so that a port may be left and taken again. */

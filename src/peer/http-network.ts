@@ -18,8 +18,8 @@ import type { PeerAddress } from "./peer-address.js";
 import { PeerAgent, PeerDialer } from "./peer-dialer.js";
 import { PeerServer, type PeerStreams } from "./peer-server.js";
 import { PeerTls } from "./peer-tls.js";
-import { callPeer, confirmAt, fetchStore, type PeerRpcOptions } from "./questions-client.js";
-import type { PeerRpcCallback, PeerRpcRequest, PeerTopic } from "./questions.js";
+import { callPeer, confirmAt, fetchStore, type PeerRpcOptions } from "./peer-rpc-client.js";
+import type { PeerRpcCallback, PeerRpcRequest, PeerTopic } from "./peer-rpc.js";
 import { RemotePeer } from "./remote-peer.js";
 import type { StreamKind } from "./stream-codec.js";
 

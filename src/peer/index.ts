@@ -20,4 +20,4 @@ export type {
   PeerHash,
   PeerRpcRequest,
   PeerTopic,
-} from "./questions.js";
+} from "./peer-rpc.js";

@@ -4,7 +4,7 @@
  */
 import type { Member } from "../state/membership/index.js";
 import type { Message, StepResult } from "../raft/index.js";
-import type { PeerRpcCallback, PeerRpcRequest, PeerTopic } from "./questions.js";
+import type { PeerRpcCallback, PeerRpcRequest, PeerTopic } from "./peer-rpc.js";
 
 /** The bytes of a snapshot's file (bbolt's, or LMDB's for who takes it), in order; to be read once. */
 export type SnapshotBytes = AsyncIterable<Uint8Array>;

@@ -3,7 +3,7 @@ import type { Logger } from "../platform/base/index.js";
 import { memberIdText, type Member } from "../state/membership/index.js";
 import type { Message } from "../raft/index.js";
 import type { PeerNetwork, SnapshotBytes } from "./network.js";
-import type { PeerRpcCallback, PeerRpcRequest, PeerTopic } from "./questions.js";
+import type { PeerRpcCallback, PeerRpcRequest, PeerTopic } from "./peer-rpc.js";
 
 export class NoNetwork implements PeerNetwork {
   readonly #logger: Logger;

@@ -19,8 +19,8 @@ import {
 import type { CallerCheck } from "./caller-check.js";
 import type { PeerHandler } from "./network.js";
 import { BodyTooLargeError, pathOf, advertisesTenants, wholeBody } from "./peer-client.js";
-import * as words from "./peer-words.js";
-import type { PeerRpcResponse, PeerRpcRequest, PeerTopic } from "./questions.js";
+import * as words from "./peer-error-texts.js";
+import type { PeerRpcResponse, PeerRpcRequest, PeerTopic } from "./peer-rpc.js";
 
 const bodyBytesMax = 1 << 16;
 

@@ -33,7 +33,7 @@ import {
   type PeerResponse,
 } from "./peer-routes.js";
 import type { PeerTls } from "./peer-tls.js";
-import { clusterMismatch, incompatibleVersion, removedSender, wrongReceiver } from "./peer-words.js";
+import { clusterMismatch, incompatibleVersion, removedSender, wrongReceiver } from "./peer-error-texts.js";
 import { SnapshotBody } from "./snapshot-body.js";
 import type { StreamKind } from "./stream-codec.js";
 

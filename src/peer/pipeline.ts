@@ -12,7 +12,7 @@ import { encodeMessage } from "./message-codec.js";
 import type { SnapshotBytes } from "./network.js";
 import { identityHeaders, wholeBody, type LocalMember, type PeerUrls } from "./peer-client.js";
 import { PeerAgent } from "./peer-dialer.js";
-import { removedSender } from "./peer-words.js";
+import { removedSender } from "./peer-error-texts.js";
 
 const postsMax = 4;
 const waitingMax = 64;

@@ -9,7 +9,7 @@ import { messageName, MessageType, type Message } from "../raft/index.js";
 import type { EncodedEntries } from "./entry-codec.js";
 import { fromLabel, toLabel, type PeerMetrics } from "./metrics.js";
 import type { PeerHandler, SnapshotBytes } from "./network.js";
-import { CommitIndexCoalescer } from "./commit-news.js";
+import { CommitIndexCoalescer } from "./commit-index-coalescer.js";
 import { identityHeaders, PeerUrls, advertisesLmdb, type LocalMember } from "./peer-client.js";
 import type { PeerDialer } from "./peer-dialer.js";
 import { PeerStatus } from "./peer-status.js";

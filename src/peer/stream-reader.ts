@@ -6,10 +6,10 @@ import type { Socket } from "node:net";
 import type { Logger } from "../platform/base/index.js";
 import { memberIdText } from "../state/membership/index.js";
 import type { Message } from "../raft/index.js";
-import { ResponseReader, type ResponseHead } from "./answer-reader.js";
+import { ResponseReader, type ResponseHead } from "./response-reader.js";
 import { identityHeaders, type LocalMember, type PeerUrls } from "./peer-client.js";
 import type { PeerStatus } from "./peer-status.js";
-import { clusterMismatch, incompatibleVersion } from "./peer-words.js";
+import { clusterMismatch, incompatibleVersion } from "./peer-error-texts.js";
 import { StreamDecoder, streamNames, type StreamKind } from "./stream-codec.js";
 
 /** Between two attempts, as etcd's. */

@@ -22,7 +22,7 @@ import {
   stableLeaderFlags,
 } from "../support/index.js";
 import { type AuthCall, AuthCalls, randomPassword, invalidTokenUser, users } from "./auth-calls.js";
-import { type RpcResult, ServerPair, fullName, Side } from "./both.js";
+import { type RpcResult, ServerPair, fullName, Side } from "./server-pair.js";
 import { reduced } from "./reduced.js";
 
 const cache = await etcdBinaries();

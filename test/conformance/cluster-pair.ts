@@ -14,7 +14,7 @@ import {
   type JsonObject,
 } from "../support/index.js";
 import { compareOutcomes, type Difference } from "./compare.js";
-import { OutcomeNormalizer } from "./names.js";
+import { OutcomeNormalizer } from "./outcome-normalizer.js";
 import type { Operation, Outcome, RequestOperation } from "./operation.js";
 import { Target } from "./runner.js";
 import type { ComparedPair } from "./session.js";

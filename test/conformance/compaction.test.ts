@@ -9,7 +9,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { base64, chooseSeed, etcdBinaries, Prng, type Json, type JsonObject } from "../support/index.js";
-import { ServerPair } from "./both.js";
+import { ServerPair } from "./server-pair.js";
 
 const cache = await etcdBinaries();
 const skip = cache.kind === "skipped" ? cache.reason : false;

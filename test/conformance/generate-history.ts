@@ -6,7 +6,7 @@
  */
 import { base64, type JsonObject, type Prng } from "../support/index.js";
 import type { Operation, RpcName, WatchOperation } from "./operation.js";
-import { leaseIds, someInterval, someKey } from "./vocabulary.js";
+import { leaseIds, someInterval, someKey } from "./random-fields.js";
 
 const call = (rpc: RpcName, request: JsonObject): Operation => ({ kind: "grpc", rpc, request });
 

@@ -13,7 +13,7 @@ import {
   someRevision,
   someValue,
   withOptions,
-} from "./vocabulary.js";
+} from "./random-fields.js";
 
 const openEnd = base64(Buffer.of(0));
 

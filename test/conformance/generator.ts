@@ -16,7 +16,7 @@ import {
 import { someRaw } from "./generate-raw.js";
 import { toRandomJson } from "./json-style.js";
 import type { GatewayOperation, Operation, RpcName } from "./operation.js";
-import { int64Max, int64Min, someKey, someRevision } from "./vocabulary.js";
+import { int64Max, int64Min, someKey, someRevision } from "./random-fields.js";
 
 const gatewayPaths: Readonly<Partial<Record<RpcName, string>>> = {
   "etcdserverpb.KV/Range": "/v3/kv/range",

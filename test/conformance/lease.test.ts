@@ -16,7 +16,7 @@ import {
   type Json,
   type JsonObject,
 } from "../support/index.js";
-import { ServerPair, type RpcResult, type Side } from "./both.js";
+import { ServerPair, type RpcResult, type Side } from "./server-pair.js";
 
 const cache = await etcdBinaries();
 const skip = cache.kind === "skipped" ? cache.reason : false;

@@ -38,7 +38,7 @@ const tls = "test/e2e/tls.test.ts";
 const tlsCluster = "test/e2e/tls-cluster.test.ts";
 const tlsOptions = "src/platform/tls/options.test.ts";
 const member = "test/support/member.ts";
-const rejectedConfigs = "src/platform/config/refused.test-support.ts";
+const rejectedConfigs = "src/platform/config/invalid-configs.test-support.ts";
 const core = "src/server/member/member-core.test.ts";
 const audit = "test/e2e/audit.test.ts";
 const tracing = "src/api/tracing/tracing.test.ts";
@@ -163,7 +163,7 @@ const rows: Readonly<Record<OptionName, Row>> = {
   ],
   "strict-reconfig-check": ["rejects membership changes that endanger the quorum", core, "--strict-reconfig-check"],
   "adopt-etcd-data-dir": ["has no such option", "test/e2e/process.test.ts", "--adopt-etcd-data-dir"],
-  "rejoin-after-loss": ["has no such option", "test/e2e/damaged-member.test.ts", "--rejoin-after-loss"],
+  "rejoin-after-loss": ["has no such option", "test/e2e/member-repair.test.ts", "--rejoin-after-loss"],
   "pre-vote": ["runs a pre-vote before campaigning", "src/server/raft/raft-node.test.ts", "--pre-vote"],
   "auto-compaction-mode": ["compacts by time or by revision", core, "--auto-compaction-mode"],
   "auto-compaction-retention": ["retains this much history", core, "--auto-compaction-retention"],

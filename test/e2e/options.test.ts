@@ -6,7 +6,10 @@ import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
-import { invalidArguments as refusedArguments, invalidFiles } from "../../src/platform/config/refused.test-support.js";
+import {
+  invalidArguments as refusedArguments,
+  invalidFiles,
+} from "../../src/platform/config/invalid-configs.test-support.js";
 import { helpText, options, type OptionName } from "../../src/platform/config/index.js";
 import { etcdBinaries, Member, optionsWithFixedIds, ourCommand, temporaryDir } from "../support/index.js";
 import { runProgram, startPair } from "./pair.js";

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { complete, execute } from "../../src/tools/cli/index.js";
 import { etcdctl } from "../../src/tools/etcdctl/index.js";
 import { packageRoot } from "../support/index.js";
-import { runInProcess } from "./in-files.js";
+import { runInProcess } from "./run-in-process.js";
 import { programEnv, type ProgramResult } from "./pair.js";
 
 export const ownEtcdctl = join(packageRoot, "dist", "bin", "etcdctl");

@@ -10,7 +10,7 @@ import { after, before, test } from "node:test";
 import { execute } from "../../src/tools/cli/index.js";
 import { etcdutl } from "../../src/tools/etcdutl/index.js";
 import { etcdBinaries, Member, optionsWithFixedIds, ourCommand, packageRoot, temporaryDir } from "../support/index.js";
-import { runInProcess } from "./in-files.js";
+import { runInProcess } from "./run-in-process.js";
 import { withoutExtensionHelp } from "./own-etcdctl.js";
 import { programEnv, runProgram, type ProgramResult } from "./pair.js";
 

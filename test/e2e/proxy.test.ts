@@ -16,7 +16,7 @@ import {
   temporaryDir,
   until,
 } from "../support/index.js";
-import { runInProcess } from "./in-files.js";
+import { runInProcess } from "./run-in-process.js";
 import { runProgram, startMember, startPair, type PairMember, type ProgramResult } from "./pair.js";
 import { RunningCommand } from "./running.js";
 

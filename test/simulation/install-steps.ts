@@ -1,6 +1,6 @@
 /** Gives each step of a snapshot's installation its time, and a crash its chance. */
 import { MemoryBackend } from "../../src/storage/backend/index.js";
-import type { FaultPoint } from "./log-door.js";
+import type { FaultPoint } from "./simulated-wal.js";
 import type { SimulatedMember } from "./member.js";
 import type { Thread } from "./timeline.js";
 

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { installPoints, writePoints, type FaultPoint } from "./log-door.js";
+import { installPoints, writePoints, type FaultPoint } from "./simulated-wal.js";
 import { healthyNetwork } from "./network.js";
 import { runScenario } from "./run-scenario.js";
 import type { Fault, Operation, Scenario } from "./scenario.js";

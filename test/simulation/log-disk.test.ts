@@ -2,9 +2,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EntryBatch } from "../../src/platform/base/index.js";
 import { Wal, WalCorruptError, type WalAppend } from "../../src/storage/wal/index.js";
-import { Random } from "./chance.js";
+import { Random } from "./random.js";
 import { LogDisk } from "./log-disk.js";
-import { simulatedWalFactory, type DiskBehavior } from "./log-door.js";
+import { simulatedWalFactory, type DiskBehavior } from "./simulated-wal.js";
 import { healthyDisk } from "./member.js";
 import { Thread, Timeline } from "./timeline.js";
 

@@ -9,7 +9,7 @@
 import { copyOf } from "../../src/platform/base/index.js";
 import { crc32c } from "../../src/platform/native/index.js";
 import { WalCorruptError } from "../../src/storage/wal/index.js";
-import type { Random } from "./chance.js";
+import type { Random } from "./random.js";
 import { LogState, readRecords, type LogRecord } from "./log-records.js";
 
 /** Far smaller than a real one, so that batches of the small entries here have several, and a crash can tear them. */

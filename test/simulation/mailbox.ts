@@ -1,7 +1,7 @@
 /** The twin of the addon's mailbox: messages from one simulated thread to another, whole and in order. */
 import { copyOf } from "../../src/platform/base/index.js";
 import { mailboxPrefixBytes } from "../../src/platform/native/index.js";
-import type { Random } from "./chance.js";
+import type { Random } from "./random.js";
 import type { Thread } from "./timeline.js";
 
 const capacityBytes = 64 << 20;

@@ -4,7 +4,7 @@ import { MemoryBackend, StoreCorruptError } from "../../src/storage/backend/inde
 import { WalCorruptError } from "../../src/storage/wal/index.js";
 import type { CheckedMember } from "./checker.js";
 import { LogDisk } from "./log-disk.js";
-import type { DiskBehavior, FaultPoint } from "./log-door.js";
+import type { DiskBehavior, FaultPoint } from "./simulated-wal.js";
 import { MemberProcess } from "./process.js";
 import type { World } from "./world.js";
 

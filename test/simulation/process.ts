@@ -31,7 +31,7 @@ import { snapshotPath } from "../../src/storage/snap/index.js";
 import { Wal, type WalAppend } from "../../src/storage/wal/index.js";
 import { ApplySide } from "./apply-side.js";
 import { parseReplies } from "./calls.js";
-import { simulatedWalFactory } from "./log-door.js";
+import { simulatedWalFactory } from "./simulated-wal.js";
 import { observeInstall } from "./install-steps.js";
 import { SimulatedMailbox } from "./mailbox.js";
 import { MemberCalls, methods } from "./member-calls.js";

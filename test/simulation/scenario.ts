@@ -4,7 +4,7 @@
  * sectors survive) follows from `seed`.
  */
 import type { RaftLimits } from "../../src/server/index.js";
-import type { FaultPoint } from "./log-door.js";
+import type { FaultPoint } from "./simulated-wal.js";
 import type { NetworkConditions } from "./network.js";
 
 /** A member by its number; `leader`: whoever leads when the fault begins. */

@@ -1,5 +1,5 @@
 /** A process of the runner's: runs the seeds that it is sent, one after another, and tells what came of each. */
-import { generateScenario, longRun, shortRun } from "./draw-scenario.js";
+import { generateScenario, longRun, shortRun } from "./generate-scenario.js";
 import { runScenario } from "./run-scenario.js";
 
 /** Runner → worker. */

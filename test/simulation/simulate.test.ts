@@ -6,7 +6,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { before, test } from "node:test";
-import { generateScenario, shortRun } from "./draw-scenario.js";
+import { generateScenario, shortRun } from "./generate-scenario.js";
 import { MutatedTree } from "./mutated-tree.js";
 import { mutations } from "./mutations.js";
 import type { Scenario } from "./scenario.js";

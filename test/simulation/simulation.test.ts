@@ -4,7 +4,7 @@ import { execFile } from "node:child_process";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { faultEffects } from "./happened.js";
+import { faultEffects } from "./fault-counts.js";
 import { runSeeds, type SeedSummary } from "./seed-runner.js";
 
 const seeds = Number(process.env["SIMULATION_SEEDS"] ?? 1000);

@@ -8,11 +8,11 @@ import { clusterIdOf, memberIdOf, type Member } from "../../src/state/membership
 import type { Message, StepResult } from "../../src/raft/index.js";
 import { smallBuckets } from "../../src/storage/backend/index.js";
 import { checkAllKeys } from "./all-keys.js";
-import { Random } from "./chance.js";
+import { Random } from "./random.js";
 import { Checker, SimulationFailure } from "./checker.js";
 import { Clients } from "./clients.js";
 import { FaultInjector } from "./faults.js";
-import { FaultCounts } from "./happened.js";
+import { FaultCounts } from "./fault-counts.js";
 import { checkKvHistory, describeCall, type KvCall } from "./kv-model.js";
 import { LeaseChecks } from "./lease-checks.js";
 import { LeaseClients } from "./lease-clients.js";

@@ -12,7 +12,7 @@ import { run } from "node:test";
 import { pathToFileURL } from "node:url";
 import { inspect } from "node:util";
 import { packageRoot } from "../../src/platform/base/index.js";
-import { endedCpuMs } from "./ended-cpu.js";
+import { endedCpuMs } from "./child-cpu.js";
 import { StallTimer } from "./stall.js";
 import { causeOf, outcomeOf, type Outcome, type RunEvent, type TestEvent } from "./tally.js";
 

@@ -7,7 +7,7 @@ import { basename } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { packageRoot } from "../../src/platform/base/index.js";
-import { endedCpuMs } from "./ended-cpu.js";
+import { endedCpuMs } from "./child-cpu.js";
 import type { NodeSuiteMessage } from "./node-suite.js";
 import { stallSecondsMax, StallTimer } from "./stall.js";
 import { addCargoLine, type Counts } from "./tally.js";

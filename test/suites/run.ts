@@ -15,7 +15,7 @@
  */
 import { availableParallelism } from "node:os";
 import { killRunning, runSuite, type SuiteResult } from "./run-suite.js";
-import { runConcurrently } from "./side-by-side.js";
+import { runConcurrently } from "./scheduler.js";
 import { allSuites, suitesOfTier, testFiles, type Suite } from "./suites.js";
 
 /** Returns the compiled test files that belong to no suite. */

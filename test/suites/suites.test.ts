@@ -9,7 +9,7 @@ import { packageRoot } from "../../src/platform/base/index.js";
 import { until } from "../support/index.js";
 import { chosenSuites, closingLine, unassignedFiles, resultLine } from "./run.js";
 import { runSuite, type SuiteResult, type Write } from "./run-suite.js";
-import { runConcurrently } from "./side-by-side.js";
+import { runConcurrently } from "./scheduler.js";
 import { allSuites, testFiles, type Suite } from "./suites.js";
 import { addCargoLine, outcomeOf, type TestEvent } from "./tally.js";
 import { extendedFiles, isMixed } from "./tiers.js";

@@ -52,7 +52,7 @@ export {
 export { installWithoutOptional } from "./plain-install.js";
 export { nodeBinDir, nodeVersions } from "./node-cache.js";
 export { npmEnvironment } from "./npm-environment.js";
-export { anonymousMemoryBytes, sleepCount, socketCount } from "./process-figures.js";
+export { anonymousMemoryBytes, sleepCount, socketCount } from "./process-stats.js";
 export { pythonWith } from "./python-cache.js";
 export { chooseSeed, newSeed, Prng } from "./prng.js";
 export {

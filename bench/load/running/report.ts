@@ -6,7 +6,7 @@ import type { Scenario } from "../scenarios.js";
 import { latencyOf } from "../statistics.js";
 import type { MemberReading } from "./monitor.js";
 import type { RunningCluster, RunningMember } from "./running-cluster.js";
-import { budgetsOf, latencyBottleneck, throughputBottleneck, type Budget, type Diagnosis } from "./verdict.js";
+import { budgetsOf, latencyBottleneck, throughputBottleneck, type Budget, type Diagnosis } from "./diagnosis.js";
 
 export interface ScenarioMeasurement {
   readonly scenario: Scenario;

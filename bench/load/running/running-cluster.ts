@@ -1,7 +1,7 @@
 /** A cluster that runs already, of ours or of etcd, as its endpoints show it. */
 import { setTimeout as delay } from "node:timers/promises";
 import { base64, type JsonObject } from "../../../test/support/index.js";
-import { callMember, SystemUnderTest, type Destination, type Target } from "../subject.js";
+import { callMember, SystemUnderTest, type Destination, type Target } from "../system-under-test.js";
 import type { Endpoint } from "./endpoint.js";
 
 /** All that the bench writes is below it. */

@@ -1,4 +1,4 @@
-//! Conversions for `etcd_core::lmdb`. `src/platform/native/environment.ts` has the same names.
+//! Conversions for `etcd_core::lmdb`. `src/platform/native/lmdb.ts` has the same names.
 
 use etcd_core::lmdb::{self, BboltBucket, BboltReader, BulkLoader, compression};
 use napi::bindgen_prelude::{AsyncTask, Env, Error, Result, Task, Uint8Array, Uint8ArraySlice};

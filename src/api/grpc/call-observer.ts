@@ -4,7 +4,7 @@
  * Thread: main.
  */
 import { type CallBatchReader, CallFlag } from "../../platform/native/index.js";
-import { readSlowRecord } from "../request-facts.js";
+import { readSlowRecord } from "../request-summary.js";
 import type { RequestLog } from "../request-stats.js";
 import type { CallTracer } from "../tracing/index.js";
 import type { Connections } from "./connections.js";

@@ -6,7 +6,7 @@ import { copyOf } from "../../platform/base/index.js";
 import { GrpcCode } from "../../proto/errors/index.js";
 import { MetadataTag, type AuditedCall } from "../../platform/native/index.js";
 import { emptyBytes } from "../../proto/index.js";
-import { summarizeResponse } from "../request-facts.js";
+import { summarizeResponse } from "../request-summary.js";
 
 export type Audit = (call: AuditedCall) => void;
 

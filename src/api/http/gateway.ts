@@ -13,7 +13,7 @@ import {
 } from "../../proto/errors/index.js";
 import { CallFlag, MetadataTag } from "../../platform/native/index.js";
 import { emptyBytes, methods, type MethodDescriptor } from "../../proto/index.js";
-import { summarizeResponse } from "../request-facts.js";
+import { summarizeResponse } from "../request-summary.js";
 import type { RequestLog } from "../request-stats.js";
 import type { Call, CallClient } from "./call-client.js";
 import { type BodyUse, type HttpRequest, type HttpResponse, jsonType } from "./exchange.js";

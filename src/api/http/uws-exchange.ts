@@ -4,7 +4,7 @@
  * Thread: the HTTP worker's.
  */
 import { ErrTooManyRequests } from "../../proto/errors/index.js";
-import { BodyChunks, type ChunkHandler } from "./body-pieces.js";
+import { BodyChunks, type ChunkHandler } from "./body-chunks.js";
 import { type HttpRequest, type HttpResponse, statusTexts, type StreamBody } from "./exchange.js";
 import { errorResponse } from "./gateway-status.js";
 import { PacedStream, sendPaced } from "./paced-body.js";

@@ -7,7 +7,7 @@
  * Nobody is pinged, and nobody is cut off for being silent.
  */
 import { copyOf } from "../../platform/base/index.js";
-import { BodyChunks, type ChunkHandler } from "./body-pieces.js";
+import { BodyChunks, type ChunkHandler } from "./body-chunks.js";
 import type { BodySink, BodyUse, HttpRequest, HttpResponse, StreamBody } from "./exchange.js";
 import { JsonStream } from "./json-stream.js";
 import type { UwsWebSocket, UwsWebSocketBehavior } from "./uws.js";

@@ -8,7 +8,7 @@ import type { KeyWalk, LeaseTable } from "../../state/lease/index.js";
 import { ReplyBatchWriter, ReplyKind } from "../../platform/native/index.js";
 import type { FromApply } from "../messages/control.js";
 import { writeDelimited } from "../requests/response.js";
-import { responseBytesMax, tooLargeError } from "../requests/refusals.js";
+import { responseBytesMax, tooLargeError } from "../requests/errors.js";
 
 /** Keys, and bytes, of a slice: about 1 ms. */
 const sliceKeys = 2000;

@@ -10,8 +10,8 @@ import {
   encodeInternalRaftRequest,
   type InternalRaftRequestInit,
 } from "../../proto/index.js";
-import { InternalCallWriter, InternalOp } from "./judged-calls.js";
-import { callRecord, Harness, type Reply } from "../rig.test-support.js";
+import { InternalCallWriter, InternalOp } from "./internal-calls.js";
+import { callRecord, Harness, type Reply } from "../harness.test-support.js";
 
 /** IDs count down as ends go up. */
 function clockCopyOf(count: number): Uint8Array {

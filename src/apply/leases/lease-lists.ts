@@ -10,7 +10,7 @@ import { ErrTooManyRequests, GrpcCode } from "../../proto/errors/index.js";
 import { writeVarintHalves } from "../../state/lease/index.js";
 import { ReplyBatchWriter, ReplyKind } from "../../platform/native/index.js";
 import type { MvccStore } from "../../storage/mvcc/index.js";
-import type { InternalCallReader } from "./judged-calls.js";
+import type { InternalCallReader } from "./internal-calls.js";
 import { headerBytesMax, type HeaderWriter } from "../requests/response.js";
 
 /** Moves of the sort and IDs encoded in a slice: about 1 ms. */

@@ -12,7 +12,7 @@ import {
 } from "../../proto/index.js";
 import { MemoryBackend } from "../../storage/backend/index.js";
 import { readLeaseEvents } from "./lease-events.js";
-import { memberId, Harness } from "../rig.test-support.js";
+import { memberId, Harness } from "../harness.test-support.js";
 
 const grant = (ID: bigint, TTL = 60): InternalRaftRequestInit => ({ leaseGrant: { ID, TTL } });
 const revoke = (ID: bigint): InternalRaftRequestInit => ({ leaseRevoke: { ID } });

@@ -6,8 +6,8 @@ import { Access } from "../../state/auth/index.js";
 import type { EtcdErrorClass } from "../../proto/errors/index.js";
 import type { LeaseTable } from "../../state/lease/index.js";
 import type { FromApply } from "../messages/control.js";
-import type { Authorizer } from "../requests/judge.js";
-import { InternalCallReader, InternalOp, Permission } from "./judged-calls.js";
+import type { Authorizer } from "../requests/authorizer.js";
+import { InternalCallReader, InternalOp, Permission } from "./internal-calls.js";
 
 /** About 1 ms. */
 const sliceKeys = 2000;

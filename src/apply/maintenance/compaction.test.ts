@@ -17,7 +17,7 @@ import {
   SortTarget,
 } from "../../proto/index.js";
 import { MemoryBackend } from "../../storage/backend/index.js";
-import { callRecord, methods, Harness, type Reply, type HarnessOptions } from "../rig.test-support.js";
+import { callRecord, methods, Harness, type Reply, type HarnessOptions } from "../harness.test-support.js";
 
 const all = { key: Buffer.from([0]), rangeEnd: Buffer.from([0]) };
 const compacted = "etcdserver: mvcc: required revision has been compacted";

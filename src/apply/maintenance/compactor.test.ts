@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger } from "../../platform/base/index.js";
 import { encodeInternalRaftRequest } from "../../proto/index.js";
-import { Harness, type HarnessOptions } from "../rig.test-support.js";
+import { Harness, type HarnessOptions } from "../harness.test-support.js";
 
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 

@@ -14,7 +14,7 @@ import { CompactionStep, type Compaction, type KeyValueHash, type MvccStore } fr
 import type { ApplyMetrics } from "../requests/metrics.js";
 import { headerBytesMax, type HeaderWriter } from "../requests/response.js";
 import { CompactionFields } from "../../proto/index.js";
-import { revisionError } from "../requests/refusals.js";
+import { revisionError } from "../requests/errors.js";
 
 const defaultBatchLimit = 1000;
 const defaultSleepMs = 10;

@@ -7,7 +7,7 @@ import { MemoryBackend } from "../../storage/backend/index.js";
 import type { FromApply } from "../messages/control.js";
 import { defragmentAtStart, Defragmenter, type DefragmentOptions } from "./defragmenter.js";
 import { ApplyMetrics } from "../requests/metrics.js";
-import { SerialQueue } from "./one-at-a-time.js";
+import { SerialQueue } from "./serial-queue.js";
 
 /** One whose defragmentations end when the test says so. */
 class SlowBackend extends MemoryBackend {

@@ -7,7 +7,7 @@ import type { Backend, BackendSizes } from "../../storage/backend/index.js";
 import type { Compactor } from "./compactor.js";
 import type { FromApply } from "../messages/control.js";
 import type { ApplyMetrics } from "../requests/metrics.js";
-import type { SerialQueue } from "./one-at-a-time.js";
+import type { SerialQueue } from "./serial-queue.js";
 
 /** Calls that may wait; each rewrites the whole file. */
 const waitingMax = 16;

@@ -4,7 +4,7 @@ import { encodeHashKVResponse, encodeHashResponse, FieldCursor, writeVarint64 } 
 import type { HashResult, MvccStore } from "../../storage/mvcc/index.js";
 import type { Compactor } from "./compactor.js";
 import type { ApplyMetrics } from "../requests/metrics.js";
-import { revisionError } from "../requests/refusals.js";
+import { revisionError } from "../requests/errors.js";
 import type { Clock } from "../../platform/base/index.js";
 
 const revisionTag = 0x08;

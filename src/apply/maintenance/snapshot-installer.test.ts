@@ -7,9 +7,9 @@ import { AlarmAction, AlarmType, type InternalRaftRequestInit } from "../../prot
 import { MemoryBackend } from "../../storage/backend/index.js";
 import { MvccStore, RevisionStatus } from "../../storage/mvcc/index.js";
 import { readLeaseEvents } from "../leases/lease-events.js";
-import { memberId, raftTerm, Harness } from "../rig.test-support.js";
+import { memberId, raftTerm, Harness } from "../harness.test-support.js";
 import { installAtStart, SnapshotInstaller } from "./snapshot-installer.js";
-import { SerialQueue } from "./one-at-a-time.js";
+import { SerialQueue } from "./serial-queue.js";
 
 const bytes = (text: string): Uint8Array => Buffer.from(text);
 const yieldTurn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));

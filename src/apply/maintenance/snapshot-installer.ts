@@ -20,7 +20,7 @@ import type { Compactor } from "./compactor.js";
 import type { FromApply, InstallMark } from "../messages/control.js";
 import type { ApplyMetrics } from "../requests/metrics.js";
 import type { Watches } from "../watch/index.js";
-import type { SerialQueue } from "./one-at-a-time.js";
+import type { SerialQueue } from "./serial-queue.js";
 
 export interface SnapshotInstallerOptions {
   readonly backend: Backend;

@@ -6,7 +6,7 @@ import { MembershipStore } from "../../state/membership/index.js";
 import { AlarmType, decodeStatusResponse, type StatusResponse } from "../../proto/index.js";
 import { Bucket, MemoryBackend, metaKey } from "../../storage/backend/index.js";
 import { AlarmStore } from "../write/alarm-store.js";
-import { clusterId, memberId, Harness } from "../rig.test-support.js";
+import { clusterId, memberId, Harness } from "../harness.test-support.js";
 import { encodeStatus, type StatusSources } from "./status.js";
 
 class SizedBackend extends MemoryBackend {

@@ -7,7 +7,7 @@
  */
 import { newFramedRecords, type FramedRecords, type ReplyBatchWriter } from "../../platform/native/index.js";
 import type { RangeScan } from "../../storage/mvcc/index.js";
-import { SliceRefs, type SliceRefsOptions } from "./named-slice.js";
+import { SliceRefs, type SliceRefsOptions } from "./slice-refs.js";
 
 const slicesMax = 4;
 

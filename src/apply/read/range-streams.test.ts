@@ -8,7 +8,7 @@ import {
   encodeRangeRequest,
   type RangeRequestInit,
 } from "../../proto/index.js";
-import { callRecord, methods, Harness, type Reply } from "../rig.test-support.js";
+import { callRecord, methods, Harness, type Reply } from "../harness.test-support.js";
 
 const all = { key: Buffer.from([0]), rangeEnd: Buffer.from([0]) };
 const rangeStream = methods.indexOf("/etcdserverpb.KV/RangeStream");

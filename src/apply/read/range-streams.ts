@@ -24,10 +24,10 @@ import {
 } from "../../storage/mvcc/index.js";
 import type { ApplyMetrics, KvCounts } from "../requests/metrics.js";
 import { FramedSlices, type FramedSlicesOptions } from "./framed-slices.js";
-import { shouldUseReaderThreads } from "./named-slice.js";
+import { shouldUseReaderThreads } from "./slice-refs.js";
 import { RecordSorter } from "./record-sorter.js";
 import { headerBytesMax, writeDelimited, writeWithoutValue, type HeaderWriter } from "../requests/response.js";
-import { revisionError } from "../requests/refusals.js";
+import { revisionError } from "../requests/errors.js";
 
 const firstKeys = 10;
 const defaultMessageBytes = 1.5 * 1024 * 1024;

@@ -7,11 +7,11 @@ import { ErrFutureRevision, type EtcdErrorClass } from "../../proto/errors/index
 import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
 import type { MvccStore, SliceLimits } from "../../storage/mvcc/index.js";
 import { RangeReader } from "./range-reader.js";
-import type { Authorizer } from "../requests/judge.js";
+import type { Authorizer } from "../requests/authorizer.js";
 import { headerBytesMax, type HeaderWriter } from "../requests/response.js";
 import { TxnReader } from "./txn-reader.js";
 import { RangeFields } from "../../proto/index.js";
-import { revisionError, rejectTooLarge, responseBytesMax } from "../requests/refusals.js";
+import { revisionError, rejectTooLarge, responseBytesMax } from "../requests/errors.js";
 
 export const ReadMethod = { Range: 0, Txn: 1 } as const;
 export type ReadMethod = (typeof ReadMethod)[keyof typeof ReadMethod];

@@ -18,7 +18,7 @@ import {
   type HeaderWriter,
 } from "../requests/response.js";
 import { FieldCursor, mergeVariants, OpKind, OpReader, RangeFields, TxnTag } from "../../proto/index.js";
-import { revisionError, checkTxnRangeRevision } from "../requests/refusals.js";
+import { revisionError, checkTxnRangeRevision } from "../requests/errors.js";
 
 const Phase = { Compares: 0, Ops: 1, Done: 2 } as const;
 type Phase = (typeof Phase)[keyof typeof Phase];

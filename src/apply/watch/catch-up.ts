@@ -18,7 +18,7 @@ import type { EventBatch } from "./event-batch.js";
 import type { LongResponse } from "./long-response.js";
 import type { SendTimes } from "./metrics.js";
 import type { MatchVisitor, RangeIndex, RangeIndices } from "./range-index.js";
-import type { BatchPool } from "./spare-batches.js";
+import type { BatchPool } from "./batch-pool.js";
 import type { WatchResponses } from "./watch-responses.js";
 import type { WatcherTable } from "./watcher-table.js";
 import { none, type Watcher } from "./watcher.js";

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { LmdbBackend, lmdbBackendDefaults } from "../../storage/backend/index.js";
-import { eventsOf, revisionOf, WatchHarness, type Client } from "./rig.test-support.js";
+import { eventsOf, revisionOf, WatchHarness, type Client } from "./harness.test-support.js";
 
 /** What a client may be sent in a test, more than any is: a program that sends without end is stopped there. */
 const sentMax = { responses: 2_000, bytes: 256 << 20 };

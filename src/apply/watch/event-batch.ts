@@ -12,7 +12,7 @@ import { KeyValueReader, RevisionStatus, type MvccStore } from "../../storage/mv
 import { copyBytes } from "../requests/response.js";
 import { Column } from "./column.js";
 import type { MatchVisitor, RangeIndex } from "./range-index.js";
-import { PendingDeliveries } from "./touches.js";
+import { PendingDeliveries } from "./pending-deliveries.js";
 import type { WatcherTable } from "./watcher-table.js";
 import { none, type Watcher } from "./watcher.js";
 

@@ -14,7 +14,7 @@ import type { WatchResponses } from "./watch-responses.js";
 import type { WatchStream } from "./watch-stream.js";
 import type { WatcherTable } from "./watcher-table.js";
 import { none, type Watcher } from "./watcher.js";
-import { responseBytesMax } from "../requests/refusals.js";
+import { responseBytesMax } from "../requests/errors.js";
 
 export interface LongLimits {
   /** Beyond so many events, or bytes of them, a response is made in slices. */

@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { SeededPrng } from "../../platform/base/index.js";
 import type { Event, WatchResponse } from "../../proto/index.js";
 import { defaultLongLimits, type LongLimits } from "./long-response.js";
-import { textOf, WatchHarness } from "./rig.test-support.js";
+import { textOf, WatchHarness } from "./harness.test-support.js";
 
 const seedGiven = process.env["SEED"];
 const seeds = seedGiven === undefined ? [1, 2, 3, 4, 5, 6] : [Number(seedGiven)];

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { GrpcCode } from "../../proto/errors/index.js";
 import { CatchUp } from "./catch-up.js";
 import { defaultLongLimits, type LongLimits } from "./long-response.js";
-import { eventsOf, revisionOf, textOf, WatchHarness, type Client } from "./rig.test-support.js";
+import { eventsOf, revisionOf, textOf, WatchHarness, type Client } from "./harness.test-support.js";
 
 const open = async (): Promise<{ harness: WatchHarness; client: Client }> => {
   const harness = await WatchHarness.open();

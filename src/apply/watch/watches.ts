@@ -17,19 +17,19 @@ import { EventBatch, type PreviousReads } from "./event-batch.js";
 import { RangeIndices, type RangeIndex } from "./range-index.js";
 import { type LongLimits, LongResponse, defaultLongLimits } from "./long-response.js";
 import { attachWatchMetrics, SendTimes } from "./metrics.js";
-import { BatchPool } from "./spare-batches.js";
+import { BatchPool } from "./batch-pool.js";
 import { SyncedWatchers } from "./synced-watchers.js";
 import { WatchProgress } from "./watch-progress.js";
 import { WatchResponses } from "./watch-responses.js";
 import { WatchStream } from "./watch-stream.js";
 import { WatcherState, WatcherTable } from "./watcher-table.js";
 import { none, watchIdOf, type Watcher } from "./watcher.js";
-import { tooLargeError } from "../requests/refusals.js";
+import { tooLargeError } from "../requests/errors.js";
 import type { Clock, Prng } from "../../platform/base/index.js";
 import type { Registry } from "../../platform/metrics/index.js";
 import type { Backend } from "../../storage/backend/index.js";
 import type { MvccStore } from "../../storage/mvcc/index.js";
-import type { Authorizer } from "../requests/judge.js";
+import type { Authorizer } from "../requests/authorizer.js";
 import type { HeaderWriter } from "../requests/response.js";
 
 /** The watch ID of answers that are about no watcher. */

@@ -21,7 +21,7 @@ import {
 } from "../../proto/index.js";
 import { verifyPassword } from "../../platform/native/index.js";
 import { Bucket, MemoryBackend } from "../../storage/backend/index.js";
-import { clusterId, memberId, raftTerm, Harness } from "../rig.test-support.js";
+import { clusterId, memberId, raftTerm, Harness } from "../harness.test-support.js";
 
 const a = Buffer.from("a");
 const putA: RequestOpInit = { request: { case: "requestPut", value: { key: a, value: a } } };

@@ -25,7 +25,7 @@ import { hashPassword } from "../../platform/native/index.js";
 import type { MvccStore } from "../../storage/mvcc/index.js";
 import type { TenantStore } from "./tenant-store.js";
 import type { FromApply, Login } from "../messages/control.js";
-import type { Authorizer } from "../requests/judge.js";
+import type { Authorizer } from "../requests/authorizer.js";
 import { headerBytesMax, type HeaderWriter } from "../requests/response.js";
 
 interface AuthApplierOptions {

@@ -7,7 +7,7 @@ import { ErrLeaseNotFound, type EtcdErrorClass } from "../../proto/errors/index.
 import type { LeaseTable } from "../../state/lease/index.js";
 import type { MvccStore } from "../../storage/mvcc/index.js";
 import { FieldCursor } from "../../proto/index.js";
-import type { Authorizer } from "../requests/judge.js";
+import type { Authorizer } from "../requests/authorizer.js";
 import type { KvCounts } from "../requests/metrics.js";
 
 export class LeaseWriter {

@@ -12,7 +12,7 @@ import {
   type RequestOpInit,
   type TxnRequestInit,
 } from "../../proto/index.js";
-import { Harness, type HarnessOptions } from "../rig.test-support.js";
+import { Harness, type HarnessOptions } from "../harness.test-support.js";
 
 const all = { key: Buffer.from([0]), rangeEnd: Buffer.from([0]) };
 const keyCount = 1000;

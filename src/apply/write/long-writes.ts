@@ -13,7 +13,7 @@ import { headerBytesMax, type HeaderWriter } from "../requests/response.js";
 import { Slice } from "../requests/slice.js";
 import { TxnWriter } from "./txn-writer.js";
 import { DeleteRangeFields } from "../../proto/index.js";
-import { rejectTooLarge, responseBytesMax } from "../requests/refusals.js";
+import { rejectTooLarge, responseBytesMax } from "../requests/errors.js";
 import type { KvCounts } from "../requests/metrics.js";
 
 /** An answer up to this size is copied into the batch of its turn. */

@@ -7,7 +7,7 @@ import { GrpcCode } from "../../proto/errors/index.js";
 import { formatMember } from "../../state/membership/index.js";
 import { encodeRaftConfChange, PermissionType, type PrefixQuotaInit, type RequestOpInit } from "../../proto/index.js";
 import { Bucket, MemoryBackend } from "../../storage/backend/index.js";
-import { Harness } from "../rig.test-support.js";
+import { Harness } from "../harness.test-support.js";
 
 const bytes = (text: string): Uint8Array => Buffer.from(text);
 const setQuota = (harness: Harness, prefix: string, limits: Omit<PrefixQuotaInit, "prefix"> = {}): void =>

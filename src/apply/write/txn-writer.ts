@@ -30,7 +30,7 @@ import {
   RangeFields,
   TxnTag,
 } from "../../proto/index.js";
-import { checkTxnRangeRevision } from "../requests/refusals.js";
+import { checkTxnRangeRevision } from "../requests/errors.js";
 
 const responsesTag = 0x1a;
 const succeededTag = 0x10;

@@ -47,4 +47,4 @@ export { isTypoOf, suggestionText } from "./typo.js";
 export { lineTable, sourceLocation, sourceStack, type SourceLocation } from "./source-lines.js";
 export { cpuIntervalMs, profileThread, sampleHeap, type ProfileRequest, type ThreadProfile } from "./thread-profile.js";
 export { prestartThread, heapLimits, nameThread, acquireThread, threadFile, threadTask } from "./threads.js";
-export { writeChunks } from "./write-pieces.js";
+export { writeChunks } from "./write-chunks.js";

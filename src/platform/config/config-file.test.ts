@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { after, describe, test } from "node:test";
 import type { Config } from "./config.js";
 import { config, failure, load } from "./load.test-support.js";
-import { invalidFiles } from "./refused.test-support.js";
+import { invalidFiles } from "./invalid-configs.test-support.js";
 
 describe("configuration file", () => {
   const dir = mkdtempSync(join(tmpdir(), "etcd-ts-config-"));

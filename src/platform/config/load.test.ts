@@ -6,7 +6,7 @@ import { loadConfig, LoadError } from "./load.js";
 import { config, failure, load, type Env } from "./load.test-support.js";
 import { logRotation } from "./log-rotation.js";
 import { memberAddress } from "./member-address.js";
-import { invalidArguments } from "./refused.test-support.js";
+import { invalidArguments } from "./invalid-configs.test-support.js";
 
 describe("flag syntax", () => {
   test("accepts -f and --f, with the value after = or as the next argument; the last value wins", () => {

@@ -8,7 +8,7 @@ import { setTimeout } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { CallKind } from "./call-batch.js";
 import { edgeCounters, pendingReplyBytes } from "./edge.js";
-import { Client, echo, EdgeHarness, framed, putPath, watchPath } from "./edge-rig.test-support.js";
+import { Client, echo, EdgeHarness, framed, putPath, watchPath } from "./edge-harness.test-support.js";
 import { ReplyKind } from "./reply-batch.js";
 
 const message = Buffer.from("hello");

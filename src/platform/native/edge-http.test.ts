@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { CallKind } from "./call-batch.js";
-import { echo, EdgeHarness, framed, putPath } from "./edge-rig.test-support.js";
+import { echo, EdgeHarness, framed, putPath } from "./edge-harness.test-support.js";
 
 const message = Buffer.from("hello");
 const put = framed(message);

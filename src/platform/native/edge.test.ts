@@ -27,7 +27,7 @@ import {
   unframed,
   watchPath,
   type Client,
-} from "./edge-rig.test-support.js";
+} from "./edge-harness.test-support.js";
 import { Mailbox } from "./mailbox.js";
 import { ReplyBatchWriter, ReplyKind } from "./reply-batch.js";
 

@@ -66,16 +66,16 @@ export {
   stampEntries,
   type LoadedRecords,
   type RecordLoader,
-} from "./environment.js";
+} from "./lmdb.js";
 export { exitNow } from "./exit-now.js";
-export { installCrashHandler } from "./fault-end.js";
+export { installCrashHandler } from "./crash-handler.js";
 export { pinSocketToFd } from "./held-socket.js";
 export { InboxBuffer, inboxBytesUsual } from "./inbox-buffer.js";
 export { dropMappedPages, holdForRemoval, removeLargeFile, writeThrough } from "./large-files.js";
 export { Mailbox, mailboxPrefixBytes } from "./mailbox.js";
 export { collectGarbage, releaseMemory } from "./memory.js";
 export { memoryLockOf, type MemoryLock } from "./memory-lock.js";
-export { writeBounded } from "./patient-write.js";
+export { writeBounded } from "./bounded-write.js";
 export { verifyPassword, hashPassword } from "./password.js";
 export { RecordBuffer } from "./record-buffer.js";
 export {

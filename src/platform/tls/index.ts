@@ -15,7 +15,7 @@ import { TlsFiles, type CertificateExpiry } from "./tls-files.js";
 export { autoTls } from "./auto-tls.js";
 export { discoveryClientOptions, memberClientOptions } from "./client-tls.js";
 export { logRejected } from "./rejected.js";
-export { anonymousDialConfig, peerDialConfig, listenConfig } from "./rules.js";
+export { anonymousDialConfig, peerDialConfig, listenConfig } from "./native-config.js";
 export type { TlsSettings } from "./settings.js";
 export { TlsError } from "./tls-error.js";
 export { CertificateExpiry, TlsFiles } from "./tls-files.js";

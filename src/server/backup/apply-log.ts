@@ -13,7 +13,7 @@ import { BoltFile } from "../../storage/bolt/index.js";
 import { Registry } from "../../platform/metrics/index.js";
 import { crc32c, Mailbox } from "../../platform/native/index.js";
 import { copyFile, digestBytes } from "../../storage/snap/index.js";
-import { quotaFor } from "../disk/new-folder.js";
+import { quotaFor } from "../disk/new-data-dir.js";
 import { writeBoltFile } from "../offline/to-etcd.js";
 
 const mailboxBytes = 64 << 20;

@@ -16,9 +16,9 @@ import { ApplyClient, type ApplyEvent, type ApplyReady } from "../requests/apply
 import { decodeLogMetadata, encodeLogMetadata, firstEntries, ReplayedLog, type MemberIdentity } from "./bootstrap.js";
 import { DataDirError, LogLossError } from "../disk/data-access.js";
 import { forceNewCluster } from "../recovery/force-new-cluster.js";
-import { verifyWalMatchesBackend } from "../recovery/halves.js";
+import { verifyWalMatchesBackend } from "../recovery/wal-backend-check.js";
 import { planMember } from "./join.js";
-import { configuredPeers, restoreFromPeer, type RestoredState } from "../recovery/mend.js";
+import { configuredPeers, restoreFromPeer, type RestoredState } from "../recovery/repair.js";
 import { prepareDataDir } from "./prepare-data-dir.js";
 import {
   beginBootstrap,
@@ -34,7 +34,7 @@ import {
   writePairId,
   type HeldDataDir,
 } from "../disk/data-dir.js";
-import type { ServerDependencies } from "../member/server-surroundings.js";
+import type { ServerDependencies } from "../member/server-dependencies.js";
 
 /** What the opened parts tell the server. */
 interface StorageHooks {

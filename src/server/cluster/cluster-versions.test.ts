@@ -5,7 +5,7 @@ import { silentLogger } from "../../platform/base/index.js";
 import type { Member } from "../../state/membership/index.js";
 import { decodeClusterVersionSetRequest, decodeDowngradeInfoSetRequest } from "../../proto/index.js";
 import type { Barriers } from "../requests/barriers.js";
-import { FakePeers } from "./asked-peers.test-support.js";
+import { FakePeers } from "./fake-peers.test-support.js";
 import { ClusterVersions } from "./cluster-versions.js";
 import { ClusterView } from "./cluster-view.js";
 

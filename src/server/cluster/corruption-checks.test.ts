@@ -13,7 +13,7 @@ import type { Member } from "../../state/membership/index.js";
 import { decodeAlarmRequest } from "../../proto/index.js";
 import type { PeerHash } from "../../peer/index.js";
 import type { KeyValueHash } from "../../storage/mvcc/index.js";
-import { FakePeers } from "./asked-peers.test-support.js";
+import { FakePeers } from "./fake-peers.test-support.js";
 import { ClusterView } from "./cluster-view.js";
 import { CorruptionChecks } from "./corruption-checks.js";
 

@@ -8,7 +8,7 @@ import type { Logger } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
 import { memberIdText, type Member } from "../../state/membership/index.js";
 import type { MemberIdentity } from "../bootstrap/bootstrap.js";
-import type { LowDiskMark } from "../disk/shortage-mark.js";
+import type { LowDiskMark } from "../disk/low-disk-mark.js";
 import type { Requests } from "../requests/requests.js";
 import { encodeAlarmRequest, encodeClusterMemberAttrSetRequest, RequestField } from "../../proto/index.js";
 

@@ -5,7 +5,7 @@ import { silentLogger } from "../../platform/base/index.js";
 import type { Member } from "../../state/membership/index.js";
 import type { Status } from "../../raft/index.js";
 import type { Barriers } from "../requests/barriers.js";
-import { FakePeers } from "./asked-peers.test-support.js";
+import { FakePeers } from "./fake-peers.test-support.js";
 import { ClusterView } from "./cluster-view.js";
 import type { ConfChangeDone, ConfChangeProposal } from "./conf-changes.js";
 import { LeaderCalls } from "../requests/leader-calls.js";

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import type { EtcdError } from "../../proto/errors/index.js";
 import type { Member } from "../../state/membership/index.js";
 import { decodeTenantChangeRequest, encodeTenantChangeRequest, newTenantSetting } from "../../proto/index.js";
-import { FakePeers } from "./asked-peers.test-support.js";
+import { FakePeers } from "./fake-peers.test-support.js";
 import { ClusterView } from "./cluster-view.js";
 import { TenantSettings } from "./tenant-settings.js";
 

@@ -10,7 +10,7 @@ import {
   RequestField,
   type RequestOpInit,
 } from "../../proto/index.js";
-import { MemberHarness } from "../member/member-rig.test-support.js";
+import { MemberHarness } from "../member/member-harness.test-support.js";
 import type { DiskState } from "../cluster/publisher.js";
 import { DiskSpace } from "./disk-space.js";
 import { SpaceGuard } from "./space-guard.js";

@@ -6,7 +6,7 @@
 import { Quota, requestCost, type ActiveAlarm } from "../../apply/index.js";
 import { ErrNoSpace } from "../../proto/errors/index.js";
 import { AlarmType } from "../../proto/index.js";
-import type { MemberDependencies } from "../member/member-surroundings.js";
+import type { MemberDependencies } from "../member/member-dependencies.js";
 import type { Publisher } from "../cluster/publisher.js";
 import type { DiskSpace } from "./disk-space.js";
 

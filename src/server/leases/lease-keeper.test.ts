@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { InternalOp } from "../../apply/index.js";
 import { ErrTimeout } from "../../proto/errors/index.js";
-import { LeaseHarness, peer } from "./lease-rig.test-support.js";
+import { LeaseHarness, peer } from "./lease-harness.test-support.js";
 
 test("proposes one revoke for an expired lease and counts it once applied", () => {
   const harness = new LeaseHarness();

@@ -21,7 +21,7 @@ import {
 } from "../../proto/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Barriers } from "../requests/barriers.js";
-import { UnconfirmedLeaseLookups } from "./doubted-leases.js";
+import { UnconfirmedLeaseLookups } from "./unconfirmed-lease-lookups.js";
 import type { LeaderCall, LeaderCalls } from "../requests/leader-calls.js";
 import type { ErrorSink } from "../requests/replies.js";
 import type { Requests } from "../requests/requests.js";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { InternalOp } from "../../apply/index.js";
-import { LeaseHarness } from "./lease-rig.test-support.js";
+import { LeaseHarness } from "./lease-harness.test-support.js";
 
 const renewRequest = { topic: "renewLease", id: 0x1_0000_0005n } as const;
 

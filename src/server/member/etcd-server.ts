@@ -20,17 +20,17 @@ import { backupQueryOf } from "../backup/leader-check.js";
 import { destinationOptionsOf } from "../backup/store-options.js";
 import { DatabaseLock } from "../disk/database-lock.js";
 import { DiskSpace } from "../disk/disk-space.js";
-import { LowDiskMark } from "../disk/shortage-mark.js";
+import { LowDiskMark } from "../disk/low-disk-mark.js";
 import { IdleMemory } from "./idle-memory.js";
 import { CommitMonitor } from "./commit-monitor.js";
 import { MemberCore } from "./member-core.js";
 import { Replies } from "../requests/replies.js";
 import { PeerService } from "./peer-service.js";
 import { SnapshotFiles } from "../cluster/snapshot-files.js";
-import type { MemberDependencies } from "./member-surroundings.js";
+import type { MemberDependencies } from "./member-dependencies.js";
 import { openStorage, type OpenedStorage } from "../bootstrap/storage.js";
 import { advanceFirstElection } from "../raft/first-election.js";
-import type { ServerDependencies } from "./server-surroundings.js";
+import type { ServerDependencies } from "./server-dependencies.js";
 
 /** Time between two looks at the free disk space. */
 const spaceIntervalMs = 1000;

@@ -15,7 +15,7 @@ import {
 import { message, MessageType, none, type Message } from "../../raft/index.js";
 import type { WalAppend } from "../../storage/wal/index.js";
 import { MemberCore } from "./member-core.js";
-import { MemberHarness } from "./member-rig.test-support.js";
+import { MemberHarness } from "./member-harness.test-support.js";
 import { advanceFirstElection } from "../raft/first-election.js";
 import { anonymousCaller } from "../requests/callers.js";
 

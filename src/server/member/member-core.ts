@@ -26,7 +26,7 @@ import { RequestIdGenerator } from "../requests/request-id.js";
 import { Requests, requestTimeoutMs } from "../requests/requests.js";
 import { Waiters } from "../requests/waiters.js";
 import { AutoCompaction } from "../maintenance/auto-compaction.js";
-import type { MemberCounters, MemberState, MemberDependencies } from "./member-surroundings.js";
+import type { MemberCounters, MemberState, MemberDependencies } from "./member-dependencies.js";
 
 /** Between two checkpoints of a lease. */
 const leaseCheckpointMs = 5 * 60 * 1000;

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { emptyConfState } from "../../proto/index.js";
 import { message, MessageType } from "../../raft/index.js";
 import { MemberCore } from "./member-core.js";
-import { MemberHarness } from "./member-rig.test-support.js";
+import { MemberHarness } from "./member-harness.test-support.js";
 import { PeerService } from "./peer-service.js";
 
 async function* noBytes(): AsyncGenerator<Uint8Array, void> {}

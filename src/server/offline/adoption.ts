@@ -20,9 +20,9 @@ import { lockEtcdDatabase, noteWalDir, type HeldDataDir } from "../disk/data-dir
 import { contentsOf, checkWalNotMisplaced } from "../disk/directory-contents.js";
 import { keepName, retireFiles, switchFiles } from "../disk/file-switch.js";
 import { directoryFlags, type DataDirs, type MemberPaths } from "../disk/member-paths.js";
-import { makeMember, RestoreError } from "../disk/new-folder.js";
+import { makeMember, RestoreError } from "../disk/new-data-dir.js";
 import { writeNewCluster } from "../recovery/restore.js";
-import { requireSpace } from "../disk/staging-room.js";
+import { requireSpace } from "../disk/staging-space.js";
 import { boltCopyOf } from "./to-etcd.js";
 
 export type AdoptionConfig = Pick<

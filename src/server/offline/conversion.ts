@@ -13,7 +13,7 @@ import { keepName, switchFiles } from "../disk/file-switch.js";
 import { stageFromEtcd } from "./from-etcd.js";
 import { checkLegacyNotOverwritten } from "../disk/legacy-layout.js";
 import { locateDatabase, memberPaths, type DataDirs, type MemberPaths } from "../disk/member-paths.js";
-import { createDataDir, RestoreError } from "../disk/new-folder.js";
+import { createDataDir, RestoreError } from "../disk/new-data-dir.js";
 import { lockStoppedMember, checkNoBootstrapOrRepair } from "./stopped-member.js";
 import { stageForEtcd } from "./to-etcd.js";
 

@@ -28,9 +28,9 @@ import type { Converted, CopyProgress } from "./converted.js";
 import type { HeldDataDir } from "../disk/data-dir.js";
 import { confChangesIn, membershipMismatch, restoredMembers } from "./etcd-membership.js";
 import type { DataDirs, MemberPaths } from "../disk/member-paths.js";
-import { createMemberWal, makeMember, quotaFor, RestoreError } from "../disk/new-folder.js";
+import { createMemberWal, makeMember, quotaFor, RestoreError } from "../disk/new-data-dir.js";
 import { writeNewCluster } from "../recovery/restore.js";
-import { estimatedBytes, requireSpaceToConvert } from "../disk/staging-room.js";
+import { estimatedBytes, requireSpaceToConvert } from "../disk/staging-space.js";
 
 /** The files of the etcd member. */
 interface Source {

@@ -8,7 +8,7 @@ import { contentsOf, checkDataDirComplete, checkNotUnfinished } from "../disk/di
 import { finishSwitch } from "../disk/file-switch.js";
 import { checkLegacyNotOverwritten } from "../disk/legacy-layout.js";
 import { locateDatabase, memberPaths, type DataDirs, type MemberPaths } from "../disk/member-paths.js";
-import { RestoreError } from "../disk/new-folder.js";
+import { RestoreError } from "../disk/new-data-dir.js";
 
 /** Locks the member's directories. Throws RestoreError or DataDirError unless they hold a complete member. */
 export function lockStoppedMember(dirs: DataDirs): HeldDataDir {

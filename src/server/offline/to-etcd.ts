@@ -17,10 +17,10 @@ import { v2StoreOf } from "../cluster/snapshot-files.js";
 import type { ReplayedLog } from "../bootstrap/bootstrap.js";
 import type { Converted, ProgressListener } from "./converted.js";
 import { checkNotMarkedLost, type HeldDataDir } from "../disk/data-dir.js";
-import { verifyWalMatchesBackend } from "../recovery/halves.js";
+import { verifyWalMatchesBackend } from "../recovery/wal-backend-check.js";
 import { memberPaths, type DataDirs } from "../disk/member-paths.js";
-import { RestoreError } from "../disk/new-folder.js";
-import { requireSpaceToConvert } from "../disk/staging-room.js";
+import { RestoreError } from "../disk/new-data-dir.js";
+import { requireSpaceToConvert } from "../disk/staging-space.js";
 import { readMemberLog } from "./stopped-member.js";
 
 /** Throws RestoreError, DataDirError, WalError or StoreDamagedError. */

@@ -10,7 +10,7 @@ import { test, type TestContext } from "node:test";
 import { EntryBatch, EntryType } from "../../platform/base/index.js";
 import { message, MessageType, Role } from "../../raft/index.js";
 import { Wal } from "../../storage/wal/index.js";
-import { MemberHarness } from "../member/member-rig.test-support.js";
+import { MemberHarness } from "../member/member-harness.test-support.js";
 import type { RaftLoop } from "./raft-loop.js";
 import { makeRaftLoop } from "./raft-node.js";
 import { RequestIdGenerator } from "../requests/request-id.js";

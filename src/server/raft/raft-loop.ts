@@ -29,8 +29,8 @@ import { isConfChange, type LogTruncation } from "../disk/log-truncation.js";
 import { ownSequenceOf } from "../requests/request-header.js";
 import type { RequestIdGenerator } from "../requests/request-id.js";
 import type { Waiters } from "../requests/waiters.js";
-import { UnappliedBytes } from "./entries-under-way.js";
-import { PendingWork } from "./outstanding.js";
+import { UnappliedBytes } from "./unapplied-bytes.js";
+import { PendingWork } from "./pending-work.js";
 import type { SnapshotSender } from "./snapshot-sender.js";
 
 /** Entries of a leader's log that have not come to apply yet, in bytes; above it no more calls are taken. */

@@ -5,7 +5,7 @@ import type { PeerNetwork } from "../../peer/index.js";
 import { message, MessageType, type Message, type RawNode } from "../../raft/index.js";
 import type { WalAppend } from "../../storage/wal/index.js";
 import { MemberCore } from "../member/member-core.js";
-import { MemberHarness } from "../member/member-rig.test-support.js";
+import { MemberHarness } from "../member/member-harness.test-support.js";
 import { anonymousCaller } from "../requests/callers.js";
 import type { MemberSnapshots } from "./snapshot-sender.js";
 

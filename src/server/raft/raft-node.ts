@@ -6,7 +6,7 @@ import { fail } from "../../platform/base/index.js";
 import { ConfChangeTransition, none, RawNode, type ConfChangeV2, type Snapshot } from "../../raft/index.js";
 import type { ApplyEvent } from "../requests/apply-client.js";
 import { LogTruncation } from "../disk/log-truncation.js";
-import type { MemberState, MemberDependencies, RaftLimits } from "../member/member-surroundings.js";
+import type { MemberState, MemberDependencies, RaftLimits } from "../member/member-dependencies.js";
 import { RaftLoop, type RaftLoopOptions } from "./raft-loop.js";
 import type { ConfChangeType, ConfState } from "../../proto/index.js";
 import { SnapshotSender } from "./snapshot-sender.js";

@@ -26,9 +26,9 @@ import {
 } from "../bootstrap/bootstrap.js";
 import type { HeldDataDir } from "../disk/data-dir.js";
 import type { DataDirs } from "../disk/member-paths.js";
-import { createDataDir, createMemberWal, makeMember, quotaFor, RestoreError } from "../disk/new-folder.js";
+import { createDataDir, createMemberWal, makeMember, quotaFor, RestoreError } from "../disk/new-data-dir.js";
 import { StartupResolver } from "../bootstrap/peer-url-match.js";
-import { estimatedBytes, requireSpace } from "../disk/staging-room.js";
+import { estimatedBytes, requireSpace } from "../disk/staging-space.js";
 
 /** The file of a snapshot, open, and the token of the cluster that is made of it. */
 interface OpenSnapshotFile {

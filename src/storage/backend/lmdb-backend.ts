@@ -25,7 +25,7 @@ import { checksKey, checksumOf, type Digests } from "./checks.js";
 import { LmdbCommitter, type FlushedTransaction } from "./lmdb-committer.js";
 import type { LmdbBackendOptions } from "./lmdb-options.js";
 import { LmdbStores, type RevisionKey } from "./lmdb-stores.js";
-import { Rebuilder } from "./rebuilding.js";
+import { Rebuilder } from "./rebuilder.js";
 import { RecordCompression } from "./record-compression.js";
 import { RecordPins } from "./record-pins.js";
 import type { RecordPin } from "./backend.js";

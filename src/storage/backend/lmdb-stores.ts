@@ -29,7 +29,7 @@ import {
 import { loadDictionaries, type Dictionary } from "./dictionaries.js";
 import { prepareEnvironment, resetEnvironment } from "./lmdb-file.js";
 import type { LmdbEnv, TreeStat } from "./lmdb-native.js";
-import { RecordUnpacker } from "./record-opener.js";
+import { RecordUnpacker } from "./record-unpacker.js";
 import { revisionKeyBytes, RevisionKeyReader, tombstoneKeyBytes, writeRevisionKey } from "./revision-key.js";
 
 /** Address space of the map, at least; only what is written takes room. */

@@ -12,7 +12,7 @@ import { loadDictionaries, type Dictionary } from "./dictionaries.js";
 import { environmentInode } from "./lmdb-file.js";
 import { environmentOptions } from "./lmdb-stores.js";
 import { PinnedFile } from "./pinned-file.js";
-import { plainBytesOf, RecordUnpacker } from "./record-opener.js";
+import { plainBytesOf, RecordUnpacker } from "./record-unpacker.js";
 
 /** Stands on one entry of a bucket after another, each verified; the arrays are valid until the next call. */
 export interface PinnedCursor {

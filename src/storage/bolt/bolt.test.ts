@@ -5,7 +5,14 @@ import { BoltFile } from "./bolt-file.js";
 import { checkBolt } from "./check.js";
 import { BoltError } from "./errors.js";
 import { pageBytes, PageFlag, readMeta, writeMeta } from "./format.js";
-import { bytesSource, databaseOf, fileOf, randomEntries, type Database, type BucketShape } from "./rig.test-support.js";
+import {
+  bytesSource,
+  databaseOf,
+  fileOf,
+  randomEntries,
+  type Database,
+  type BucketShape,
+} from "./bolt-harness.test-support.js";
 
 const seed = Number(process.env["SEED"] ?? 7);
 

@@ -25,7 +25,7 @@ import { open, type FileHandle } from "node:fs/promises";
 import type { RecordsDigest } from "../backend/index.js";
 import type { HistoryOptions, KeyLeases } from "./contract.js";
 import { KeyIndexLoader } from "./key-index-image.js";
-import { LivenessLog } from "./key-index-lives.js";
+import { LivenessLog } from "./key-index-liveness-log.js";
 import { KeyIndex } from "./key-index.js";
 import { WordList } from "./word-list.js";
 

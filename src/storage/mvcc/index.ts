@@ -30,7 +30,7 @@ export {
 } from "./contract.js";
 export type { MvccStoreOptions } from "./store-options.js";
 export { History } from "./history.js";
-export { findHistoryProblems } from "./history-faults.js";
+export { findHistoryProblems } from "./history-check.js";
 export { CheckpointWriter, IndexCheckpoint, removeCheckpoint } from "./index-checkpoint.js";
 export { cursorItem, KeyIndex, KeyIndexCursor } from "./key-index.js";
 export { KeyValueReader } from "./key-value.js";

@@ -6,7 +6,7 @@
  */
 import { arenaChunkShift, arenaUnitMask, type KeyArena } from "./key-index-arena.js";
 import type { GenerationTable } from "./key-index-generations.js";
-import type { LivenessLog } from "./key-index-lives.js";
+import type { LivenessLog } from "./key-index-liveness-log.js";
 import { innerKind, KeyNodes, leafKind, slotsMax, type NodeKind } from "./key-index-nodes.js";
 
 const half = slotsMax / 2;

@@ -9,8 +9,8 @@
 import { fail } from "../../platform/base/index.js";
 import { KeyArena } from "./key-index-arena.js";
 import { GenerationTable } from "./key-index-generations.js";
-import { LivenessLog } from "./key-index-lives.js";
-import { RemainingCountCache } from "./key-index-rests.js";
+import { LivenessLog } from "./key-index-liveness-log.js";
+import { RemainingCountCache } from "./key-index-count-cache.js";
 import { KeyIndexScan } from "./key-index-scan.js";
 import { KeyTree } from "./key-index-tree.js";
 

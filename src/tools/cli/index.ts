@@ -8,7 +8,7 @@
  *   await runTool(root, process.argv.slice(2), process.env);
  *   throw new CommandError(ExitCode.BadArgs, "get needs a key");        // in run: "Error: …" and the code
  */
-export { painter, type Paint } from "./colour.js";
+export { painter, type Paint } from "./color.js";
 export { Command, command, type Invocation } from "./command.js";
 export { execute, withHelp } from "./execute.js";
 export { candidates, complete, completionCommand } from "./completion.js";

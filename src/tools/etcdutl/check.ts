@@ -18,7 +18,7 @@ import { entriesAfter, etcdSegments, readEtcdLog } from "../../storage/etcd-log/
 import { findHistoryProblems } from "../../storage/mvcc/index.js";
 import { toCommandError, withCommandErrors } from "./failure.js";
 import { historyOptions, openHistory } from "./history.js";
-import { lockDatabase } from "./hold-database.js";
+import { lockDatabase } from "./lock-database.js";
 import { openDatabase, requireFile } from "./database.js";
 import { globalFlags } from "./show.js";
 import { isEtcdTsMember, openLmdbDatabase, readBolt, storedMember, type StoredDatabase } from "./stored-database.js";

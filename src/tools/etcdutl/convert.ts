@@ -13,7 +13,7 @@ import {
   type DataDirs,
 } from "../../server/index.js";
 import { toCommandError } from "./failure.js";
-import { lockDatabase } from "./hold-database.js";
+import { lockDatabase } from "./lock-database.js";
 import { Progress } from "./progress.js";
 import { globalFlags } from "./show.js";
 

@@ -40,7 +40,7 @@ import {
 import { fileFormatOf, validatedEntriesOf } from "../../storage/snap/index.js";
 import { databaseBytes, openDatabase, requireFile } from "./database.js";
 import { toCommandError } from "./failure.js";
-import { lockDatabase } from "./hold-database.js";
+import { lockDatabase } from "./lock-database.js";
 
 export interface Entry {
   /** Both are valid until the next one. */

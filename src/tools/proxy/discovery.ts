@@ -3,7 +3,7 @@ import { connect } from "node:net";
 import type { LogFields, Logger } from "../../platform/base/index.js";
 import { srvEndpoints, type SrvEndpoint } from "../../client/index.js";
 import { quoted } from "../cli/index.js";
-import { ProxyStartError } from "./surroundings.js";
+import { ProxyStartError } from "./proxy-dependencies.js";
 
 interface DiscoveryOptions {
   /** Empty: nothing is looked up. */

@@ -9,7 +9,7 @@
 import { command, type Command } from "../cli/index.js";
 import { gatewayCommand } from "./gateway/command.js";
 import { grpcProxyCommand } from "./grpc/command.js";
-import type { ProxyDependencies } from "./surroundings.js";
+import type { ProxyDependencies } from "./proxy-dependencies.js";
 
 /** The commands of `etcd` that are no server. */
 export function proxies(dependencies: ProxyDependencies): Command {

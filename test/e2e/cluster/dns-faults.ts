@@ -13,7 +13,7 @@ import {
   until,
   type ClusterMember,
 } from "../../support/index.js";
-import { ConsistencyChecker } from "./proof.js";
+import { ConsistencyChecker } from "./consistency-checker.js";
 
 const peerScheme = process.argv[2] === "https" ? "https" : "http";
 const addresses: Record<string, string> = {};

@@ -22,7 +22,7 @@ import {
   type JsonObject,
 } from "../../support/index.js";
 import { underStrace } from "./faults.js";
-import { ConsistencyChecker } from "./proof.js";
+import { ConsistencyChecker } from "./consistency-checker.js";
 
 const ours = ourCommand();
 const run = promisify(execFile);

@@ -14,7 +14,7 @@ import {
   type JsonObject,
   type Member,
 } from "../../support/index.js";
-import { ConsistencyChecker } from "./proof.js";
+import { ConsistencyChecker } from "./consistency-checker.js";
 
 interface FaultsOptions {
   readonly seed: number;

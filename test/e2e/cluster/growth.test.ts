@@ -1,7 +1,7 @@
 /** A cluster that grows from one member to five and shrinks to one again, while clients write, read and watch. */
 import { test } from "node:test";
 import { Cluster, ourCommand } from "../../support/index.js";
-import { ConsistencyChecker } from "./proof.js";
+import { ConsistencyChecker } from "./consistency-checker.js";
 
 const ours = ourCommand();
 

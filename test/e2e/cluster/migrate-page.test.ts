@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { dirname } from "node:path";
 import { test } from "node:test";
 import { etcdBinaries, ourCommand, temporaryDir, until } from "../../support/index.js";
-import { etcdutl } from "../data-dir/rig.js";
+import { etcdutl } from "../data-dir/harness.js";
 import { blocksOf, hosts, Operator, type Host } from "./operator.js";
 
 /** The variables of one host's turn: as the page says, its name and address, and the other two as endpoints. */

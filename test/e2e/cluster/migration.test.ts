@@ -4,7 +4,7 @@
  */
 import { test } from "node:test";
 import { chooseSeed, Cluster, etcdBinaries, ourCommand, Prng } from "../../support/index.js";
-import { ConsistencyChecker } from "./proof.js";
+import { ConsistencyChecker } from "./consistency-checker.js";
 
 const shortLog = ["--snapshot-count=50", "--snapshot-catchup-entries=20"];
 

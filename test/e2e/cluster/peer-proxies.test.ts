@@ -14,7 +14,7 @@ import {
   temporaryDir,
   until,
 } from "../../support/index.js";
-import { ConsistencyChecker } from "./proof.js";
+import { ConsistencyChecker } from "./consistency-checker.js";
 
 interface Proxy {
   readonly name: string;

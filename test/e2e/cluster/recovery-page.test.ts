@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { dirname } from "node:path";
 import { test, type TestContext } from "node:test";
 import { ourCommand, temporaryDir } from "../../support/index.js";
-import { etcdctl, Site } from "../data-dir/rig.js";
+import { etcdctl, Site } from "../data-dir/harness.js";
 import { blocksOf, hosts, Operator, type Host } from "./operator.js";
 
 const section = (heading: string): Promise<readonly string[]> => blocksOf("recovery.md", "sh", heading);

@@ -18,8 +18,8 @@ import {
   until,
   type ClusterMember,
 } from "../../support/index.js";
-import { asMember, etcdutl, ours, Site, succeed } from "../data-dir/rig.js";
-import { ConsistencyChecker } from "./proof.js";
+import { asMember, etcdutl, ours, Site, succeed } from "../data-dir/harness.js";
+import { ConsistencyChecker } from "./consistency-checker.js";
 
 type Command = readonly string[];
 

@@ -29,7 +29,7 @@ import {
   Site,
   succeed,
   summaryOf,
-} from "./rig.js";
+} from "./harness.js";
 
 /** Returns a zip archive of deflated files. */
 function zipOf(files: Readonly<Record<string, Buffer>>): Buffer {

@@ -23,7 +23,7 @@ import {
   succeed,
   summaryOf,
   type Summary,
-} from "./rig.js";
+} from "./harness.js";
 
 interface Scenario {
   readonly name: string;

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { boltCopyOf, RestoreError } from "../../../src/server/index.js";
 import { base64, callAt, chooseSeed, Prng } from "../../support/index.js";
-import { ours, Site } from "./rig.js";
+import { ours, Site } from "./harness.js";
 
 const pageBytes = 4096;
 const commits = 24;

@@ -26,7 +26,7 @@ import {
   Site,
   succeed,
   summaryOf,
-} from "./rig.js";
+} from "./harness.js";
 
 function testWith(
   version: string,

@@ -11,9 +11,9 @@ import { execute, type Command } from "../../../src/tools/cli/index.js";
 import { etcdctl } from "../../../src/tools/etcdctl/index.js";
 import { etcdutl } from "../../../src/tools/etcdutl/index.js";
 import { hangMs, until } from "../../support/index.js";
-import { runInProcess } from "../in-files.js";
+import { runInProcess } from "../run-in-process.js";
 import { programEnv } from "../pair.js";
-import { programPath, ToolHarness } from "./rig.js";
+import { programPath, ToolHarness } from "./harness.js";
 
 const harness = await ToolHarness.start((directory) => ["--bcrypt-cost=4", `--backup-to=${directory}/backup`]);
 after(() => harness.stop());

@@ -7,10 +7,10 @@ import { candidates, execute, type Command } from "../../../src/tools/cli/index.
 import { etcdctl } from "../../../src/tools/etcdctl/index.js";
 import { etcdutl } from "../../../src/tools/etcdutl/index.js";
 import { base64, callAt, freePorts } from "../../support/index.js";
-import { runInProcess } from "../in-files.js";
+import { runInProcess } from "../run-in-process.js";
 import { runOwnEtcdctl } from "../own-etcdctl.js";
 import { programEnv, runProgram } from "../pair.js";
-import { programPath, ToolHarness } from "./rig.js";
+import { programPath, ToolHarness } from "./harness.js";
 
 const harness = await ToolHarness.start();
 after(() => harness.stop());

@@ -9,7 +9,7 @@ import { after, test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { base64, until } from "../../support/index.js";
 import { programEnv, runProgram } from "../pair.js";
-import { programPath, ToolHarness } from "./rig.js";
+import { programPath, ToolHarness } from "./harness.js";
 
 const harness = await ToolHarness.start(() => [
   "--max-txn-ops=5",

@@ -7,7 +7,7 @@ import { after, test, type TestContext } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
 import { until } from "../../support/index.js";
 import { programEnv } from "../pair.js";
-import { programPath, ToolHarness } from "./rig.js";
+import { programPath, ToolHarness } from "./harness.js";
 
 const tokenTtlMs = 2000;
 const user = "--user=root:pw";

@@ -5,7 +5,7 @@ import { EventEmitter, once } from "node:events";
 import { Socket } from "node:net";
 import { promisify } from "node:util";
 import { loadTlsDialer } from "../../../src/client/index.js";
-import { EdgeHarness } from "../../../src/platform/native/edge-rig.test-support.js";
+import { EdgeHarness } from "../../../src/platform/native/edge-harness.test-support.js";
 import {
   CallKind,
   MetadataTag,

@@ -1,4 +1,4 @@
-//! Checksums, digests and pages that have rotted. Whole files are damaged in `src/storage/backend/damage.test.ts`.
+//! Checksums, digests and pages that have rotted. Whole files are damaged in `src/storage/backend/corruption.test.ts`.
 
 use super::page::{Meta, Page, ValueLocation};
 use super::*;

@@ -16,7 +16,7 @@ import {
 import type { Command, Values } from "../../cli/index.js";
 import { discoverEndpoints } from "../discovery.js";
 import { splitHostPort, type HostPort } from "../host-port.js";
-import { ProxyStartError, type ProxyDependencies } from "../surroundings.js";
+import { ProxyStartError, type ProxyDependencies } from "../proxy-dependencies.js";
 import { addressOf, socketOptions, TcpProxy, type Remote } from "./tcp-proxy.js";
 
 const flags = {

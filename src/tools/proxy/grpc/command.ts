@@ -10,9 +10,9 @@ import { decodeMemberListResponse, encodeMemberListRequest } from "../../../prot
 import { listenConfig, type TlsFiles } from "../../../platform/tls/index.js";
 import { discoverEndpoints } from "../discovery.js";
 import { splitHostPort } from "../host-port.js";
-import { ProxyStartError, type ProxyDependencies } from "../surroundings.js";
+import { ProxyStartError, type ProxyDependencies } from "../proxy-dependencies.js";
 import { flags, type GrpcProxyOptions } from "./flags.js";
-import { Frontend, type ServedMethod } from "./front.js";
+import { Frontend, type ServedMethod } from "./frontend.js";
 import { httpServer, listenForEdge } from "./http.js";
 import { ClusterKv, type KvStore } from "./kv-store.js";
 import { LeasingKv } from "./leasing.js";

@@ -12,7 +12,7 @@ import { autoTls, CertificateExpiry, TlsError, TlsFiles, type TlsSettings } from
 import { X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { quoted } from "../../cli/index.js";
-import { ProxyStartError } from "../surroundings.js";
+import { ProxyStartError } from "../proxy-dependencies.js";
 import type { GrpcProxyOptions } from "./flags.js";
 
 const versions = ["TLS1.2", "TLS1.3"];

@@ -8,7 +8,7 @@ import {
   methods,
 } from "../../../proto/index.js";
 import type { ClientCall } from "./client-call.js";
-import type { ServedMethod } from "./front.js";
+import type { ServedMethod } from "./frontend.js";
 import { KvProxy } from "./kv.js";
 import type { KvStore } from "./kv-store.js";
 import { LeaseRenewals } from "./lease-renewals.js";

@@ -1,0 +1,82 @@
+/** All trials, the medians of their turns, and their tables. */
+import { formatNumber, type Rows } from "../report.js";
+import { median } from "../statistics.js";
+import type { Server } from "../server.js";
+import type { ServerCluster } from "../server-cluster.js";
+import type { ServerKind, GoalResult } from "../summary.js";
+import { accessWorkloads } from "./access-workloads.js";
+import { failoverWorkloads } from "./failover-workloads.js";
+import { joinWorkload } from "./join-workload.js";
+import { kubernetesWorkload } from "./kubernetes-workload.js";
+import { largeWorkloads } from "./large-workloads.js";
+import { leaseWorkloads } from "./lease-workloads.js";
+import { steadyWorkload } from "./steady-workload.js";
+import { storeWorkloads } from "./store-workloads.js";
+import type { Readings, Workload } from "./workload.js";
+import { watchWorkloads } from "./watch-workloads.js";
+
+export { WorkloadContext, type WorkloadContextOptions, type Readings, type Workload } from "./workload.js";
+
+/** Of one server. */
+export const serverWorkloads: readonly Workload<Server>[] = [
+  ...watchWorkloads,
+  ...leaseWorkloads,
+  ...storeWorkloads,
+  ...largeWorkloads,
+  ...accessWorkloads,
+  kubernetesWorkload,
+];
+/** Of a cluster. */
+export const clusterWorkloads: readonly Workload<ServerCluster>[] = [
+  ...failoverWorkloads,
+  joinWorkload,
+  steadyWorkload,
+];
+
+export interface WorkloadSummary {
+  readonly workload: WorkloadDescription;
+  readonly ours: Readings;
+  readonly etcd: Readings;
+}
+
+/** What a table needs of a trial, whatever it runs on. */
+type WorkloadDescription = Omit<Workload, "run">;
+
+export function summarizeWorkload(
+  workload: WorkloadDescription,
+  runs: Readonly<Record<ServerKind, readonly Readings[]>>,
+): WorkloadSummary {
+  const medians = (readings: readonly Readings[]): Readings =>
+    Object.fromEntries(
+      Object.keys(workload.resultRows).map((name) => [
+        name,
+        median(readings.map((reading) => reading[name] ?? Number.NaN)),
+      ]),
+    );
+  return { workload, ours: medians(runs.ours), etcd: medians(runs.etcd) };
+}
+
+export function workloadRows({ workload, ours, etcd }: WorkloadSummary): Rows {
+  const isKnown = (name: string): boolean => !Number.isNaN(ours[name]) || !Number.isNaN(etcd[name]);
+  const known = Object.entries(workload.resultRows).filter(([name]) => isKnown(name));
+  const rows = known.map(([name, [title, decimals]]) => {
+    const ratio = ours[name]! / etcd[name]!;
+    return [
+      title,
+      formatNumber(ours[name]!, decimals),
+      formatNumber(etcd[name]!, decimals),
+      Number.isFinite(ratio) ? `${ratio.toFixed(2)} ×` : "–",
+    ];
+  });
+  return [[workload.title, "etcd-ts", "etcd", "ratio"], ...rows];
+}
+
+export function evaluateWorkloadGoals({ workload, ours, etcd }: WorkloadSummary): GoalResult[] {
+  return workload.goals(ours, etcd).map(({ goal, value, min, max }) => ({
+    goal: `${workload.title}: ${goal}`,
+    value,
+    limit: min ?? max!,
+    aim: null,
+    met: min === undefined ? value <= max! : value >= min,
+  }));
+}

@@ -1,0 +1,136 @@
+/**
+ * What a kube-apiserver asks for clusters of more and more nodes (native/loadgen/src/kubernetes), until the server
+ * is too slow for one.
+ */
+import { ForeignCpuMeter } from "../generators.js";
+import { InteractiveGenerator } from "./interactive-generator.js";
+import { ratioToEtcd, type WorkloadContext, type Readings, type Workload } from "./workload.js";
+
+const sizes = [1000, 2000, 3000, 5000, 7500, 10_000, 15_000, 20_000, 30_000, 40_000, 50_000, 60_000, 80_000, 100_000];
+const steadyMs = 10_000;
+const compactingMs = 4000;
+/** No further size is begun after it. */
+const serverMsMax = 360_000;
+
+/** As docs/kubernetes.md advises, but with room for more than the 50,000 nodes that fill 8 GiB. */
+export const kubernetesFlags = ["--quota-backend-bytes=32000000000", "--watch-progress-notify-interval=5s"] as const;
+
+/** What a write may take, p99; and, p99 as well, beside a compaction, and until watches tell of it. */
+const writeMsMax = 50;
+const lateMsMax = 1000;
+/** Beyond this share of a core the generator has no time left to be prompt. */
+const generatorShareMax = 0.8;
+
+interface LatencySummary {
+  readonly count: number;
+  readonly p50: number;
+  readonly p99: number;
+  readonly max: number;
+}
+
+/** One size, as the generator has seen it; times are in ms. */
+export interface Step {
+  readonly nodes: number;
+  readonly seconds: number;
+  readonly writes: LatencySummary;
+  readonly pages: LatencySummary;
+  readonly watched: LatencySummary;
+  /** Until calls were sent. */
+  readonly unsent: LatencySummary;
+  readonly writesCompacting: LatencySummary;
+  readonly failed: number;
+  readonly unfinished: number;
+  /** Changes of which no watch has told. */
+  readonly untold: number;
+  readonly serverCpuSeconds: number;
+  readonly ownCpuSeconds: number;
+}
+
+/** Why the server does not serve a cluster of this size; null: it does. */
+function failureReason(step: Step): string | null {
+  if (step.failed > 0) return `${step.failed} calls failed`;
+  if (step.unfinished > 0) return `${step.unfinished} calls timed out`;
+  if (step.writes.p99 > writeMsMax) return `writes take more than ${writeMsMax} ms`;
+  if (step.writesCompacting.p99 > lateMsMax) return `writes during a compaction take more than ${lateMsMax} ms`;
+  if (step.watched.p99 > lateMsMax) return `watches lag by more than ${lateMsMax} ms`;
+  return null;
+}
+
+function printStep({ server }: WorkloadContext, step: Step, outcome: string): void {
+  const { nodes, seconds, writes, writesCompacting, watched, pages, unsent, serverCpuSeconds, ownCpuSeconds } = step;
+  const cores = (cpuSeconds: number): string => (cpuSeconds / seconds).toFixed(2);
+  console.error(
+    `bench: ${server.name}, ${nodes} nodes: ${Math.round(writes.count / seconds)} writes/s, p50 ${writes.p50} ms, ` +
+      `p99 ${writes.p99} ms, during a compaction ${writesCompacting.p99} ms; watch delay ${watched.p99} ms; ` +
+      `list page ${pages.p99} ms; cores: server ${cores(serverCpuSeconds)}, generator ${cores(ownCpuSeconds)}, ` +
+      `send delay ${unsent.p99} ms; ${outcome}`,
+  );
+  if (ownCpuSeconds > generatorShareMax * seconds) {
+    console.error("bench: the load generator is saturated, so the server may sustain more");
+  }
+}
+
+async function run(context: WorkloadContext): Promise<Readings> {
+  const readings: Record<string, number> = { nodes: 0 };
+  const points: [nodes: number, p99: number][] = [];
+  const generator = new InteractiveGenerator(context, { call: "kubernetes" });
+  const pids = [...context.server.pids, generator.pid];
+  const measure = async (nodes: number): Promise<Step> => {
+    const meter = new ForeignCpuMeter({ pids });
+    const step = await generator.sendCommand<Step>(
+      `step ${nodes} ${context.scaled(steadyMs)} ${context.scaled(compactingMs)}`,
+    );
+    printStep(context, step, failureReason(step) ?? "sustained");
+    readings["foreign"] = Math.max(readings["foreign"] ?? 0, meter.foreignCores());
+    return step;
+  };
+  const end = performance.now() + context.scaled(serverMsMax);
+  try {
+    for (const size of sizes) {
+      const nodes = context.scaled(size);
+      let step = await measure(nodes);
+      // The machine may have been busy with something else: what is slow twice is slow.
+      if (failureReason(step) !== null) step = await measure(nodes);
+      if (step.writes.count > 0) {
+        readings[`p99At${size}`] = step.writes.p99;
+        points.push([nodes, step.writes.p99]);
+      }
+      if (failureReason(step) !== null) break;
+      readings["nodes"] = nodes;
+      readings["rate"] = step.writes.count / step.seconds;
+      readings["cpu"] = (step.serverCpuSeconds * 1e6) / step.writes.count;
+      if (performance.now() > end) {
+        console.error(`bench: ${context.server.name}: time limit reached; it may sustain more than ${nodes} nodes`);
+        break;
+      }
+    }
+  } catch (error) {
+    if (points.length === 0) throw error;
+    // What breaks down at one size has served the smaller ones.
+    console.error(error);
+    process.exitCode = 1;
+  } finally {
+    generator.close();
+  }
+  context.addCurve("kubernetes", "kube-apiserver write latency by cluster size", points);
+  return readings;
+}
+
+export const kubernetesWorkload: Workload = {
+  name: "kubernetes",
+  title: "kube-apiserver load",
+  flags: kubernetesFlags,
+  resultRows: {
+    nodes: ["largest cluster sustained, nodes", 0],
+    rate: ["  writes per second", 0],
+    cpu: ["  total server CPU per write, µs", 0],
+    foreign: ["cores used by other processes", 2],
+    ...Object.fromEntries(
+      sizes.map((size) => [`p99At${size}`, [`write p99 at ${size.toLocaleString("en-US")} nodes, ms`, 1] as const]),
+    ),
+  },
+  run,
+  goals: (ours, etcd) => [
+    { goal: "nodes relative to etcd (at least)", value: ratioToEtcd("nodes", ours, etcd), min: 5 },
+  ],
+};

@@ -1,0 +1,105 @@
+/**
+ * Answers what is asked of users and roles, from the store that this member has applied. Of a login it tells main what
+ * the password must fit.
+ */
+import type { AuthStore } from "../../state/auth/index.js";
+import {
+  type EtcdErrorClass,
+  ErrAuthFailed,
+  ErrAuthNotEnabled,
+  ErrPasswordForNoPasswordUser,
+  ErrRoleNotFound,
+  ErrUserNotFound,
+} from "../../proto/errors/index.js";
+import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
+import {
+  decodeAuthenticateRequest,
+  decodeAuthRoleGetRequest,
+  decodeAuthUserGetRequest,
+  encodeAuthRoleGetResponse,
+  encodeAuthRoleListResponse,
+  encodeAuthStatusResponse,
+  encodeAuthUserGetResponse,
+  encodeAuthUserListResponse,
+} from "../../proto/index.js";
+import type { MvccStore } from "../../storage/mvcc/index.js";
+import type { FromApply } from "../messages/control.js";
+import type { Authorizer } from "../requests/authorizer.js";
+import { headerBytesMax, type HeaderWriter } from "../requests/response.js";
+
+export type AuthQuery = "authenticate" | "authStatus" | "userGet" | "userList" | "roleGet" | "roleList";
+
+interface AuthResponderOptions {
+  readonly auth: AuthStore;
+  readonly authorizer: Authorizer;
+  readonly store: MvccStore;
+  readonly header: HeaderWriter;
+  readonly replies: ReplyBatchWriter;
+  readonly post: (event: FromApply) => void;
+}
+
+/** A response's fields behind its header, or why there is none. */
+type QueryResult = Uint8Array | EtcdErrorClass;
+
+export class AuthResponder {
+  readonly #options: AuthResponderOptions;
+
+  constructor(options: AuthResponderOptions) {
+    this.#options = options;
+  }
+
+  /** Answers the call whose request is `bytes[start, end)`; the judge knows its caller, the header its term. */
+  respond(query: AuthQuery, callId: number, bytes: Uint8Array, start: number, end: number): void {
+    const { replies } = this.#options;
+    const result =
+      query === "authenticate" ? this.#logIn(callId, bytes, start, end) : this.#resultOf(query, bytes, start, end);
+    if (result instanceof Uint8Array) this.#reply(callId, result);
+    else if (result !== null) replies.status(callId, result.code, result.message);
+  }
+
+  #resultOf(query: Exclude<AuthQuery, "authenticate">, bytes: Uint8Array, start: number, end: number): QueryResult {
+    const { auth, authorizer } = this.#options;
+    switch (query) {
+      case "authStatus":
+        return (
+          authorizer.checkToken() ?? encodeAuthStatusResponse({ enabled: auth.isEnabled, authRevision: auth.revision })
+        );
+      case "userList":
+        return authorizer.checkAdmin() ?? encodeAuthUserListResponse({ users: auth.userNames });
+      case "roleList":
+        return authorizer.checkAdmin() ?? encodeAuthRoleListResponse({ roles: auth.roleNames });
+      case "userGet": {
+        const { name } = decodeAuthUserGetRequest(bytes, start, end);
+        const user = auth.userOf(name);
+        const rejection = authorizer.checkUserAccess(name) ?? (user === undefined ? ErrUserNotFound : null);
+        return rejection ?? encodeAuthUserGetResponse({ roles: user!.roles });
+      }
+      case "roleGet": {
+        const { role } = decodeAuthRoleGetRequest(bytes, start, end);
+        const perm = auth.permissionsOf(role);
+        const rejection = authorizer.checkRoleAccess(role) ?? (perm === undefined ? ErrRoleNotFound : null);
+        return rejection ?? encodeAuthRoleGetResponse({ perm: perm! });
+      }
+    }
+  }
+
+  /** null: main goes on with it. */
+  #logIn(callId: number, bytes: Uint8Array, start: number, end: number): EtcdErrorClass | null {
+    const { auth, post } = this.#options;
+    if (!auth.isEnabled) return ErrAuthNotEnabled;
+    const { name, password } = decodeAuthenticateRequest(bytes, start, end);
+    const user = auth.userOf(name);
+    if (user === undefined) return ErrAuthFailed;
+    if (user.options?.noPassword === true) return ErrPasswordForNoPasswordUser;
+    post({ type: "credentials", callId, user: name, password, hash: user.password, revision: auth.revision });
+    return null;
+  }
+
+  #reply(callId: number, fields: Uint8Array): void {
+    const { replies, header, store } = this.#options;
+    let at = replies.begin(callId, ReplyKind.MessageAndEnd, headerBytesMax + fields.length);
+    at = header.write(store.currentRevision, replies.bytes, at);
+    replies.bytes.set(fields, at);
+    replies.finish(at + fields.length);
+  }
+}

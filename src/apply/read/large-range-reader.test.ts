@@ -1,0 +1,339 @@
+/** Long ranges as native threads read them from LMDB's file, beside the same store in memory, which apply reads itself. */
+import assert from "node:assert/strict";
+import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, writeSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test, type TestContext } from "node:test";
+import { setImmediate as turn } from "node:timers/promises";
+import { copyOf, SeededPrng } from "../../platform/base/index.js";
+import {
+  CallKind,
+  gatewayCallBit,
+  InboxBuffer,
+  Mailbox,
+  mailboxPrefixBytes,
+  ReplyKind,
+  setGatewayMailbox,
+} from "../../platform/native/index.js";
+import {
+  decodeRangeResponse,
+  decodeRangeStreamResponse,
+  encodeRangeRequest,
+  type PutRequestInit,
+  type RangeRequestInit,
+  type RequestOpInit,
+} from "../../proto/index.js";
+import { LmdbBackend, lmdbBackendDefaults, StoreCorruptError } from "../../storage/backend/index.js";
+import { prepareCompressed } from "../../storage/backend/compression.test-support.js";
+import {
+  callRecord,
+  concat,
+  methods,
+  parseReplies,
+  Harness,
+  type Reply,
+  type HarnessOptions,
+} from "../harness.test-support.js";
+
+const seed = Number(process.env["SEED"] ?? 90_210);
+const rangeMethod = methods.indexOf("/etcdserverpb.KV/Range");
+const streamMethod = methods.indexOf("/etcdserverpb.KV/RangeStream");
+const all = { key: Buffer.from([0]), rangeEnd: Buffer.from([0]) };
+const keyOf = (i: number): Buffer => Buffer.from(`k${String(i).padStart(5, "0")}`);
+
+/** Calls of the gateway, whose answers come here from whatever thread. */
+class Caller {
+  readonly #harness: Harness;
+  readonly #mailbox: Mailbox;
+  readonly #inbox = new InboxBuffer();
+  #nextCall = gatewayCallBit + 1;
+
+  constructor(harness: Harness, mailbox: Mailbox) {
+    this.#harness = harness;
+    this.#mailbox = mailbox;
+  }
+
+  send(request: RangeRequestInit, method = rangeMethod): number {
+    const callId = this.#nextCall++;
+    this.#harness.calls.beginTurn();
+    this.#harness.accept(callRecord(callId, method, encodeRangeRequest(request)));
+    return callId;
+  }
+
+  cancel(callId: number): void {
+    this.#harness.accept(callRecord(callId, rangeMethod, new Uint8Array(0), CallKind.Cancel));
+  }
+
+  /** Has the rig do one turn, and takes what has been answered. */
+  async turn(): Promise<Reply[]> {
+    this.#harness.calls.beginTurn();
+    this.#harness.calls.work();
+    await turn();
+    assert.deepEqual(this.#harness.failures, []);
+    return [...this.#harness.takeReplies(), ...this.#received()];
+  }
+
+  #received(): Reply[] {
+    const inbox = this.#inbox;
+    const replies: Reply[] = [];
+    for (;;) {
+      const length = inbox.receive((into) => this.#mailbox.receive(into));
+      if (length === 0) return replies;
+      for (let at = 0; at < length;) {
+        const batch = inbox.view.getUint32(at, true);
+        at += mailboxPrefixBytes;
+        replies.push(...parseReplies(copyOf(inbox.bytes, at, at + batch), batch));
+        at += Math.ceil(batch / 8) * 8;
+      }
+    }
+  }
+
+  /** The message of the answer, or the error's text. */
+  async awaitResponse(callId: number, between: () => void = () => {}): Promise<Uint8Array | string> {
+    let parts: Uint8Array[] = [];
+    for (;;) {
+      for (const reply of await this.turn()) {
+        if (reply.callId !== callId) continue;
+        if (reply.kind === ReplyKind.Part && reply.code === 1) parts = [];
+        else if (reply.kind !== ReplyKind.End) parts.push(reply.message);
+        if (reply.kind === ReplyKind.MessageAndEnd || (reply.kind === ReplyKind.End && reply.code === 0))
+          return concat(parts);
+        if (reply.kind === ReplyKind.End) return reply.text;
+      }
+      between();
+    }
+  }
+
+  /** The messages of a RangeStream, each taken at once, and the text that it ends with. */
+  async stream(request: RangeRequestInit, between: () => void = () => {}): Promise<[Uint8Array[], string]> {
+    const callId = this.send(request, streamMethod);
+    const messages: Uint8Array[] = [];
+    for (;;) {
+      for (const reply of await this.turn()) {
+        if (reply.callId !== callId) continue;
+        if (reply.kind === ReplyKind.End) return [messages, reply.text];
+        messages.push(reply.message);
+        this.#harness.accept(callRecord(callId, 0, new Uint8Array(0), CallKind.Writable));
+      }
+      between();
+    }
+  }
+}
+
+interface Pair {
+  readonly dbPath: string;
+  readonly lmdb: Harness;
+  readonly memory: Harness;
+  readonly caller: Caller;
+  readonly memoryCaller: Caller;
+  readonly both: readonly Harness[];
+}
+
+async function openPair(t: TestContext, compresses = false, options: HarnessOptions = {}): Promise<Pair> {
+  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-lists-"));
+  const dbPath = join(dir, "db");
+  if (compresses) await prepareCompressed(dbPath);
+  const onFatal = (error: Error): void => assert.fail(error);
+  const backend = LmdbBackend.open({ dbPath, ...lmdbBackendDefaults, batchIntervalMs: 5, compresses, onFatal });
+  const mailbox = new Mailbox(1 << 20);
+  setGatewayMailbox(mailbox.handle);
+  const lmdb = await Harness.open({ ...options, backend });
+  const memory = await Harness.open();
+  t.after(async () => {
+    lmdb.compactor.stop();
+    setGatewayMailbox(null);
+    mailbox.close();
+    await backend.close();
+    rmSync(dir, { recursive: true, force: true });
+  });
+  const [caller, memoryCaller] = [new Caller(lmdb, mailbox), new Caller(memory, mailbox)];
+  return { dbPath, lmdb, memory, caller, memoryCaller, both: [lmdb, memory] };
+}
+
+const putOp = (value: PutRequestInit): RequestOpInit => ({ request: { case: "requestPut", value } });
+
+/** Some random change, the same in both. */
+function change({ both }: Pair, prng: SeededPrng, keys: number): void {
+  const key = keyOf(prng.below(keys));
+  const other = keyOf(keys + prng.below(9));
+  const size = prng.below(30) === 0 ? 3_000 + prng.below(90_000) : prng.below(300);
+  const put = { key, value: Buffer.alloc(size, `${size} `) };
+  const kind = prng.below(20);
+  for (const harness of both) {
+    if (kind === 0) harness.applyAsFollower({ deleteRange: { key } });
+    else if (kind === 1) harness.applyAsFollower({ txn: { success: [putOp(put), putOp({ key: other, value: key })] } });
+    else harness.applyAsFollower({ put });
+  }
+}
+
+function randomRange(prng: SeededPrng, keys: number, current: number): RangeRequestInit {
+  const [from, to] = [prng.below(keys / 2), keys / 2 + prng.below(keys / 2)];
+  return {
+    ...(prng.below(3) === 0 ? all : { key: keyOf(from), rangeEnd: keyOf(to) }),
+    revision: prng.below(3) === 0 ? 0 : current - prng.below(Math.min(current, 3_000)),
+    limit: prng.below(2) === 0 ? 0 : prng.below(keys),
+    ...(prng.below(2) === 0 ? {} : { sortOrder: prng.below(3), sortTarget: prng.below(5) }),
+    ...(prng.below(4) === 0 ? { minModRevision: prng.below(current) } : {}),
+    ...(prng.below(4) === 0 ? { maxCreateRevision: prng.below(current) } : {}),
+  };
+}
+
+for (const compresses of [false, true]) {
+  test(`native threads return the same responses as the apply thread, records ${compresses ? "compressed" : "plain"}`, async (t) => {
+    t.diagnostic(`seed ${seed}`);
+    const pair = await openPair(t, compresses);
+    const { lmdb, memory, caller, memoryCaller } = pair;
+    const prng = new SeededPrng(seed);
+    const keys = 2_000;
+    for (let round = 0; round < 40; round++) {
+      for (let i = prng.below(400); i >= 0; i--) change(pair, prng, keys);
+      if (prng.below(4) === 0) await lmdb.backend.flush();
+      if (prng.below(12) === 0) {
+        const revision = memory.store.currentRevision - prng.below(500);
+        for (const harness of pair.both) harness.applyAsFollower({ compaction: { revision: Math.max(1, revision) } });
+      }
+      const request = randomRange(prng, keys, memory.store.currentRevision);
+      const expected = memory.range(request);
+      const found = await caller.awaitResponse(caller.send(request));
+      if (typeof found === "string") assert.equal(found, expected.text);
+      else assert.ok(Buffer.from(expected.message).equals(found), `round ${round}: ${JSON.stringify(request)}`);
+      const streamed = { ...request, sortOrder: 0, sortTarget: 0, minModRevision: 0, maxCreateRevision: 0 };
+      assert.deepEqual(await caller.stream(streamed), await memoryCaller.stream(streamed), JSON.stringify(streamed));
+    }
+  });
+}
+
+test("a large range is isolated from concurrent puts, deletes and commits, until its revision is compacted", async (t) => {
+  const pair = await openPair(t);
+  const { lmdb, memory, caller } = pair;
+  const prng = new SeededPrng(seed + 1);
+  const keys = 20_000;
+  for (let i = 0; i < keys; i++)
+    for (const harness of pair.both) harness.applyAsFollower({ put: { key: keyOf(i), value: keyOf(i) } });
+  await lmdb.backend.flush();
+  const before = memory.range(all).message;
+  const first = caller.send(all);
+  let rounds = 0;
+  const change100 = (): void => {
+    rounds++;
+    for (let i = 0; i < 100; i++) change(pair, prng, keys);
+  };
+  const during = await caller.awaitResponse(first, change100);
+  assert.ok(rounds > 5, `${rounds} turns`);
+  assert.ok(Buffer.from(before).equals(during as Uint8Array));
+
+  const second = caller.send(all);
+  let compacted = 0;
+  const after = await caller.awaitResponse(second, () => {
+    change100();
+    if (++compacted !== 3) return;
+    for (const harness of pair.both)
+      harness.applyAsFollower({ compaction: { revision: memory.store.currentRevision } });
+  });
+  const { header, kvs, count } = decodeRangeResponse(after as Uint8Array);
+  assert.ok(Number(header!.revision) >= memory.store.compactRevision, "the read has restarted");
+  assert.equal(kvs.length, Number(count));
+
+  const old = caller.send({ ...all, revision: memory.store.currentRevision });
+  const gone = await caller.awaitResponse(old, () => {
+    change100();
+    for (const harness of pair.both)
+      harness.applyAsFollower({ compaction: { revision: memory.store.currentRevision } });
+  });
+  assert.equal(gone, "etcdserver: mvcc: required revision has been compacted");
+});
+
+test("a stream splits a message where values become large, and is isolated from concurrent writes", async (t) => {
+  const messageBytes = 20_000;
+  const pair = await openPair(t, false, { streamMessageBytes: messageBytes });
+  const { lmdb, memory, both, caller } = pair;
+  const keys = 3_000;
+  const valueOf = (i: number): Buffer => (i < 2_000 ? keyOf(i) : Buffer.alloc(3_000, `${i} `));
+  for (let i = 0; i < keys; i++)
+    for (const harness of both) harness.applyAsFollower({ put: { key: keyOf(i), value: valueOf(i) } });
+  await lmdb.backend.flush();
+  const frame = t.mock.method(lmdb.backend.reads!, "frame");
+  const prng = new SeededPrng(seed + 2);
+  for (const limit of [0, 2_100]) {
+    const request = { ...all, limit, revision: keys + 1 };
+    const expected = decodeRangeResponse(memory.range(request).message);
+    const [messages, text] = await caller.stream(request, () => change(pair, prng, keys));
+    const parts = messages.map((message) => decodeRangeStreamResponse(message).rangeResponse!);
+    assert.deepEqual([{ ...parts.at(-1)!, kvs: parts.flatMap(({ kvs }) => kvs) }, text], [expected, ""]);
+    const read = frame.mock.calls.length;
+    assert.ok(read > 5, `threads have read ${read} slices`);
+    const firstLarge = messages[parts.findIndex(({ kvs }) => kvs.at(-1)!.value.length >= 3_000)]!;
+    assert.ok(firstLarge.length < 8 * messageBytes + 4_000, `a message of ${firstLarge.length} bytes`);
+  }
+});
+
+test("a stream canceled while a thread reads for it does not affect the next stream", async (t) => {
+  const { lmdb, both, caller, memoryCaller } = await openPair(t);
+  for (let i = 0; i < 3_000; i++)
+    for (const harness of both) harness.applyAsFollower({ put: { key: keyOf(i), value: keyOf(i) } });
+  const gone = caller.send({ ...all, limit: -1 }, streamMethod);
+  while (lmdb.calls.hasWork) lmdb.calls.work();
+  assert.equal(lmdb.calls.pendingCalls, 1);
+  caller.cancel(gone);
+  const next = { key: keyOf(2_000), rangeEnd: keyOf(2_500), limit: -1 };
+  assert.deepEqual(await caller.stream(next), await memoryCaller.stream(next));
+});
+
+test("while too many replies are unread, paginated ranges are served and unpaginated ones wait", async (t) => {
+  const { lmdb, memory, both, caller } = await openPair(t, false, { pendingReplyBytes: () => 300 << 20 });
+  for (let i = 0; i < 1_000; i++)
+    for (const harness of both) harness.applyAsFollower({ put: { key: keyOf(i), value: keyOf(i) } });
+  caller.send(all);
+  const page = { ...all, limit: 500 };
+  const expected = Buffer.from(memory.range(page).message);
+  for (let i = 0; i < 2; i++) assert.ok(expected.equals((await caller.awaitResponse(caller.send(page))) as Uint8Array));
+  // That a thread has done with a page is heard after its answer.
+  while (lmdb.calls.pendingCalls > 1) await caller.turn();
+  assert.equal(lmdb.calls.pendingCalls, 1);
+});
+
+test("native threads, each hashing some of the records, compute the same hash as the apply thread", async (t) => {
+  const { lmdb, memory, both } = await openPair(t);
+  const keys = 12_000;
+  for (let i = 0; i < keys; i++)
+    for (const harness of both) harness.applyAsFollower({ put: { key: keyOf(i), value: keyOf(i) } });
+  for (const compacted of [false, true]) {
+    if (compacted) for (const harness of both) harness.applyAsFollower({ compaction: { revision: keys / 2 } });
+    await lmdb.backend.flush();
+    assert.deepEqual(await lmdb.store.hashKv(0), await memory.store.hashKv(0));
+  }
+});
+
+test("stops reading a large range when the client cancels", async (t) => {
+  const { lmdb, caller } = await openPair(t);
+  for (let i = 0; i < 10_000; i++) lmdb.applyAsFollower({ put: { key: keyOf(i) } });
+  const gone = caller.send(all);
+  await caller.turn();
+  caller.cancel(gone);
+  while (lmdb.calls.pendingCalls > 0) await caller.turn();
+  const next = await caller.awaitResponse(caller.send(all));
+  assert.equal(decodeRangeResponse(next as Uint8Array).kvs.length, 10_000);
+});
+
+test("a corrupt record causes the usual fatal error", async (t) => {
+  const { dbPath, lmdb, caller } = await openPair(t);
+  for (let i = 0; i < 500; i++)
+    lmdb.applyAsFollower({ put: { key: keyOf(i), value: Buffer.from(`value ${i} of a record`) } });
+  await lmdb.backend.flush();
+  const bytes = readFileSync(dbPath);
+  const fd = openSync(dbPath, "r+");
+  for (let at = bytes.indexOf("value 77 "); at !== -1; at = bytes.indexOf("value 77 ", at + 1)) {
+    writeSync(fd, Buffer.from("value 78 "), 0, 9, at);
+  }
+  closeSync(fd);
+  caller.send(all);
+  while (lmdb.failures.length === 0) {
+    lmdb.calls.beginTurn();
+    lmdb.calls.work();
+    await turn();
+  }
+  const [failure] = lmdb.failures;
+  assert.ok(failure instanceof StoreCorruptError);
+  // The first key came with revision 2.
+  assert.match(failure.message, /^backend: revision 79\.0 of the bucket "key" fails its checksum/);
+});

@@ -1,0 +1,180 @@
+/** Gets of records that the system's cache does not have. */
+import assert from "node:assert/strict";
+import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, statfsSync, writeSync } from "node:fs";
+import { open } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test, type TestContext } from "node:test";
+import { setImmediate as turn } from "node:timers/promises";
+import { SeededPrng } from "../../platform/base/index.js";
+import { ErrCompacted } from "../../proto/errors/index.js";
+import { majorPageFaults, writeThrough } from "../../platform/native/index.js";
+import { decodeRangeResponse, encodeRangeRequest, encodeTxnRequest, type RangeRequestInit } from "../../proto/index.js";
+import { LmdbBackend, lmdbBackendDefaults } from "../../storage/backend/index.js";
+import { callRecord, concat, methods, Harness, type Reply } from "../harness.test-support.js";
+
+const ext4 = 0xef53;
+const [rangeMethod, txnMethod] = ["Range", "Txn"].map((name) => methods.indexOf(`/etcdserverpb.KV/${name}`));
+const keyOf = (i: number): Buffer => Buffer.from(`k${i}`);
+/** Some lie on pages of their own. */
+const valueOf = (i: number): Buffer => Buffer.alloc(i % 300 === 0 ? 200_000 : 1000, `${i} `);
+const valueIn = ({ message }: Reply): Buffer => Buffer.from(decodeRangeResponse(message).kvs[0]!.value);
+
+/** With so many keys on the disk. */
+async function openHarness(t: TestContext, keys: number, waits: () => number): Promise<[Harness, string]> {
+  const dir = mkdtempSync(join(tmpdir(), "etcd-ts-fetches-"));
+  const dbPath = join(dir, "db");
+  const backend = LmdbBackend.open({ ...lmdbBackendDefaults, dbPath, onFatal: (error) => assert.fail(error) });
+  const harness = await Harness.open({ backend, majorPageFaults: waits });
+  t.after(async () => {
+    harness.compactor.stop();
+    await backend.close();
+    rmSync(dir, { recursive: true });
+  });
+  for (let i = 0; i < keys; i++) harness.applyAsFollower({ put: { key: keyOf(i), value: valueOf(i) } });
+  await backend.flush();
+  return [harness, dbPath];
+}
+
+/** What is answered in the turn in which they come; the call IDs count from 1. */
+function sendRanges(harness: Harness, requests: readonly RangeRequestInit[]): Reply[] {
+  harness.calls.beginTurn();
+  harness.accept(concat(requests.map((request, i) => callRecord(i + 1, rangeMethod!, encodeRangeRequest(request)))));
+  return harness.takeReplies();
+}
+
+async function laterReplies(harness: Harness): Promise<Reply[]> {
+  const replies: Reply[] = [];
+  while (harness.calls.pendingCalls > 0) {
+    await turn();
+    harness.calls.beginTurn();
+    harness.calls.work();
+    replies.push(...harness.takeReplies());
+  }
+  return replies;
+}
+
+test("after the first major page fault, other threads do the disk reads", async (t) => {
+  const [harness, path] = await openHarness(t, 12_000, majorPageFaults);
+  if (statfsSync(path).type !== ext4) return t.skip("other file systems have no disk or use their own cache");
+  const file = await open(path);
+  await writeThrough(file.fd, (await file.stat()).size);
+  await file.close();
+  const keyNumbers = Array.from({ length: 200 }, (_, i) => ((i * 77) % 200) * 60);
+  const before = majorPageFaults();
+  const immediate = sendRanges(
+    harness,
+    keyNumbers.map((i) => ({ key: keyOf(i) })),
+  );
+  const replies = [...immediate, ...(await laterReplies(harness))];
+  const waits = majorPageFaults() - before;
+  assert.equal(replies.length, keyNumbers.length);
+  for (const reply of replies) assert.deepEqual(valueIn(reply), valueOf(keyNumbers[reply.callId - 1]!));
+  assert.ok(waits < keyNumbers.length / 2, `${waits} major page faults`);
+});
+
+test("a deferred get sees the store as of when it is served, and does not block other gets", async (t) => {
+  let waits = 0;
+  const [harness] = await openHarness(t, 10, () => waits);
+  waits++;
+  assert.equal(sendRanges(harness, [{ key: keyOf(0) }]).length, 1);
+  harness.applyAsFollower({ put: { key: keyOf(9), value: valueOf(1) } });
+  const previous = harness.store.currentRevision;
+  const immediate = sendRanges(harness, [
+    { key: keyOf(1) },
+    { key: keyOf(2), revision: previous },
+    { key: keyOf(3), countOnly: true },
+    { key: keyOf(9) },
+    { key: keyOf(10) },
+    { key: keyOf(4), revision: previous + 1 },
+  ]);
+  assert.deepEqual(
+    immediate.map(({ callId }) => callId),
+    [3, 4, 5, 6],
+    "only the gets that need no disk read are served immediately",
+  );
+  harness.applyAsFollower({ put: { key: keyOf(1), value: valueOf(7) } });
+  harness.applyAsFollower({ compaction: { revision: previous + 1 } });
+  const [changed, compacted] = (await laterReplies(harness)).toSorted((a, b) => a.callId - b.callId);
+  assert.deepEqual(valueIn(changed!), valueOf(7));
+  assert.equal(compacted!.text, ErrCompacted.message);
+});
+
+test("stops deferring gets after a run of page cache hits", async (t) => {
+  let waits = 0;
+  const [harness] = await openHarness(t, 2, () => waits);
+  waits++;
+  const get = [{ key: keyOf(1) }];
+  sendRanges(harness, get);
+  let deferred = 0;
+  for (; sendRanges(harness, get).length === 0; deferred++) {
+    assert.ok(deferred < 1000, "prefetching did not stop");
+    assert.equal((await laterReplies(harness)).length, 1);
+  }
+  assert.ok(deferred >= 8, `${deferred} gets were deferred`);
+});
+
+test("serves gets directly if they are large or exceed the prefetch limit", async (t) => {
+  let waits = 0;
+  const [harness] = await openHarness(t, 2, () => waits);
+  const longKey = Buffer.alloc(5000, "k");
+  harness.applyAsFollower({ put: { key: longKey, value: valueOf(1) } });
+  await harness.backend.flush();
+  waits++;
+  const get = { key: keyOf(1) };
+  sendRanges(harness, [get]);
+  assert.equal(sendRanges(harness, [{ key: longKey }]).length, 1);
+  let immediate = 0;
+  for (let i = 0; i < 4100; i++) immediate += sendRanges(harness, [get]).length;
+  assert.deepEqual([immediate, harness.calls.pendingCalls], [4, 4096]);
+  assert.equal((await laterReplies(harness)).length, 4096);
+});
+
+test("a prefetch completes whatever the file contains, since LMDB may be writing to it", async (t) => {
+  const keys = 40;
+  const [harness, path] = await openHarness(t, keys, () => 0);
+  const original = readFileSync(path);
+  const file = openSync(path, "r+");
+  const random = new SeededPrng(1);
+  const pageBytes = 4096;
+  /** Of the first value, which has pages of its own, nothing is looked at. */
+  const pages = Array.from({ length: original.length / pageBytes }, (_, i) => i * pageBytes).filter(
+    (at) => original.readBigUInt64LE(at) === BigInt(at / pageBytes) && original[at + 18] !== 0,
+  );
+  const fetched = (revision: number): Promise<unknown> =>
+    new Promise((resolve) => assert.ok(harness.backend.prefetchRecord!(revision, 0, resolve)));
+  try {
+    for (let round = 0; round < 2000; round++) {
+      const at = pages[random.below(pages.length)]!;
+      // Another page's nodes under this one's number, or its own; heads of pages and small nodes lie at the two ends.
+      const from = round % 4 === 0 ? pages[random.below(pages.length)]! : at;
+      const page = Buffer.concat([original.subarray(at, at + 8), original.subarray(from + 8, from + pageBytes)]);
+      for (let i = 0; i < 4; i++)
+        page[(pageBytes + 64 - random.below(i === 0 ? 64 : 400)) % pageBytes] = random.below(256);
+      writeSync(file, page, 0, pageBytes, at);
+      await Promise.all([fetched(2), fetched(2 + random.below(keys))]);
+      writeSync(file, original, at, pageBytes, at);
+    }
+  } finally {
+    writeSync(file, original, 0, original.length, 0);
+    closeSync(file);
+  }
+  assert.deepEqual(valueIn(sendRanges(harness, [{ key: keyOf(0) }])[0]!), valueOf(0));
+});
+
+test("a turn ends early when its reads wait for the disk, so that its responses are sent", async (t) => {
+  let [waits, step] = [0, 0];
+  const [harness] = await openHarness(t, 2, () => (waits += step));
+  const txn = encodeTxnRequest({ success: [{ request: { case: "requestRange", value: { key: keyOf(1) } } }] });
+  const inOneTurn = (): number => {
+    harness.calls.beginTurn();
+    harness.accept(concat(Array.from({ length: 100 }, (_, i) => callRecord(i + 1, txnMethod!, txn))));
+    const answered = harness.takeReplies().length;
+    assert.equal(answered + harness.finishReads().length, 100);
+    return answered;
+  };
+  assert.equal(inOneTurn(), 100);
+  step = 1;
+  // By the rig's clock each takes a millisecond.
+  assert.equal(inOneTurn(), 4);
+});

@@ -1,0 +1,308 @@
+/** Questions to other members as requests to their peer port, and what the answers tell. */
+import type { Agent, IncomingHttpHeaders, IncomingMessage, OutgoingHttpHeaders } from "node:http";
+import {
+  ErrClusterIdMismatch,
+  ErrCompacted,
+  ErrFutureRevision,
+  ErrLearnerNotReady,
+  ErrMemberNotFound,
+  ErrMemberNotLearner,
+  errorOf,
+  GrpcCode,
+} from "../proto/errors/index.js";
+import { parseMembers } from "../state/membership/index.js";
+import {
+  decodeLeaseInternalResponse,
+  decodeLeaseKeepAliveResponse,
+  encodeLeaseInternalRequest,
+  encodeLeaseKeepAliveRequest,
+} from "../proto/index.js";
+import { confirmPath, type OwnRequests } from "./caller-proof.js";
+import { PeerUrls, advertisesTenants, wholeBody, type PeerRequest } from "./peer-client.js";
+import type { PeerDialer } from "./peer-dialer.js";
+import {
+  compactedText,
+  futureRevisionText,
+  idNotFound,
+  leaseNotFound,
+  learnerNotReady,
+  notLearner,
+} from "./peer-error-texts.js";
+import type { PeerRpcResponse, PeerRpcRequest, PeerTopic } from "./peer-rpc.js";
+
+const responseBytesMax = 64 << 20;
+/** Another member may need so long before the first byte of a large store. */
+const storeIdleTimeoutMs = 5 * 60_000;
+
+interface HttpResponse {
+  readonly status: number;
+  readonly headers: IncomingHttpHeaders;
+  readonly body: Buffer;
+  /** The body without its last line break. */
+  readonly text: string;
+}
+
+/** How one topic is asked over HTTP. */
+interface RpcCodec<T extends PeerTopic> {
+  readonly request: (rpc: PeerRpcRequest<T>) => RequestWithBody;
+  /** null: the member cannot tell. */
+  readonly read: (response: HttpResponse) => PeerRpcResponse<T>;
+}
+
+/** Go's JSON of a response, in which numbers are numbers. */
+const json = (body: Buffer): Record<string, unknown> => JSON.parse(body.toString()) as Record<string, unknown>;
+const protobuf = { "Content-Type": "application/protobuf" };
+const numberOf = (value: unknown): number => (typeof value === "number" ? value : 0);
+const textOf = (value: unknown): string => (typeof value === "string" ? value : "");
+
+const codecs: { readonly [T in PeerTopic]: RpcCodec<T> } = {
+  version: {
+    request: () => ({ method: "GET", path: "/version" }),
+    read: ({ status, headers, body }) => {
+      if (status !== 200) return null;
+      const { etcdserver, etcdcluster } = json(body);
+      const knowsTenants = advertisesTenants(headers);
+      // etcd sends none of our headers, and makes no backups.
+      const backup = knowsTenants ? headers["x-etcd-ts-backup"] : "false";
+      const backsUp = backup === undefined ? {} : { backsUp: backup === "true" };
+      return { value: { server: textOf(etcdserver), cluster: textOf(etcdcluster), knowsTenants, ...backsUp } };
+    },
+  },
+  members: {
+    request: () => ({ method: "GET", path: "/members" }),
+    read: ({ status, headers, body }) => {
+      const id = headers["x-etcd-cluster-id"];
+      if (status !== 200 || typeof id !== "string" || !/^[0-9a-f]{1,16}$/i.test(id)) return null;
+      return { value: { clusterId: BigInt(`0x${id}`), members: parseMembers(body) } };
+    },
+  },
+  hashKv: {
+    request: ({ revision }) => ({ method: "GET", path: "/members/hashkv", body: JSON.stringify({ revision }) }),
+    read: ({ status, body, text }) => {
+      if (status === 400 && text.includes(compactedText)) return { error: new ErrCompacted() };
+      if (status === 400 && text.includes(futureRevisionText)) return { error: new ErrFutureRevision() };
+      if (status === 412) return { error: new ErrClusterIdMismatch() };
+      if (status !== 200) return null;
+      const { header, hash, compact_revision, hash_revision } = json(body);
+      return {
+        value: {
+          hash: numberOf(hash),
+          compactRevision: numberOf(compact_revision),
+          revision: numberOf(hash_revision),
+          currentRevision: numberOf((header as { revision?: unknown } | undefined)?.revision),
+        },
+      };
+    },
+  },
+  promote: {
+    request: ({ id, token }) => ({
+      method: "POST",
+      path: `/members/promote/${id}`,
+      headers: token === undefined ? {} : { Authorization: token },
+    }),
+    read: ({ status, body, text }) => {
+      if (status === 404 && text === idNotFound) return { error: new ErrMemberNotFound() };
+      if (status === 412 && text === notLearner) return { error: new ErrMemberNotLearner() };
+      if (status === 412 && text === learnerNotReady) return { error: new ErrLearnerNotReady() };
+      return status === 200 ? { value: parseMembers(body) } : null;
+    },
+  },
+  renewLease: {
+    request: ({ id }) => ({
+      method: "POST",
+      path: "/leases",
+      headers: protobuf,
+      body: encodeLeaseKeepAliveRequest({ ID: BigInt.asIntN(64, id) }),
+    }),
+    read: ({ status, body, text }) => {
+      if (status === 404 && text === leaseNotFound) return { value: null };
+      return status === 200 ? { value: decodeLeaseKeepAliveResponse(body).TTL } : null;
+    },
+  },
+  leaseTimeToLive: {
+    request: ({ id, withKeys }) => ({
+      method: "POST",
+      path: "/leases/internal",
+      headers: protobuf,
+      body: encodeLeaseInternalRequest({
+        LeaseTimeToLiveRequest: { ID: BigInt.asIntN(64, id), keys: withKeys },
+      }),
+    }),
+    read: ({ status, body, text }) => {
+      if (status === 404 && text === leaseNotFound) return { value: null };
+      const response = status === 200 ? decodeLeaseInternalResponse(body).LeaseTimeToLiveResponse : undefined;
+      if (response === undefined) return null;
+      return {
+        value: {
+          ttl: response.TTL,
+          grantedTtl: response.grantedTTL,
+          keys: response.keys.map((key) => Uint8Array.from(key)),
+        },
+      };
+    },
+  },
+  replaceMember: {
+    request: ({ peerURLs }) => ({ method: "POST", path: "/members/replace", body: JSON.stringify(peerURLs) }),
+    read: ({ status, text }) => {
+      if (status === 412) return { error: errorOf(GrpcCode.Unavailable, text) };
+      return status === 200 ? { value: BigInt(text) } : null;
+    },
+  },
+  downgradeEnabled: {
+    request: () => ({ method: "GET", path: "/downgrade/enabled" }),
+    read: ({ status, text }) => (status === 200 ? { value: text === "true" } : null),
+  },
+};
+
+/** Questions for whose answer the other member hashes its store, or waits for its log. */
+const workTopics: ReadonlySet<PeerTopic> = new Set(["hashKv", "promote", "replaceMember", "downgradeEnabled"]);
+
+/** Requests that change the membership. They carry a proof of their sender, and are never repeated silently. */
+const membershipTopics: ReadonlySet<PeerTopic> = new Set(["promote", "replaceMember"]);
+
+/** Limits are those of each of the member's URLs, which are tried in turn. */
+export interface PeerRpcOptions {
+  /** Until there is a connection; most questions are answered in that time, too. */
+  readonly timeoutMs: number;
+  /** Until there is an answer that the other has to work for. */
+  readonly workTimeoutMs: number;
+  /** Who asks; nothing yet from a member that does not know itself. */
+  readonly headers: OutgoingHttpHeaders;
+  readonly dialer: PeerDialer;
+  /** Keeps connections open, so that a request usually needs neither a name lookup nor a handshake. */
+  readonly agent: Agent;
+  readonly ownRequests: OwnRequests;
+}
+
+/** Resolves with null when there is no answer, or none that tells anything. */
+export async function callPeer<T extends PeerTopic>(
+  peerUrls: readonly string[],
+  rpc: PeerRpcRequest<T>,
+  { timeoutMs, workTimeoutMs, headers, dialer, agent, ownRequests }: PeerRpcOptions,
+): Promise<PeerRpcResponse<T>> {
+  const codec = codecs[rpc.topic as T] as RpcCodec<T>;
+  const baseRequest = codec.request(rpc);
+  const limits = { dialMs: timeoutMs, responseMs: workTopics.has(rpc.topic) ? workTimeoutMs : timeoutMs };
+  for (const url of peerUrls) {
+    const urls = new PeerUrls([url], dialer);
+    const request = { ...baseRequest, headers: { ...headers, ...baseRequest.headers } };
+    const sent = membershipTopics.has(rpc.topic)
+      ? ownRequests.withProof(baseRequest.path, (proof) =>
+          sendOnce(urls, { ...request, headers: { ...request.headers, ...proof } }, limits),
+        )
+      : onPooledConnection(urls, { ...request, agent }, limits);
+    const response = await sent.catch(() => null);
+    const result = response === null ? null : readOrNull(codec, response);
+    if (result !== null) return result;
+  }
+  return null;
+}
+
+/** GET /members/snapshot, which no etcd knows: the member's store as a file. null: it gives none. */
+export async function fetchStore(
+  peerUrls: readonly string[],
+  { headers, dialer, ownRequests }: PeerRpcOptions,
+): Promise<IncomingMessage | null> {
+  const path = "/members/snapshot";
+  const urls = new PeerUrls(peerUrls, dialer);
+  for (let tried = 0; tried < peerUrls.length; tried++) {
+    const url = urls.picked;
+    const response = await ownRequests.withProof(path, (proof) => {
+      const request = urls.request({
+        method: "GET",
+        path,
+        headers: { ...headers, ...proof },
+        idleTimeoutMs: storeIdleTimeoutMs,
+      });
+      return new Promise<IncomingMessage | null>((resolve) => {
+        request.once("response", resolve);
+        request.once("error", () => resolve(null));
+        request.end();
+      });
+    });
+    if (response?.statusCode === 200) return response;
+    response?.destroy();
+    urls.unreachable(url);
+  }
+  return null;
+}
+
+/** Asks the process at one of these URLs whether it sent the request that `claim` describes; see caller-proof.ts. */
+export async function confirmAt(
+  peerUrls: readonly string[],
+  claim: string,
+  { timeoutMs, headers, dialer }: PeerRpcOptions,
+): Promise<boolean> {
+  const request = { method: "POST", path: confirmPath, headers, body: claim } as const;
+  const limits = { dialMs: timeoutMs, responseMs: timeoutMs };
+  const responses = await Promise.all(
+    peerUrls.map((url) => sendOnce(new PeerUrls([url], dialer), request, limits).catch(() => null)),
+  );
+  return responses.some((response) => response?.status === 204 && advertisesTenants(response.headers));
+}
+
+/** What another member sends may be anything. */
+function readOrNull<T extends PeerTopic>(codec: RpcCodec<T>, response: HttpResponse): PeerRpcResponse<T> {
+  try {
+    return codec.read(response);
+  } catch {
+    return null;
+  }
+}
+
+type RequestWithBody = PeerRequest & { readonly body?: Uint8Array | string };
+
+interface Limits {
+  readonly dialMs: number;
+  readonly responseMs: number;
+}
+
+/** The peer closed an idle connection just as a request was sent on it. */
+class StaleConnectionError extends Error {}
+
+async function onPooledConnection(
+  urls: PeerUrls,
+  { agent, ...request }: RequestWithBody & { readonly agent: Agent },
+  limits: Limits,
+): Promise<HttpResponse> {
+  try {
+    return await sendOnce(urls, { ...request, agent }, limits);
+  } catch (error) {
+    if (!(error instanceof StaleConnectionError)) throw error;
+    return sendOnce(urls, request, limits);
+  }
+}
+
+function sendOnce(
+  urls: PeerUrls,
+  { body, ...options }: RequestWithBody,
+  { dialMs, responseMs }: Limits,
+): Promise<HttpResponse> {
+  return new Promise((resolve, reject) => {
+    const length = body === undefined ? 0 : Buffer.byteLength(body);
+    const request = urls.request({ ...options, headers: { ...options.headers, "Content-Length": length } });
+    const abort = (): void => void request.destroy(new Error("timed out"));
+    const dialTimer = setTimeout(abort, dialMs);
+    const responseTimer = setTimeout(abort, responseMs);
+    request.on("socket", (socket) => {
+      if (socket.pending) socket.once("connect", () => clearTimeout(dialTimer));
+      else clearTimeout(dialTimer);
+    });
+    request.on("close", () => {
+      clearTimeout(dialTimer);
+      clearTimeout(responseTimer);
+    });
+    request.on("error", (error: NodeJS.ErrnoException) =>
+      reject(
+        request.reusedSocket && ["ECONNRESET", "EPIPE"].includes(error.code ?? "") ? new StaleConnectionError() : error,
+      ),
+    );
+    request.on("response", (response) => {
+      wholeBody(response, responseBytesMax).then((responseBody) => {
+        const { statusCode = 0, headers } = response;
+        resolve({ status: statusCode, headers, body: responseBody, text: responseBody.toString().replace(/\n$/, "") });
+      }, reject);
+    });
+    request.end(body);
+  });
+}

@@ -1,0 +1,184 @@
+/** A lease keeper with a stand-in for apply, other members and the clock. */
+import assert from "node:assert/strict";
+import { copyOf, SeededPrng } from "../../platform/base/index.js";
+import type { Member } from "../../state/membership/index.js";
+import { callHeaderBytes, CallBatchReader } from "../../platform/native/index.js";
+import { decodeLeaseCheckpointRequest } from "../../proto/index.js";
+import type { BarrierDone } from "../requests/barriers.js";
+import { LeaderCalls } from "../requests/leader-calls.js";
+import { FakePeers } from "../cluster/fake-peers.test-support.js";
+import { none } from "../../raft/index.js";
+import type { RaftLoop } from "../raft/raft-loop.js";
+import { ApplyCalls } from "../requests/apply-calls.js";
+import type { ConfirmationDone } from "../requests/read-index.js";
+import { LeaseKeeper } from "./lease-keeper.js";
+import { PeerLeases } from "./peer-leases.js";
+
+interface Call {
+  readonly callId: number;
+  readonly minAppliedIndex: number;
+  readonly op: number;
+  readonly id: number;
+  readonly number: number;
+}
+
+export class LeaseHarness {
+  now = 1000;
+  isLeader = true;
+  commit = 7;
+  last = 7;
+  applied = 7;
+  readonly proposed: Uint8Array[] = [];
+  /** Leases of checkpoints, each with what is left of it. */
+  readonly checkpoints: [number, number][] = [];
+  readonly calls: Call[] = [];
+  /** Those that wait for a ReadIndex. */
+  readonly linearizableCalls: Call[] = [];
+  readonly failed: { callId: number; text: string }[] = [];
+  /** Comes with the next poll. */
+  onNextPoll: (() => void) | null = null;
+  /** Whom this member takes for the leader when it does not lead itself. */
+  leader: Member | undefined = undefined;
+  readonly barriers: BarrierDone[] = [];
+  /** Questions to a quorum whether this member leads; false: it says yes at once. */
+  isPartitioned = false;
+  readonly confirmations: ConfirmationDone[] = [];
+  /** Renewals and questions for a lease's time that are with the leader. */
+  readonly network = new FakePeers();
+  /** What the keeper's listener does. */
+  onLeasesChanged: () => void = () => {};
+  readonly #raft = this.#createRaftView();
+  readonly #applyCalls = new ApplyCalls({
+    raft: this.#raft,
+    apply: {
+      calls: ({ minAppliedIndex }, records, length) => this.#recordCalls(this.calls, minAppliedIndex, records, length),
+    },
+    nowMs: () => this.now,
+  });
+  readonly leaderCalls = new LeaderCalls({
+    nowMs: () => this.now,
+    timeoutMs: 7000,
+    raft: this.#raft,
+    view: { members: new Map([[peer.id, peer]]) },
+  });
+  readonly keeper: LeaseKeeper;
+  readonly peers: PeerLeases;
+
+  constructor({ renewsFast = true } = {}) {
+    this.keeper = this.#createKeeper(renewsFast);
+    this.peers = new PeerLeases({
+      leases: this.keeper,
+      raft: this.#raft,
+      requests: { calls: this.#applyCalls },
+    });
+    this.keeper.subscribe({ leasesChanged: () => this.onLeasesChanged() });
+    this.becomeLeader();
+    this.keeper.tick();
+  }
+
+  #createKeeper(renewsFast: boolean): LeaseKeeper {
+    return new LeaseKeeper({
+      nowMs: () => this.now,
+      prng: new SeededPrng(1),
+      config: { heartbeatInterval: 100, electionTimeout: 1000 },
+      checkpointIntervalMs: 300_000,
+      renewsFast,
+      raft: this.#raft,
+      leaderCalls: this.leaderCalls,
+      network: this.network,
+      barriers: { linearizable: (done) => void this.barriers.push(done) },
+      requests: {
+        calls: this.#applyCalls,
+        readLinearizable: (record, _start, length) => this.#recordCalls(this.linearizableCalls, -1, record, length),
+        confirmLeadership: (done) => {
+          this.confirmations.push(done);
+          if (!this.isPartitioned) done(true);
+        },
+        enqueueInternal: (field, message) => {
+          assert.equal(field, 9);
+          this.proposed.push(copyOf(message));
+        },
+        proposeInternal: (field, message) => {
+          assert.equal(field, 11);
+          for (const { ID, remainingTTL } of decodeLeaseCheckpointRequest(message).checkpoints)
+            this.checkpoints.push([Number(ID), remainingTTL]);
+        },
+        flush: () => {},
+      },
+      apply: {
+        poll: () => {
+          this.onNextPoll?.();
+          this.onNextPoll = null;
+        },
+      },
+      replies: { error: (callId, error) => void this.failed.push({ callId, text: error.message }) },
+    });
+  }
+
+  /** What this rig says of Raft at each moment. */
+  #createRaftView(): Pick<RaftLoop, "commitIndex" | "isLeader" | "lastIndex" | "leader" | "term"> {
+    return Object.defineProperties({} as RaftLoop, {
+      commitIndex: { get: () => this.commit },
+      isLeader: { get: () => this.isLeader },
+      lastIndex: { get: () => this.last },
+      leader: { get: () => this.leader?.id ?? none },
+      term: { value: 1 },
+    });
+  }
+
+  timeToLive(callId: number, low: number, high: number, withKeys: boolean): void {
+    this.keeper.timeToLive({ callId, low, high, withKeys });
+  }
+
+  /** The end of a wake-up. */
+  flush(): void {
+    this.#applyCalls.flush();
+  }
+
+  /** This member leads from now on, and has heard of what former leaders have written. */
+  becomeLeader(): void {
+    this.keeper.leadershipChanged(true);
+    assert.equal(this.keeper.keepAlive(1, 0, 0), false);
+    this.barriers.pop()!(null);
+  }
+
+  /** A LEASES message of one event. */
+  event(id: number, ttl: number, remainingTtl = 0): void {
+    const view = new DataView(new ArrayBuffer(16 + 24));
+    view.setUint32(0, 4, true);
+    view.setUint32(4, 1, true);
+    view.setFloat64(8, this.applied, true);
+    view.setUint32(16, id, true);
+    view.setFloat64(24, ttl, true);
+    view.setFloat64(32, remainingTtl, true);
+    this.keeper.handleEvents(view, 0);
+  }
+
+  /** Ticks as a member's clock does. */
+  advance(milliseconds: number): void {
+    for (let i = 0; i < milliseconds; i += 100) {
+      this.now += 100;
+      this.leaderCalls.tick();
+      this.keeper.tick();
+    }
+  }
+
+  #recordCalls(calls: Call[], minAppliedIndex: number, records: Uint8Array, length: number): void {
+    const reader = new CallBatchReader();
+    reader.reset(records, length);
+    const view = new DataView(records.buffer);
+    while (reader.next()) {
+      const at = reader.recordStart + callHeaderBytes;
+      calls.push({
+        callId: reader.callId,
+        minAppliedIndex,
+        op: view.getUint32(at, true),
+        id: view.getUint32(at + 8, true),
+        number: view.getFloat64(at + 16, true),
+      });
+    }
+  }
+}
+
+/** Another member, which may lead. */
+export const peer: Member = { id: 9n, name: "b", peerURLs: ["http://b:1"], clientURLs: [], isLearner: false };
